@@ -1,8 +1,8 @@
 //! State that results from traffic, which the next generation would otherwise have to collect again: failing
 //! endpoints, used rate limits, verified passwords, the gateway's own mesh identity and the keys of token issuers.
 //!
-//! The supervisor stores it and passes it to the next generation. It is sent when another generation starts, and every
-//! [`INTERVAL`] in case this one crashes.
+//! The supervisor stores it and passes it to the next generation. It is sent when another generation starts and when it
+//! is ready, and every [`INTERVAL`] in case this one crashes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,8 +46,7 @@ impl Control {
     /// Sends the state to the supervisor if another generation is starting.
     pub(super) fn prepare_successor(&mut self, status: &Status) {
         if status.generations.iter().any(|other| other.state == GenerationState::Starting) {
-            self.send_traffic_state();
-            // Again with the changes that the monitor has not seen yet; the other state must not wait for them.
+            // Includes the change that caused the restart.
             drop(self.admin.monitor.observe(clock::now()));
             self.send_traffic_state();
         }

@@ -55,6 +55,10 @@ use crate::telemetry::logging::Logging;
 /// Time after `worker-shutdown-timeout` until a draining generation is killed.
 const KILL_GRACE: Duration = Duration::from_secs(10);
 
+/// How long a generation that is ready waits for the traffic state. The serving one may hang, or be of a version that
+/// sends none.
+const TRAFFIC_STATE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Runs the gateway until it is stopped. `arguments` are those of `serve`; every generation gets them.
 ///
 /// # Errors
@@ -81,6 +85,7 @@ pub fn run(arguments: Vec<OsString>, logging: Rc<Logging>) -> anyhow::Result<Exi
             status: Status::default(),
             last_crash: None,
             replace_at: None,
+            successor: None,
             retry: Retry::default(),
             systemd: SystemdNotifier::default(),
             sender,
@@ -110,6 +115,8 @@ struct Supervisor {
     status: Status,
     last_crash: Option<Crash>,
     replace_at: Option<Instant>,
+    /// The generation that is ready and waits for the traffic state, and until when.
+    successor: Option<(u64, Instant)>,
     /// For changed settings that require a new generation.
     retry: Retry,
     systemd: SystemdNotifier,
@@ -254,6 +261,7 @@ impl Supervisor {
             FromGeneration::TrafficState => {
                 if self.lifecycle.state(number) == Some(GenerationState::Serving) {
                     self.last_good.traffic_state = descriptors.into_iter().next().map(HandoverState::from);
+                    return self.promote_successor();
                 }
             }
             FromGeneration::Draining { connections } => generation.connections = Some(connections),
@@ -265,15 +273,27 @@ impl Supervisor {
 
     /// The generation can serve: its ports start to listen.
     fn ready(&mut self, number: u64) -> Vec<Action> {
-        let Some(generation) = self.generations.get(&number) else { return Vec::new() };
-        if self.lifecycle.state(number) == Some(GenerationState::Starting)
-            && let Err(error) = self.sockets.listen(&generation.listeners)
-        {
+        let is_starting = self.lifecycle.state(number) == Some(GenerationState::Starting);
+        let Some(generation) = self.generations.get_mut(&number).filter(|_| is_starting) else {
+            return Vec::new();
+        };
+        if let Err(error) = self.sockets.listen(&generation.listeners) {
             // The generation exits with this reason.
             generation.send(&ToGeneration::Refused { reason: error.to_string() });
             return Vec::new();
         }
-        self.lifecycle.ready(number, Clock::now())
+        (generation.deadline, generation.waiting_for) = (None, None);
+        if !self.lifecycle.is_serving() {
+            return self.lifecycle.ready(number, Clock::now());
+        }
+        self.successor = Some((number, Instant::now() + TRAFFIC_STATE_TIMEOUT));
+        // Makes `send_status` send it again. While a generation starts, the reply is the current traffic state.
+        self.status = Status::default();
+        Vec::new()
+    }
+
+    fn promote_successor(&mut self) -> Vec<Action> {
+        self.successor.take().map_or_else(Vec::new, |(number, _)| self.lifecycle.ready(number, Clock::now()))
     }
 
     fn restart_required(&mut self, number: u64, keys: &[String]) -> Vec<Action> {
@@ -438,9 +458,7 @@ impl Supervisor {
         if let Some(image) = self.next_image.take(number) {
             self.image = image;
         }
-        if let Some(generation) = self.generations.get_mut(&number) {
-            generation.deadline = None;
-            generation.waiting_for = None;
+        if let Some(generation) = self.generations.get(&number) {
             generation.send_with(&ToGeneration::Serve, self.last_good.traffic_state.as_ref());
         }
         self.retry = Retry::default();
@@ -507,7 +525,8 @@ impl Supervisor {
     fn next_deadline(&self) -> Instant {
         const LONG: Duration = Duration::from_secs(3600);
         let deadlines = self.generations.values().filter_map(|generation| generation.deadline);
-        deadlines.chain(self.replace_at).chain(self.retry.at()).min().unwrap_or_else(|| Instant::now() + LONG)
+        let others = [self.replace_at, self.retry.at(), self.successor.map(|(_, until)| until)];
+        deadlines.chain(others.into_iter().flatten()).min().unwrap_or_else(|| Instant::now() + LONG)
     }
 
     fn time_out(&mut self) -> Vec<Action> {
@@ -515,6 +534,9 @@ impl Supervisor {
         let mut actions = Vec::new();
         if self.replace_at.take_if(|at| *at <= now).is_some() {
             actions.extend(self.lifecycle.replace());
+        }
+        if self.successor.is_some_and(|(_, until)| until <= now) {
+            actions.extend(self.promote_successor());
         }
         if self.retry.take_due(now) {
             tracing::info!("changed settings still require a restart: trying again");

@@ -66,6 +66,17 @@ fn ten_restarts_under_load_lose_nothing() {
 }
 
 #[test]
+fn a_generation_that_hangs_does_not_block_a_restart() {
+    let gateway = Plan::new(backend::start()).start();
+    let before = gateway.serving();
+    let (_, pid) = in_state(&gateway.status().unwrap(), "serving")[0];
+    kill(pid, Signal::STOP);
+    gateway.signal(Signal::HUP);
+    assert_eq!(gateway.until_after(before), before + 1);
+    kill(pid, Signal::KILL);
+}
+
+#[test]
 fn dynamic_changes_close_no_connections() {
     let backend = backend::start();
     let gateway = Plan::new(backend).start();

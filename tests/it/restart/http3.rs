@@ -16,6 +16,7 @@ use portcullis::testing::eventually_async;
 use quinn::{ConnectionError, ReadError};
 use rustix::process::Signal;
 use serde_json::json;
+use tokio::sync::RwLock;
 use tokio::task::spawn_blocking;
 
 use super::backend::{self, PIECE, PIECES};
@@ -30,21 +31,29 @@ enum Habit {
     Downloads,
 }
 
-/// Sends requests until `stop`, without any retry, and returns the number of its connections.
-async fn work(address: SocketAddr, habit: Habit, stop: &Cell<bool>) -> usize {
+/// Sends requests until `stop`, and returns the number of its connections. Only a stateless reset after a crash is
+/// tolerated. A request inside a killed process cannot survive, so `crashes` is locked while one is open.
+async fn work(address: SocketAddr, habit: Habit, crashes: &RwLock<u32>, stop: &Cell<bool>) -> usize {
     let (path, length) = if habit == Habit::Downloads { ("/slow", PIECES * PIECE) } else { ("/", 2) };
     let mut connections = 0;
     loop {
         connections += 1;
-        let mut client = Http3::connect(address, HOST).await;
+        let mut crashed = crashes.read().await;
+        let (mut client, before) = (Http3::connect(address, HOST).await, *crashed);
         loop {
-            let response = client.get(HOST, path).await;
+            let response = match client.ask(&head("GET", HOST, path, &[])).await {
+                Err(ReadError::ConnectionLost(ConnectionError::Reset)) if *crashed > before => break,
+                response => response.unwrap(),
+            };
             assert_eq!((response.status, response.body.len()), (200, length));
+            drop(crashed);
             tokio::time::sleep(Duration::from_millis(10)).await;
+            crashed = crashes.read().await;
             if stop.get() {
                 return connections;
             }
-            if habit == Habit::Reconnects || client.goaway(0).now_or_never().is_some() {
+            let is_reset = *crashed > before && client.quic.close_reason().is_some();
+            if habit == Habit::Reconnects || is_reset || client.goaway(0).now_or_never().is_some() {
                 break;
             }
             if habit == Habit::Moves {
@@ -52,6 +61,14 @@ async fn work(address: SocketAddr, habit: Habit, stop: &Cell<bool>) -> usize {
             }
         }
     }
+}
+
+/// Returns before the replacement serves.
+async fn crash(gateway: &Gateway) {
+    let status = gateway.until("one serves", |status| in_state(status, "serving").len() == 1);
+    let (_, pid) = in_state(&status, "serving")[0];
+    kill(pid, Signal::KILL);
+    eventually_async("it has exited", || !is_alive(pid)).await;
 }
 
 /// Changes a setting and waits for the next generation, while the clients of this thread continue.
@@ -66,21 +83,26 @@ async fn restart(mut gateway: Gateway, key: &'static str, value: &'static str) -
 }
 
 #[tokio::test]
-async fn ten_restarts_under_load_lose_nothing() {
+async fn ten_restarts_and_two_crashes_under_load_lose_nothing() {
     for retry in ["false", "true"] {
         let mut gateway =
             Plan::new(backend::start()).with("use-http3", "true").with("quic-retry", retry).start();
-        let (address, stop) = (gateway.https, Cell::new(false));
+        let (address, crashes, stop) = (gateway.https, RwLock::new(0), Cell::new(false));
         let habits = [Habit::Reconnects, Habit::Stays, Habit::Moves, Habit::Downloads].repeat(3);
         let restarts = async {
             for workers in ["3", "1", "4", "2", "5", "1", "2", "3", "1", "2"] {
                 tokio::time::sleep(Duration::from_millis(400)).await;
                 gateway = restart(gateway, "workers", workers).await;
+                if workers == "3" {
+                    let mut crashes = crashes.write().await;
+                    crash(&gateway).await;
+                    *crashes += 1;
+                }
             }
             stop.set(true);
             gateway
         };
-        let clients = join_all(habits.into_iter().map(|habit| work(address, habit, &stop)));
+        let clients = join_all(habits.into_iter().map(|habit| work(address, habit, &crashes, &stop)));
         let (gateway, connections) = tokio::join!(restarts, clients);
         assert!(connections.iter().sum::<usize>() > 30, "{connections:?}");
         assert_eq!(spawn_blocking(|| gateway.stop()).await.unwrap(), Some(0));
@@ -103,10 +125,7 @@ async fn a_crash_resets_only_the_connections_of_its_generation_and_refuses_no_ne
     };
     let mut clients = join_all((0..10).map(&served)).await;
     for _ in 0..2 {
-        let status = gateway.until("one serves", |status| in_state(status, "serving").len() == 1);
-        let (_, pid) = in_state(&status, "serving")[0];
-        kill(pid, Signal::KILL);
-        eventually_async("it has exited", || !is_alive(pid)).await;
+        crash(&gateway).await;
         for lost in std::mem::replace(&mut clients, join_all((0..10).map(&served)).await) {
             let error = match lost.quic.close_reason() {
                 Some(reason) => ReadError::ConnectionLost(reason),
