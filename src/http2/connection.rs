@@ -18,13 +18,12 @@ use super::request::{HeadFault, RequestHead};
 use super::settings::{self, Config};
 use super::state::State;
 use crate::net::deadlines::Deadlines;
+use crate::net::scratch::with_scratch;
 
-/// Bytes per read: the size of a TLS record.
-const READ: usize = 16 * 1024;
+/// Bytes that are read before the streams run.
+const READ: usize = 64 * 1024;
 /// If the client has not read this much output, the server stops reading. Larger than what streams may buffer.
 const UNREAD: usize = 128 * 1024;
-/// Maximum number of reads before the streams run.
-const READS: usize = 4;
 /// Bytes that a client may send after GOAWAY: the size of its flow-control window.
 const LAST_BYTES: usize = 1024 * 1024;
 
@@ -86,7 +85,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             // The client does not read, so no more requests are accepted.
             Poll::Pending if self.state.borrow().output.len() >= UNREAD => Poll::Pending,
             // Continue to read while some output is unsent. Otherwise both sides could wait for each other.
-            _ => self.poll_receive(cx, &mut accept),
+            _ => with_scratch(|buffer| self.poll_receive(cx, buffer, &mut accept)),
         };
         if let Poll::Ready(End::Violation(violation)) = end {
             self.close(violation.code);
@@ -108,16 +107,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         end
     }
 
-    fn poll_receive(&mut self, cx: &mut Context<'_>, accept: &mut impl FnMut(Request)) -> Poll<End> {
-        for _ in 0..READS {
-            let mut room = [const { MaybeUninit::uninit() }; READ];
-            let mut room = ReadBuf::uninit(&mut room);
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        accept: &mut impl FnMut(Request),
+    ) -> Poll<End> {
+        let mut budget = READ.min(buffer.len());
+        while budget > 0 {
+            let mut room = ReadBuf::new(&mut buffer[..budget]);
             match ready!(Pin::new(&mut self.stream).poll_read(cx, &mut room)) {
                 Ok(()) if room.filled().is_empty() => return Poll::Ready(End::Finished),
                 Ok(()) => {}
                 Err(_) => return Poll::Ready(End::Lost),
             }
             let mut input = room.filled();
+            budget -= input.len();
             loop {
                 let opened = self.receiver.read(&mut input, &mut self.state.borrow_mut());
                 match opened {

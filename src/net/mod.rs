@@ -12,4 +12,5 @@ pub mod quic;
 pub mod relay;
 pub mod scratch;
 pub mod socket_activation;
+mod splice;
 pub mod subscriber;

@@ -2,7 +2,7 @@
 //! Each direction closes separately.
 //!
 //! An idle relay holds no buffer: all relays of a thread read into a shared one, and only bytes that the peer does not
-//! accept immediately are copied.
+//! accept immediately are copied. Large transfers between two plain sockets stay in the kernel.
 
 use std::future::poll_fn;
 use std::io;
@@ -11,9 +11,19 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::scratch::with_scratch;
+use crate::net::splice::{self, Spliced};
+
+/// Below this many bytes per read, copying is cheaper than splicing.
+const BULK: usize = 16 << 10;
+
+pub trait RelayStream: AsyncRead + AsyncWrite + Unpin {
+    /// The socket, if the stream adds neither a protocol nor a buffer to it.
+    fn plain(&self) -> Option<&TcpStream>;
+}
 
 pub struct Relay<A, B> {
     pub a: A,
@@ -24,11 +34,7 @@ pub struct Relay<A, B> {
     silence: Deadline,
 }
 
-impl<A, B> Relay<A, B>
-where
-    A: AsyncRead + AsyncWrite + Unpin,
-    B: AsyncRead + AsyncWrite + Unpin,
-{
+impl<A: RelayStream, B: RelayStream> Relay<A, B> {
     /// `first` is sent to `b` before the bytes from `a`, `second` to `a` before those from `b`.
     pub fn new(
         (a, first): (A, Vec<u8>),
@@ -62,16 +68,12 @@ where
 }
 
 /// Runs a [`Relay`] until it closes.
-pub async fn relay<A, B>(
-    a: (A, Vec<u8>),
-    b: (B, Vec<u8>),
+pub async fn relay(
+    a: (impl RelayStream, Vec<u8>),
+    b: (impl RelayStream, Vec<u8>),
     deadlines: &Deadlines,
     idle: Duration,
-) -> io::Result<()>
-where
-    A: AsyncRead + AsyncWrite + Unpin,
-    B: AsyncRead + AsyncWrite + Unpin,
-{
+) -> io::Result<()> {
     let mut relay = Relay::new(a, b, deadlines, idle);
     poll_fn(|cx| relay.poll(cx)).await
 }
@@ -82,6 +84,8 @@ struct Direction {
     written: usize,
     state: State,
     passed: u64,
+    /// Length of the last read.
+    last_read: usize,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -93,14 +97,14 @@ enum State {
 
 impl Direction {
     fn new(first: Vec<u8>) -> Self {
-        Self { waiting: first, written: 0, state: State::Open, passed: 0 }
+        Self { waiting: first, written: 0, state: State::Open, passed: 0, last_read: 0 }
     }
 
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-        source: &mut (impl AsyncRead + Unpin),
-        sink: &mut (impl AsyncWrite + Unpin),
+        source: &mut impl RelayStream,
+        sink: &mut impl RelayStream,
     ) -> Poll<io::Result<()>> {
         loop {
             while let Some(rest @ [_, ..]) = self.waiting.get(self.written..) {
@@ -134,13 +138,24 @@ impl Direction {
     fn pass(
         &mut self,
         cx: &mut Context<'_>,
-        source: &mut (impl AsyncRead + Unpin),
-        sink: &mut (impl AsyncWrite + Unpin),
+        source: &mut impl RelayStream,
+        sink: &mut impl RelayStream,
         buffer: &mut [u8],
     ) -> Poll<io::Result<()>> {
+        if self.last_read >= BULK
+            && let Some((source, sink)) = source.plain().zip(sink.plain())
+        {
+            ready!(source.poll_read_ready(cx))?;
+            if let Some(Spliced { written, rest }) = splice::transfer(source, sink)? {
+                self.passed += written as u64;
+                (self.last_read, self.waiting) = (written + rest.len(), rest);
+                return Poll::Ready(Ok(()));
+            }
+        }
         let mut room = ReadBuf::new(buffer);
         ready!(Pin::new(source).poll_read(cx, &mut room))?;
         let mut rest = room.filled();
+        self.last_read = rest.len();
         if rest.is_empty() {
             self.state = State::Closing;
         }
@@ -156,11 +171,7 @@ impl Direction {
     }
 }
 
-fn write(
-    cx: &mut Context<'_>,
-    sink: &mut (impl AsyncWrite + Unpin),
-    bytes: &[u8],
-) -> Poll<io::Result<usize>> {
+fn write(cx: &mut Context<'_>, sink: &mut impl RelayStream, bytes: &[u8]) -> Poll<io::Result<usize>> {
     match ready!(Pin::new(sink).poll_write(cx, bytes))? {
         0 => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
         written => Poll::Ready(Ok(written)),
@@ -169,9 +180,54 @@ fn write(
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+    use tokio::net::TcpListener;
 
     use super::*;
+
+    impl RelayStream for DuplexStream {
+        fn plain(&self) -> Option<&TcpStream> {
+            None
+        }
+    }
+
+    impl RelayStream for TcpStream {
+        fn plain(&self) -> Option<&TcpStream> {
+            Some(self)
+        }
+    }
+
+    async fn socket_pair() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connected = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        socket2::SockRef::from(&connected).set_send_buffer_size(64 << 10).unwrap();
+        (connected, listener.accept().await.unwrap().0)
+    }
+
+    #[tokio::test]
+    async fn slow_and_aborted_transfers_leave_nothing_in_the_shared_pipe() {
+        const LENGTH: u64 = 4 << 20;
+        let transfer = async |(modulus, wanted): (u64, u64)| {
+            let data: Vec<u8> = (0..LENGTH).map(|at| (at % modulus) as u8).collect();
+            let ((mut sender, a), (b, receiver)) = (socket_pair().await, socket_pair().await);
+            let relayed = async {
+                let mut relay =
+                    Relay::new((a, Vec::new()), (b, Vec::new()), &Deadlines::new(), Duration::MAX);
+                poll_fn(|cx| relay.poll(cx)).await.ok().map(|()| relay.passed())
+            };
+            let sent = async { sender.write_all(&data).await.and(sender.shutdown().await) };
+            let received = async {
+                tokio::time::sleep(Duration::from_millis(modulus)).await;
+                let mut received = Vec::new();
+                receiver.take(wanted).read_to_end(&mut received).await.unwrap();
+                received
+            };
+            let (passed, _, received) = tokio::join!(relayed, sent, received);
+            assert!(received == data[..wanted.min(LENGTH) as usize]);
+            assert_eq!(passed, (wanted > LENGTH).then_some((LENGTH, 0)));
+        };
+        futures_util::future::join_all([(3, u64::MAX), (7, 300_000), (101, u64::MAX)].map(&transfer)).await;
+    }
 
     #[tokio::test]
     async fn relays_both_directions_and_closes_each_separately() {

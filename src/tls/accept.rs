@@ -23,12 +23,10 @@ use super::hello::Incoming;
 use super::keys::{ClientKeys, KeyPair};
 use super::mesh::MeshClient;
 use super::policy::TlsPolicy;
+use super::stream::TlsStream;
 use crate::names::object::ObjectName;
 use crate::names::{HostName, canonical_host};
 use crate::telemetry::worker_stats::Counter;
-
-/// An encrypted connection from a client.
-pub type TlsStream = tokio_rustls::server::TlsStream<TcpStream>;
 
 /// Result of [`accept`]. `P` identifies the backend of a passthrough.
 // Nearly all connections are accepted, and a box would cost each an allocation.
@@ -199,15 +197,22 @@ pub async fn accept<P>(
         }
     };
     let config = identity.policy.for_certificate(certified);
-    let handshake = start.into_stream(config);
-    let (stream, verification) = match identity.policy.authorities() {
-        Some(_) => with_verification(handshake).await,
-        None => (handshake.await, None),
+    let mut stream = match start.accepted.into_connection(config) {
+        Ok(session) => TlsStream::new(start.io, session),
+        Err((error, mut alert)) => {
+            let mut record = Vec::new();
+            // Errors do not matter, because the connection closes anyway.
+            let _ = alert.write_all(&mut record);
+            let _ = start.io.write_all(&record).await;
+            return Err(HandshakeError::Failed(io::Error::new(io::ErrorKind::InvalidData, error)));
+        }
     };
-    let mut stream = stream.map_err(HandshakeError::Failed)?;
-    // One read from a backend has up to 120 KiB, which then needs one write.
-    stream.get_mut().1.set_buffer_limit(Some(128 << 10));
-    let session = stream.get_ref().1;
+    let (completed, verification) = match identity.policy.authorities() {
+        Some(_) => with_verification(stream.handshake()).await,
+        None => (stream.handshake().await, None),
+    };
+    completed.map_err(HandshakeError::Failed)?;
+    let session = &stream.session;
     let http2 = session.alpn_protocol() == Some(b"h2");
     identity.version = match session.protocol_version() {
         Some(ProtocolVersion::TLSv1_2) => "TLSv1.2",
@@ -224,7 +229,7 @@ pub async fn accept<P>(
         identity.client_certificate =
             session.peer_certificates().and_then(|chain| ClientCertificate::new(chain, verified));
     }
-    Ok(AcceptOutcome::Accepted(Accepted { stream: Box::new(stream), identity, http2, resumed, stapled }))
+    Ok(AcceptOutcome::Accepted(Accepted { stream, identity, http2, resumed, stapled }))
 }
 
 /// Sends a fatal alert such as `unrecognized_name` (RFC 6066, section 3). Before the ServerHello alerts are

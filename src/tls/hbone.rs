@@ -3,19 +3,19 @@
 //! `compile` creates a new [`HboneTls`] when the certificate, the roots or the settings change. Open tunnels keep
 //! theirs.
 
-use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::{fmt, io};
 
-use rustls::ServerConfig;
+use rustls::{ServerConfig, ServerConnection};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
 
-use super::accept::{HandshakeError, TlsStream, hello_error};
+use super::accept::{HandshakeError, hello_error};
 use super::keys::KeyPair;
 use super::mesh::{MeshClient, MeshTrust, spiffe_id};
 use super::policy::{TlsPolicy, TlsPolicyError, client_of};
 use super::spiffe::SpiffeId;
+use super::stream::TlsStream;
 use crate::settings::Settings;
 
 pub struct HboneTls {
@@ -36,9 +36,11 @@ impl HboneTls {
     pub async fn accept(
         &self,
         stream: TcpStream,
-    ) -> Result<(TlsStream, Option<Rc<MeshClient>>), HandshakeError> {
-        let stream = TlsAcceptor::from(self.config.clone()).accept(stream).await.map_err(hello_error)?;
-        let chain = stream.get_ref().1.peer_certificates();
+    ) -> Result<(Box<TlsStream>, Option<Rc<MeshClient>>), HandshakeError> {
+        let session = ServerConnection::new(self.config.clone()).map_err(io::Error::other);
+        let mut stream = TlsStream::new(stream, session.map_err(HandshakeError::Failed)?);
+        stream.handshake().await.map_err(hello_error)?;
+        let chain = stream.session.peer_certificates();
         let client = chain.and_then(|chain| client_of(&self.trust, chain)).map(Rc::new);
         Ok((stream, client))
     }

@@ -20,6 +20,7 @@ pub mod policy;
 pub mod quic;
 pub mod services;
 pub mod spiffe;
+pub mod stream;
 pub mod tickets;
 
 use std::sync::{Arc, LazyLock};

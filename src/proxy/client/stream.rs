@@ -9,7 +9,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::tunnel_stream::TunnelStream;
-use crate::tls::accept::TlsStream;
+use crate::net::relay::RelayStream;
+use crate::tls::stream::TlsStream;
 
 pub enum ClientStream {
     Plain(TcpStream),
@@ -62,7 +63,7 @@ impl ClientStream {
         match self {
             Self::Plain(stream) => Some(stream),
             Self::Resumed(resumed) => Some(&resumed.stream),
-            Self::Tls(stream) => Some(stream.get_ref().0),
+            Self::Tls(stream) => Some(stream.socket()),
             Self::Tunnel(_) => None,
         }
     }
@@ -70,7 +71,7 @@ impl ClientStream {
     /// Ends the TLS session with the next flush.
     pub fn queue_close_notify(&mut self) {
         if let Self::Tls(stream) = self {
-            stream.get_mut().1.send_close_notify();
+            stream.queue_close_notify();
         }
     }
 
@@ -83,6 +84,12 @@ impl ClientStream {
         };
         // Fails only if the connection is already closed.
         let _ = stream.set_zero_linger();
+    }
+}
+
+impl RelayStream for ClientStream {
+    fn plain(&self) -> Option<&TcpStream> {
+        if let Self::Plain(stream) = self { Some(stream) } else { None }
     }
 }
 

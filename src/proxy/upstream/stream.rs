@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::tunnel::TunnelStream;
+use crate::net::relay::RelayStream;
 use crate::tls::client::ClientStream;
 
 pub enum Stream {
@@ -60,6 +61,12 @@ impl Stream {
         };
         let peeked = recv(tcp, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT);
         matches!(peeked, Err(Errno::AGAIN | Errno::INTR))
+    }
+}
+
+impl RelayStream for Stream {
+    fn plain(&self) -> Option<&TcpStream> {
+        if let Self::Tcp(tcp) = self { Some(tcp) } else { None }
     }
 }
 

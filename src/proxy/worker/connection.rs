@@ -211,7 +211,7 @@ async fn serve_tunnels(
     match worker.limit_handshake(pin!(tls.accept(stream)), settings, &drain.connection).await {
         Ok((stream, client)) => {
             worker.stats().handshakes_full.add_one();
-            let stream = ClientStream::Tls(Box::new(stream));
+            let stream = ClientStream::Tls(stream);
             let tunnels =
                 Hbone::new(worker.clone(), worker.state.clone(), peer, local, client.clone(), &drain);
             let serving = pin!(Rc::new(tunnels).serve(stream, Http2Limits::new(settings), drain));

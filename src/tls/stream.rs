@@ -1,0 +1,213 @@
+//! An encrypted connection from a client: connects a rustls session to its socket.
+//!
+//! Compared to the stream of tokio-rustls, it saves system calls in two ways: session tickets are sent with the first
+//! response, and one call receives several records.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use rustls::{ProtocolVersion, ServerConnection};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+const MAX_RECEIVE: usize = 128 << 10;
+/// rustls stops reading while it holds more plaintext than this.
+const MAX_UNREAD: usize = 16 << 10;
+/// One read from a backend has up to 120 KiB, which then needs one write.
+const MAX_UNSENT: usize = 128 << 10;
+
+thread_local! {
+    /// Not that of `net::scratch`, which callers use for the plaintext.
+    static RECORDS: RefCell<Box<[u8]>> = RefCell::new(vec![0; MAX_RECEIVE].into());
+}
+
+pub struct TlsStream<S = TcpStream> {
+    socket: S,
+    pub(super) session: ServerConnection,
+    /// Nothing was read yet, so the client may be waiting for its session tickets.
+    is_new: bool,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
+    pub(super) fn new(socket: S, mut session: ServerConnection) -> Box<Self> {
+        session.set_buffer_limit(Some(MAX_UNSENT));
+        Box::new(Self { socket, session, is_new: true })
+    }
+
+    pub fn socket(&self) -> &S {
+        &self.socket
+    }
+
+    /// Ends the session with the next flush.
+    pub fn queue_close_notify(&mut self) {
+        self.session.send_close_notify();
+    }
+
+    pub(super) async fn handshake(&mut self) -> io::Result<()> {
+        // Records may have arrived together with the ClientHello.
+        poll_fn(|cx| Poll::Ready(self.process(cx))).await?;
+        poll_fn(|cx| {
+            while self.session.is_handshaking() {
+                ready!(self.poll_send(cx))?;
+                ready!(self.poll_receive(cx, &mut ReadBuf::new(&mut []), MAX_UNREAD))?;
+            }
+            match self.session.protocol_version() {
+                // Only tickets are left to send.
+                Some(ProtocolVersion::TLSv1_3) => Poll::Ready(Ok(())),
+                _ => self.poll_send(cx),
+            }
+        })
+        .await
+    }
+
+    /// Receives up to `limit` bytes and decrypts them. Plaintext that does not fit stays in the session.
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        plaintext: &mut ReadBuf<'_>,
+        limit: usize,
+    ) -> Poll<io::Result<()>> {
+        RECORDS.with_borrow_mut(|buffer| {
+            let mut received = ReadBuf::new(&mut buffer[..limit.min(MAX_RECEIVE)]);
+            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut received))?;
+            let mut records = received.filled();
+            if records.is_empty() {
+                // Without `close_notify`, the data may be truncated.
+                return Poll::Ready(Err(ErrorKind::UnexpectedEof.into()));
+            }
+            // rustls takes nothing after `close_notify`.
+            while !records.is_empty() && self.session.read_tls(&mut records)? > 0 {
+                self.process(cx)?;
+                self.take_plaintext(plaintext)?;
+            }
+            Poll::Ready(Ok(()))
+        })
+    }
+
+    fn process(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let Err(error) = self.session.process_new_packets() else { return Ok(()) };
+        // One attempt to send the alert.
+        let _ = self.poll_send(cx);
+        Err(io::Error::new(ErrorKind::InvalidData, error))
+    }
+
+    fn take_plaintext(&mut self, plaintext: &mut ReadBuf<'_>) -> io::Result<()> {
+        while plaintext.remaining() > 0 && !self.session.wants_read() {
+            let mut reader = self.session.reader();
+            let chunk @ [_, ..] = reader.fill_buf()? else { break };
+            let length = chunk.len().min(plaintext.remaining());
+            plaintext.put_slice(&chunk[..length]);
+            reader.consume(length);
+        }
+        Ok(())
+    }
+
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.session.wants_write() {
+            match self.session.write_tls(&mut SocketWriter { socket: &mut self.socket, cx }) {
+                Ok(0) => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
+                Ok(_) => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Poll::Pending,
+                Err(error) => return Poll::Ready(Err(error)),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        plaintext: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let room = plaintext.remaining();
+        self.take_plaintext(plaintext)?;
+        while room > 0 && plaintext.remaining() == room && self.session.wants_read() {
+            // With this limit, only the part of a record that arrived earlier can exceed the room.
+            if self.poll_receive(cx, plaintext, room)?.is_pending() {
+                if self.is_new {
+                    ready!(self.poll_send(cx))?;
+                }
+                return Poll::Pending;
+            }
+        }
+        self.is_new = false;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<S> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(data)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        loop {
+            let taken = self.session.writer().write_vectored(slices)?;
+            let is_full = taken == 0 && self.session.wants_write();
+            let sent = self.poll_send(cx)?;
+            if !is_full {
+                return Poll::Ready(Ok(taken));
+            }
+            ready!(sent);
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_send(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.queue_close_notify();
+        ready!(self.poll_send(cx))?;
+        match ready!(Pin::new(&mut self.socket).poll_shutdown(cx)) {
+            // The client has closed first, and answered `close_notify` with a reset.
+            Err(error) if error.kind() == ErrorKind::NotConnected => Poll::Ready(Ok(())),
+            result => Poll::Ready(result),
+        }
+    }
+}
+
+/// Reports `Pending` as `WouldBlock`.
+struct SocketWriter<'a, 'b, S> {
+    socket: &'a mut S,
+    cx: &'a mut Context<'b>,
+}
+
+impl<S: AsyncWrite + Unpin> Write for SocketWriter<'_, '_, S> {
+    fn write(&mut self, record: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(record)])
+    }
+
+    fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
+        let socket = Pin::new(&mut *self.socket);
+        let written = match records {
+            // `send` is cheaper than `writev`, which passes through the file layer of the kernel.
+            [record] => socket.poll_write(self.cx, record),
+            _ => socket.poll_write_vectored(self.cx, records),
+        };
+        match written {
+            Poll::Ready(written) => written,
+            Poll::Pending => Err(ErrorKind::WouldBlock.into()),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;
