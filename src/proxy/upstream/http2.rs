@@ -6,6 +6,7 @@
 
 pub mod body;
 mod connection;
+mod cork;
 mod exchange;
 mod lease;
 mod request;

@@ -9,10 +9,11 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use h2::client::{Builder, ResponseFuture, SendRequest};
+use h2::client::{Builder, Connection, ResponseFuture, SendRequest};
 use h2::{Ping, PingPong, SendStream};
 use http::Request;
 
+use super::cork::Cork;
 use super::upload::SEND_BUFFER;
 use crate::net::deadlines::{Deadline, Deadlines, Tick};
 use crate::proxy::upstream::stream::Stream;
@@ -60,8 +61,9 @@ impl UpstreamHttp2Connection {
     /// Waits for the SETTINGS frame of the backend, because requests above its stream limit would be refused.
     pub async fn establish(stream: Stream, deadlines: &Deadlines) -> Result<Rc<Self>, h2::Error> {
         let peer = stream.peer();
-        let (sender, mut connection) = builder().handshake(stream).await?;
-        poll_fn(|cx| match Pin::new(&mut connection).poll(cx) {
+        let cork = Cork::new(stream);
+        let (sender, mut connection) = builder().handshake(cork.clone()).await?;
+        poll_fn(|cx| match poll(&mut connection, &cork, cx) {
             Poll::Ready(ended) => Poll::Ready(ended.and(Err(h2::Reason::NO_ERROR.into()))),
             Poll::Pending if connection.max_concurrent_send_streams() > 0 => Poll::Ready(Ok(())),
             Poll::Pending => Poll::Pending,
@@ -69,7 +71,7 @@ impl UpstreamHttp2Connection {
         .await?;
         let now = deadlines.now();
         let activity = Rc::new(Activity { open: Cell::new(0), last_received: Cell::new(now) });
-        tokio::task::spawn_local(drive(connection, activity.clone(), deadlines.clone()));
+        tokio::task::spawn_local(drive(connection, cork, activity.clone(), deadlines.clone()));
         let sender = RefCell::new(sender);
         let (last_used, unresponsive) = (Cell::new(now), Cell::new(None));
         Ok(Rc::new(Self { sender, activity, last_used, unresponsive, peer }))
@@ -145,16 +147,19 @@ fn builder() -> Builder {
     builder
 }
 
+fn poll(connection: &mut Connection<Cork>, cork: &Cork, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+    let polled = Pin::new(connection).poll(cx);
+    // After an error, the next read fails or ends too. It may still get a response or a GOAWAY before that.
+    let _ = cork.poll_uncork(cx);
+    polled
+}
+
 /// Runs until the connection closes.
-async fn drive(
-    mut connection: h2::client::Connection<Stream, Bytes>,
-    activity: Rc<Activity>,
-    deadlines: Deadlines,
-) {
+async fn drive(mut connection: Connection<Cork>, cork: Cork, activity: Rc<Activity>, deadlines: Deadlines) {
     let Some(pings) = connection.ping_pong() else { return };
     let deadline = deadlines.deadline(PING_INTERVAL);
     let mut watch = PingTimer { pings, pinged: false, last: None, activity, deadlines, deadline };
-    let ended = poll_fn(|cx| match Pin::new(&mut connection).poll(cx) {
+    let ended = poll_fn(|cx| match poll(&mut connection, &cork, cx) {
         Poll::Ready(ended) => Poll::Ready(Some(ended)),
         Poll::Pending => watch.poll_timeout(cx).map(|()| None),
     });
