@@ -20,8 +20,8 @@ use crate::net::quic::{Aborted, SendStream};
 /// it is a slice.
 const MAX_COPIED: usize = 4096;
 const MAX_COLLECTED: usize = 16 * 1024;
-/// Enough for a typical head.
-const HEAD_CAPACITY: usize = 512;
+/// Enough for a response that fits into one packet.
+const HEAD_CAPACITY: usize = 1536;
 
 /// Error of the request body, which ends the response as well.
 pub(super) type UploadError = Rc<Cell<Option<ErrorCode>>>;

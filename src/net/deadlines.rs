@@ -39,8 +39,10 @@ impl Tick {
 
     /// The first tick at which `duration` has certainly passed.
     fn after(self, duration: Duration) -> Self {
-        let ticks = duration.as_millis().div_ceil(TICK.as_millis());
-        Self(self.0.saturating_add(u64::try_from(ticks).unwrap_or(u64::MAX)).saturating_add(1))
+        // Dividing 128 bits would be a function call.
+        let ticks =
+            u64::try_from(duration.as_millis()).map_or(u64::MAX, |ms| ms.div_ceil(TICK.as_millis() as u64));
+        Self(self.0.saturating_add(ticks).saturating_add(1))
     }
 
     /// Time since `earlier`; zero if `earlier` is later.

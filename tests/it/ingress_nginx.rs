@@ -126,6 +126,9 @@ fn blocks_user_agents_and_referers() {
         let request = format!("GET / HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n");
         assert_eq!(gateway.client().ask(request).status, status, "{fields}");
     }
+    eventually("denied requests are logged with their host", || {
+        gateway.log().lines().any(|line| line.contains("bad bot") && line.contains("a.example"))
+    });
 }
 
 #[test]

@@ -20,6 +20,8 @@ pub struct State {
     pub writes: u64,
     /// A unidirectional stream was opened or has changed.
     pub has_uni_event: bool,
+    /// The client has stopped any stream so far.
+    pub has_stops: bool,
     pub closed: Option<ConnectionError>,
 }
 
@@ -32,7 +34,16 @@ pub struct Writer {
 impl State {
     pub fn new(quic: quinn_proto::Connection) -> Self {
         let (readers, writers) = Default::default();
-        Self { quic, task: None, readers, writers, writes: 0, has_uni_event: false, closed: None }
+        Self {
+            quic,
+            task: None,
+            readers,
+            writers,
+            writes: 0,
+            has_uni_event: false,
+            has_stops: false,
+            closed: None,
+        }
     }
 
     pub fn wake(&mut self) {
@@ -56,6 +67,7 @@ impl State {
                 Event::Stream(StreamEvent::Writable { id }) => writers.extend(self.writers.remove(&id)),
                 Event::Stream(StreamEvent::Stopped { id, error_code }) => {
                     self.has_uni_event |= id.dir() == Dir::Uni;
+                    self.has_stops = true;
                     // RFC 9000, section 3.5. Fails if it was reset before.
                     let _ = self.quic.send_stream(id).reset(error_code);
                     writers.extend(self.writers.remove(&id));

@@ -124,7 +124,7 @@ impl SendStream {
     /// Whether the client wants no more data.
     pub fn is_stopped(&self) -> bool {
         let mut state = self.state.borrow_mut();
-        state.closed.is_some() || state.quic.send_stream(self.id).stopped() != Ok(None)
+        state.closed.is_some() || (state.has_stops && state.quic.send_stream(self.id).stopped() != Ok(None))
     }
 
     pub fn poll_stopped(&self, cx: &Context<'_>) -> Poll<Aborted> {

@@ -24,6 +24,7 @@ use super::service::Service;
 use super::stream::ClientStream;
 use crate::http2::Request;
 use crate::net::drain::DrainWatch;
+use crate::proxy::exchange::in_place::pin_in_place;
 use crate::proxy::exchange::worker_state::WorkerState;
 
 /// Flow-control window of a connection. It is larger than that of a stream, so that one slow upload does not block
@@ -56,7 +57,7 @@ impl<S: Service + 'static> StreamHandler for Requests<S> {
         let open = OpenStream::enter(&self.0);
         let connection = self.0.clone();
         // Boxed, because the runtime moves the future several times and it is several kilobytes.
-        let mut serving = Some(Box::pin(stream::serve(open, request)));
+        let mut serving = Some(pin_in_place(|| stream::serve(open, request)));
         tokio::task::spawn_local(poll_fn(move |cx| match (connection.activity.abuse(), &mut serving) {
             (None, Some(stream)) => stream.as_mut().poll(cx),
             (Some(abuse), stream) => {

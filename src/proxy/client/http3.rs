@@ -21,6 +21,7 @@ use super::service::Service;
 use crate::http3::{Connection, End, ErrorCode, IncomingRequest, Violation};
 use crate::net::drain::DrainWatch;
 use crate::net::quic::{self, TransportLimits};
+use crate::proxy::exchange::in_place::pin_in_place;
 use crate::proxy::exchange::worker_state::WorkerState;
 use crate::settings::Settings;
 
@@ -109,7 +110,7 @@ fn spawn_stream<S: Service + 'static>(
     header_timeout: Duration,
 ) {
     // Boxed, because the runtime moves the future several times and it is several kilobytes.
-    let mut serving = Some(Box::pin(serve_stream(connection.clone(), request, header_timeout)));
+    let mut serving = Some(pin_in_place(|| serve_stream(connection.clone(), request, header_timeout)));
     let connection = connection.clone();
     tokio::task::spawn_local(poll_fn(move |cx| {
         let reason = match connection.activity.abuse() {

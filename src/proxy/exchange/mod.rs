@@ -6,6 +6,7 @@ pub mod chunked;
 pub mod field_line;
 pub mod guards;
 pub mod headers;
+pub mod in_place;
 pub mod interim;
 pub mod journal;
 pub mod limiter;

@@ -28,18 +28,18 @@ pub async fn forward_by(
     connection: &ClientConnection,
     backend: SelectedBackend<'_>,
     client_fields: &ClientFields,
-    request: Request<RequestBody>,
+    request: &mut Request<RequestBody>,
     retries: Retries,
     interim: Option<&Interim>,
 ) -> (ExchangeGuard, Outcome) {
     let attempts = async {
-        let (head, mut body) = request.into_parts();
+        let (head, mut body) = std::mem::take(request).into_parts();
         let is_small =
             body.is_end_stream() || body.size_hint().exact().is_some_and(|size| size <= MAX_BUFFERED);
-        let attempt = |head, body| {
-            let request = Request::from_parts(head, body);
+        let attempt = async |head, body| {
+            let request = &mut Request::from_parts(head, body);
             let attempt = Box::pin(forward(connection, backend, client_fields, request, retries, interim));
-            within(rules.backend_timeout, connection, attempt)
+            within(rules.backend_timeout, connection, attempt).await
         };
         for _ in 0..if is_small { rules.retries } else { 0 } {
             let (sent, copy) = body.copied();

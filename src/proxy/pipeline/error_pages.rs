@@ -96,7 +96,7 @@ impl ErrorPage {
         let backend = SelectedBackend { cluster: &cluster, policy: &policy, preference: None, stats: None };
         let retries = context.settings.retries;
         let (guard, page) =
-            forward::forward(connection, backend, &self.client_fields, request, retries, None).await;
+            forward::forward(connection, backend, &self.client_fields, &mut request, retries, None).await;
         match page {
             Ok(mut page) => {
                 context.record.guard = Some(guard);

@@ -24,14 +24,14 @@ pub async fn forward(
     connection: &ClientConnection,
     backend: SelectedBackend<'_>,
     client_fields: &ClientFields,
-    request: Request<RequestBody>,
+    request: &mut Request<RequestBody>,
     retries: Retries,
     interim: Option<&Interim>,
 ) -> (ExchangeGuard, Result<Response<ResponseBody<RequestBody>>, UpstreamError>) {
     let pipeline = &connection.pipeline;
     let guard = pipeline.worker.exchanges.register(connection.policy_peer());
     if let Some(tunnel) = &connection.tunnel {
-        waypoint::prepare_guard(&guard, tunnel, &request, client_fields);
+        waypoint::prepare_guard(&guard, tunnel, request, client_fields);
     }
     let forwarded = {
         let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);

@@ -109,11 +109,11 @@ impl ClientConnection {
         head::check(request, &settings.settings)?;
         let forwarded = client_address::forwarded(self, request.headers(), settings);
         let client = client_address::identify(self, forwarded.as_ref(), settings, record)?;
-        blocked::check(request.headers(), settings.blocked_fields.as_ref())?;
         let authority = target::authority(request)?;
         let host = target::host(authority.as_ref(), self.sni())?;
         record.set_host(host.as_deref().unwrap_or_default());
         context.allows_hsts = host.as_deref().map(redirects::allows_hsts);
+        blocked::check(request.headers(), settings.blocked_fields.as_ref())?;
         let mut path = CanonicalPath::normalize(request)?;
         local::limit_forwards(request)?;
 
@@ -231,11 +231,11 @@ impl ClientConnection {
     /// Runs all phases except those for responses.
     async fn answer(
         &self,
-        mut request: Request<RequestBody>,
+        request: &mut Request<RequestBody>,
         context: &mut RequestContext,
         interim: Option<&Interim>,
     ) -> Response<ResponseBody<RequestBody>> {
-        let admitted = self.admit(&mut request, context).await;
+        let admitted = self.admit(request, context).await;
         if let Some(page) = &mut context.error_page {
             page.keep_header(request.headers());
         }
@@ -295,9 +295,13 @@ impl ClientConnection {
 impl Service for ClientConnection {
     type Body = RecordedBody;
 
-    async fn call(&self, request: Request<RequestBody>, interim: Option<&Interim>) -> Response<RecordedBody> {
+    async fn call(
+        &self,
+        mut request: Request<RequestBody>,
+        interim: Option<&Interim>,
+    ) -> Response<RecordedBody> {
         let mut context = RequestContext::new(self, &request);
-        let mut response = self.answer(request, &mut context, interim).await;
+        let mut response = self.answer(&mut request, &mut context, interim).await;
         if let Some(page) = context.error_page.take()
             && page.replaces(response.status(), context.is_from_backend)
         {

@@ -77,7 +77,7 @@ impl SideServer {
         peer: Peer,
         retries: Retries,
         client_fields: &ClientFields,
-        request: Request<RequestBody>,
+        mut request: Request<RequestBody>,
     ) -> Result<Response<ResponseBody<RequestBody>>, UpstreamError> {
         let guard = pipeline.worker.exchanges.register(peer);
         let admit = |endpoint: &Endpoint| {
@@ -93,6 +93,6 @@ impl SideServer {
         };
         let backend =
             SelectedBackend { cluster: &self.cluster, policy: &self.policy, preference: None, stats: None };
-        pipeline.upstream.forward(backend, retries, &admit, client_fields, request, None).await
+        pipeline.upstream.forward(backend, retries, &admit, client_fields, &mut request, None).await
     }
 }

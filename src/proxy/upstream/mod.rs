@@ -47,6 +47,7 @@ use self::stream::Stream;
 use self::timer::Timeouts;
 use self::upload_body::UploadBody;
 use super::exchange::headers::client_fields::ClientFields;
+use super::exchange::in_place::pin_in_place;
 use super::exchange::interim::Interim;
 use crate::names::canonical_host;
 use crate::net::deadlines::Deadlines;
@@ -122,7 +123,7 @@ impl Upstream {
         self.http2.set_idle_timeout(limits.idle_timeout);
     }
 
-    /// Sends `request` to an endpoint of `backend` and waits for the response head. `admit` is called for each
+    /// Takes `request`, sends it to an endpoint of `backend` and waits for the response head. `admit` is called for each
     /// endpoint before anything is sent to it.
     ///
     /// Hop-by-hop fields must be removed before, except `Upgrade` in an upgrade request; a 101 then has the body
@@ -134,10 +135,11 @@ impl Upstream {
         retries: Retries,
         admit: &Admit<'_>,
         client_fields: &ClientFields,
-        request: Request<B>,
+        request: &mut Request<B>,
         interim: Option<&Interim>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let (parts, mut body) = request.into_parts();
+        // Passed by reference, because each `async fn` on the way would store a value twice.
+        let (parts, mut body) = mem::take(request).into_parts();
         if parts.method == Method::CONNECT {
             return Err(FailureReason::Method.into());
         }
@@ -215,7 +217,7 @@ impl Upstream {
                 self.send_http1(key, choice, policy, head, body, fresh).await
             }
             // Boxed, as is connecting, to keep the future of the common case small.
-            PoolProtocol::Http2 => Box::pin(self.send_http2(key, choice, policy, head, body)).await,
+            PoolProtocol::Http2 => pin_in_place(|| self.send_http2(key, choice, policy, head, body)).await,
         };
         match sent {
             Ok(response) => Ok(response),

@@ -152,8 +152,15 @@ impl Upstream {
         request: Request<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
         let backend = SelectedBackend { cluster, policy, preference: None, stats: None };
-        self.forward(backend, retries, &|_| Ok(Transport::default()), &ClientFields::default(), request, None)
-            .await
+        self.forward(
+            backend,
+            retries,
+            &|_| Ok(Transport::default()),
+            &ClientFields::default(),
+            &mut request,
+            None,
+        )
+        .await
     }
 }
 

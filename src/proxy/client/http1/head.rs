@@ -2,11 +2,12 @@
 //! to prevent request smuggling.
 
 use bytes::{Bytes, BytesMut};
-use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TRANSFER_ENCODING, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TE, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
 use httparse::Status;
 use memchr::memchr;
 
+use crate::proxy::exchange::headers::takes_trailers;
 use crate::proxy::exchange::original_target::OriginalTarget;
 
 /// Upper bound for `client-max-header-count`.
@@ -28,6 +29,7 @@ pub struct Head {
     pub expect_continue: bool,
     /// The client requests a protocol upgrade.
     pub upgrade: bool,
+    pub takes_trailers: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,6 +230,7 @@ struct SeenFields {
     connection: bool,
     expect: bool,
     upgrade: bool,
+    te: bool,
 }
 
 impl SeenFields {
@@ -238,6 +241,7 @@ impl SeenFields {
             CONNECTION => self.connection = true,
             EXPECT => self.expect = true,
             UPGRADE => self.upgrade = true,
+            TE => self.te = true,
             _ => {}
         }
     }
@@ -265,6 +269,7 @@ fn finish(
     let keep_alive = !close && (http11 || keep);
     let original_target = None;
     Ok(Head {
+        takes_trailers: seen.te && takes_trailers(&headers),
         method,
         target,
         original_target,

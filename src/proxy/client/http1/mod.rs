@@ -26,7 +26,7 @@ use super::service::{ClientLimits, DownloadBody, Service};
 use super::stream::ClientStream;
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::drain::DrainWatch;
-use crate::proxy::exchange::headers::takes_trailers;
+use crate::proxy::exchange::in_place::pin_in_place;
 
 /// Maximum size, in bytes, of an unread request body that is discarded to keep the connection open.
 const DISCARD: usize = 256 * 1024;
@@ -66,7 +66,7 @@ pub async fn serve(
         first = false;
         drain.connection.set_busy();
         // Boxed, so that an idle connection does not keep the memory of a request.
-        match Box::pin(exchange(&connection, head, service, &limits, deadlines, &drain)).await {
+        match pin_in_place(|| exchange(&connection, head, service, &limits, deadlines, &drain)).await {
             Next::Request => {}
             Next::Linger => {
                 linger(&connection, deadlines).await;
@@ -159,7 +159,7 @@ async fn exchange<S: Service>(
     let keep_alive = head.keep_alive && !limits.keep_alive.is_zero() && head.method != http::Method::CONNECT;
     // The client may have sent the next request already.
     let client_keep_alive = head.keep_alive;
-    let trailers = takes_trailers(&head.headers);
+    let trailers = head.takes_trailers;
     let mut info = RequestInfo { method: head.method.clone(), version: head.version, keep_alive, trailers };
     let upgrade = head.upgrade;
 
@@ -168,13 +168,13 @@ async fn exchange<S: Service>(
         let call = pin!(service.call(request(connection, head), None));
         response_of(connection, call).await
     };
-    let Some(response) = response else { return Next::Abort };
+    let Some(mut response) = response else { return Next::Abort };
     // An unread body must not be parsed as the next request.
     let whole = connection.is_body_read() || discard_later(connection);
     info.keep_alive &= whole && !drain.is_ending();
-    let (parts, mut body) = response.into_parts();
-    let tunnel = if upgrade { body.take_tunnel() } else { None };
-    let responded = respond(connection, &info, (parts, body), deadlines, limits.body_timeout).await;
+    let tunnel = if upgrade { response.body_mut().take_tunnel() } else { None };
+    let responded = respond(connection, &info, &mut response, deadlines, limits.body_timeout).await;
+    drop(response);
     connection.invalidate_body();
     match responded {
         Err(_) => Next::Abort,
@@ -243,7 +243,7 @@ async fn discard(connection: &Rc<Http1Connection>) -> bool {
 
 async fn refuse(
     connection: &Rc<Http1Connection>,
-    response: Response<impl DownloadBody>,
+    mut response: Response<impl DownloadBody>,
     limits: &ClientLimits,
     deadlines: &Deadlines,
 ) {
@@ -254,7 +254,7 @@ async fn refuse(
         trailers: false,
     };
     // The connection closes either way.
-    let _ = respond(connection, &info, response.into_parts(), deadlines, limits.body_timeout).await;
+    let _ = respond(connection, &info, &mut response, deadlines, limits.body_timeout).await;
 }
 
 /// Waits for a client that is still sending. If the gateway closed the connection at once, the kernel would reset it

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING, UPGRADE};
-use http::response::Parts;
-use http::{HeaderValue, Method, StatusCode, Version};
+use http::{HeaderValue, Method, Response, StatusCode, Version};
 use http_body::Frame;
 
 use super::connection::Http1Connection;
@@ -51,13 +50,13 @@ enum Framing {
 pub(super) async fn respond(
     connection: &Http1Connection,
     request: &RequestInfo,
-    (parts, body): (Parts, impl DownloadBody),
+    response: &mut Response<impl DownloadBody>,
     deadlines: &Deadlines,
     pause_limit: Duration,
 ) -> Result<bool, Incomplete> {
-    let framing = framing(request, parts.status, &body);
+    let framing = framing(request, response.status(), response.body());
     let client = ResponseWriter { connection, deadlines, pause_limit };
-    let sent = send(&client, request, framing, (parts, body)).await;
+    let sent = send(&client, request, framing, response).await;
     // The client would take a regular close for the end of the body.
     if sent.is_err() && framing == Framing::Close {
         connection.reset();
@@ -69,22 +68,23 @@ async fn send(
     client: &ResponseWriter<'_>,
     request: &RequestInfo,
     framing: Framing,
-    (mut parts, mut body): (Parts, impl DownloadBody),
+    response: &mut Response<impl DownloadBody>,
 ) -> Result<bool, Incomplete> {
     let keep_alive = request.keep_alive && framing != Framing::Close;
-    set_connection(&mut parts, request.version, keep_alive);
-    let mut head = head(&parts, framing, request.method == Method::HEAD);
+    set_connection(response, request.version, keep_alive);
+    let mut head = head(response, framing, request.method == Method::HEAD);
+    let body = response.body_mut();
 
     if framing != Framing::None {
         let mut ended = false;
         loop {
-            let frame = match next_frame_now(&mut body).await {
+            let frame = match next_frame_now(body).await {
                 Some(frame) => frame,
                 // No data yet: send what is buffered before waiting.
                 None => {
-                    client.write(&mut body, &mut head, &Bytes::new()).await?;
-                    client.flush(&mut body).await?;
-                    client.next_frame(&mut body).await?
+                    client.write(body, &mut head, &Bytes::new()).await?;
+                    client.flush(body).await?;
+                    client.next_frame(body).await?
                 }
             };
             let Some(frame) = frame.transpose()? else { break };
@@ -93,10 +93,10 @@ async fn send(
                 Ok(data) if framing == Framing::Chunked => {
                     // Writing to a `Vec` cannot fail.
                     let _ = write!(head, "{:x}\r\n", data.len());
-                    client.write(&mut body, &mut head, &data).await?;
+                    client.write(body, &mut head, &data).await?;
                     head.extend_from_slice(b"\r\n");
                 }
-                Ok(data) => client.write(&mut body, &mut head, &data).await?,
+                Ok(data) => client.write(body, &mut head, &data).await?,
                 Err(frame) if framing == Framing::Chunked && request.trailers => {
                     head.extend_from_slice(b"0\r\n");
                     for (name, value) in frame.trailers_ref().into_iter().flatten() {
@@ -113,8 +113,8 @@ async fn send(
             head.extend_from_slice(b"0\r\n\r\n");
         }
     }
-    client.write(&mut body, &mut head, &Bytes::new()).await?;
-    client.flush(&mut body).await?;
+    client.write(body, &mut head, &Bytes::new()).await?;
+    client.flush(body).await?;
     Ok(keep_alive)
 }
 
@@ -131,29 +131,30 @@ fn framing(request: &RequestInfo, status: StatusCode, body: &impl DownloadBody) 
     }
 }
 
-fn set_connection(parts: &mut Parts, version: Version, keep_alive: bool) {
+fn set_connection<B>(response: &mut Response<B>, version: Version, keep_alive: bool) {
     // A sender of Upgrade must list it in Connection (RFC 9110, section 7.8).
-    let upgrades = parts.status == StatusCode::UPGRADE_REQUIRED && parts.headers.contains_key(UPGRADE);
+    let upgrades =
+        response.status() == StatusCode::UPGRADE_REQUIRED && response.headers().contains_key(UPGRADE);
     let options = match (upgrades, keep_alive) {
-        _ if parts.status == StatusCode::SWITCHING_PROTOCOLS => "upgrade",
+        _ if response.status() == StatusCode::SWITCHING_PROTOCOLS => "upgrade",
         (true, true) => "upgrade",
         (true, false) => "upgrade, close",
         (false, false) => "close",
         (false, true) if version == Version::HTTP_10 => "keep-alive",
         (false, true) => return,
     };
-    parts.headers.insert(CONNECTION, HeaderValue::from_static(options));
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static(options));
 }
 
-fn head(parts: &Parts, framing: Framing, is_head: bool) -> Vec<u8> {
+fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     out.extend_from_slice(b"HTTP/1.1 ");
-    out.extend_from_slice(parts.status.as_str().as_bytes());
+    out.extend_from_slice(response.status().as_str().as_bytes());
     out.push(b' ');
-    out.extend_from_slice(parts.status.canonical_reason().unwrap_or("").as_bytes());
+    out.extend_from_slice(response.status().canonical_reason().unwrap_or("").as_bytes());
     out.extend_from_slice(b"\r\n");
     let mut has_date = false;
-    for (name, value) in &parts.headers {
+    for (name, value) in response.headers() {
         has_date |= name == DATE;
         // HEAD responses may have the Content-Length of the GET response.
         if name != TRANSFER_ENCODING && (is_head || name != CONTENT_LENGTH) {
@@ -250,9 +251,9 @@ mod tests {
             if upgrade {
                 response = response.header(UPGRADE, "TLS/1.3");
             }
-            let (mut parts, ()) = response.body(()).unwrap().into_parts();
-            set_connection(&mut parts, version, keep_alive);
-            parts.headers.get(CONNECTION).map(|options| options.to_str().unwrap().to_owned())
+            let mut response = response.body(()).unwrap();
+            set_connection(&mut response, version, keep_alive);
+            response.headers().get(CONNECTION).map(|options| options.to_str().unwrap().to_owned())
         };
         for (status, upgrade, version, keep_alive, expected) in [
             (200, false, Version::HTTP_11, true, None),

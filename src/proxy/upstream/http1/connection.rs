@@ -80,7 +80,9 @@ impl UpstreamConnection {
 
     /// Returns 0 at the end of the stream.
     pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        if self.input.capacity() - self.input.len() < self.read_size / 4 {
+        // The start of the buffer is the part that is still in the CPU cache.
+        let is_rewound = self.input.is_empty() && self.input.try_reclaim(self.read_size);
+        if !is_rewound && self.input.capacity() - self.input.len() < self.read_size / 4 {
             self.input.reserve(self.read_size);
         }
         let room = self.input.capacity() - self.input.len();

@@ -210,7 +210,7 @@ async fn forwards_interim_responses() {
             (|_: &Endpoint| Ok(Transport::default()), ClientFields::default(), Interim::default());
         let request = request(Method::GET, "");
         let answer =
-            upstream.forward(backend, retries, &admit, &client_fields, request, Some(&interim)).await;
+            upstream.forward(backend, retries, &admit, &client_fields, &mut request, Some(&interim)).await;
         assert_eq!(answer.unwrap().status(), StatusCode::OK);
         let (hints, processing) = (interim.take().unwrap(), interim.take().unwrap());
         assert_eq!((hints.status().as_u16(), processing.status().as_u16()), (103, 102));
