@@ -15,6 +15,7 @@ use crate::proxy::exchange::password_cache::PasswordCache;
 use crate::proxy::worker::{self, Command, ListenerKind, WorkerListener, WorkerParts};
 use crate::snapshot::shared::Shared;
 use crate::telemetry::access_log::AccessLogs;
+use crate::telemetry::route_stats;
 use crate::telemetry::untrusted_peers::UntrustedPeers;
 use crate::telemetry::worker_stats::WorkerStats;
 use crate::tls::client::{ClientTls, MeshTls};
@@ -94,6 +95,7 @@ impl Workers {
             let ended = Ended(name.clone(), self.end.clone());
             let thread = thread::Builder::new().name(name).spawn(move || {
                 let ended = ended;
+                route_stats::set_worker(index);
                 if let Err(error) = worker::run(parts) {
                     tracing::error!(%error, worker = ended.0, "worker failed");
                 }

@@ -70,7 +70,7 @@ impl History {
         workers: &[Arc<WorkerStats>],
         now: i64,
     ) {
-        let unrouted = Totals::of(workers.iter().filter_map(|worker| worker.unrouted.counters()));
+        let unrouted = Totals::of(workers.iter().flat_map(|worker| worker.unrouted.counters()));
         let mut requests = self.unrouted.advance(unrouted);
         for host in hosts {
             let totals = Totals::of(host.counters());

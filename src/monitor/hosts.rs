@@ -184,7 +184,7 @@ impl ServedRoute {
     /// Whether both come from the same object and get the same requests.
     pub fn has_place_of(&self, other: &Self) -> bool {
         (&self.route.path, self.path_match, self.share) == (&other.route.path, other.path_match, other.share)
-            && self.route.ingress == other.route.ingress
+            && (self.kind, &self.route.ingress) == (other.kind, &other.route.ingress)
             && self.conditions() == other.conditions()
     }
 
@@ -207,7 +207,7 @@ impl ServedRoute {
 
 /// The listeners and backends of a rule may share their counters.
 fn distinct_counters<'a>(routes: impl Iterator<Item = &'a Arc<Route>>) -> Vec<&'a Counters> {
-    let mut all: Vec<_> = routes.filter_map(|route| route.stats.counters()).collect();
+    let mut all: Vec<_> = routes.flat_map(|route| route.stats.counters()).collect();
     all.sort_by_key(|counters| std::ptr::from_ref(*counters));
     all.dedup_by(|a, b| std::ptr::eq(*a, *b));
     all

@@ -83,10 +83,10 @@ settings! {
     /// precedence.
     configmap: Option<ObjectName> = None,
         Restart("the watch scope is fixed when a source starts"), None, "ingress/portcullis";
-    /// ConfigMap (namespace/name) with TCP services, see [layer4.md](layer4.md#tcp-and-udp-services).
+    /// ConfigMap (namespace/name) with TCP services, see `docs/layer4.md`.
     tcp_services_configmap: Option<ObjectName> = None,
         Restart("the watch scope is fixed when a source starts"), None, "ingress/tcp-services";
-    /// ConfigMap (namespace/name) with UDP services, see [layer4.md](layer4.md#tcp-and-udp-services).
+    /// ConfigMap (namespace/name) with UDP services, see `docs/layer4.md`.
     udp_services_configmap: Option<ObjectName> = None,
         Restart("the watch scope is fixed when a source starts"), None, "ingress/udp-services";
     /// IngressClass whose Ingresses are served.
@@ -156,7 +156,12 @@ settings! {
     /// PEM file with the private key for `validating-webhook-certificate`.
     validating_webhook_key: Option<PathBuf> = None,
         Restart("the webhook certificate is selected at startup"), None, "/usr/local/certificates/key";
-    /// Host names that are allowed in requests to the admin port, in addition to IP addresses and `localhost`.
+    /// Metrics of requests that are omitted, with or without the prefix `nginx_ingress_controller_`. Each
+    /// histogram takes about 3 KB for each route with traffic.
+    exclude_socket_metrics: Vec<String> = Vec::new(),
+        Dynamic, None, "request_size, response_size";
+
+/// Host names that are allowed in requests to the admin port, in addition to IP addresses and `localhost`.
     admin_hosts: Vec<String> = Vec::new(),
         Dynamic, None, "portcullis-admin.ingress.svc";
     /// Expects a PROXY protocol header on every connection to the HTTP and HTTPS ports.

@@ -1,6 +1,7 @@
 //! Request counters of one route. They are part of the route: its metric series disappear with it, and the request path
 //! needs no lookup.
 
+use std::cell::Cell;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,9 +16,38 @@ const SLOTS: usize = 24;
 const METHODS: [Method; 7] =
     [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE, Method::OPTIONS];
 
+/// Requests with one method and status after which a route counts as busy.
+const BUSY: u64 = 1 << 16;
+/// Workers beyond this number share counters.
+const SHARDS: usize = 64;
+
+thread_local! {
+    static WORKER: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Selects the counters that this thread updates on busy routes.
+pub fn set_worker(index: usize) {
+    WORKER.set(index % SHARDS);
+}
+
 /// Counters of one route, updated by all workers without a lock. Allocated at the first request.
 #[derive(Debug, Default)]
-pub struct RouteStats(OnceLock<Box<Counters>>);
+pub struct RouteStats(OnceLock<Box<Shards>>);
+
+/// Cores that write to the same cache lines slow each other down, but a set of counters takes 1 KiB. So only busy
+/// routes have a set for each worker.
+#[derive(Debug, Default)]
+struct Shards {
+    first: Counters,
+    others: OnceLock<Box<[OnceLock<Box<Counters>>]>>,
+}
+
+impl Shards {
+    fn of_this_worker(&self) -> &Counters {
+        let own = WORKER.get().checked_sub(1).and_then(|index| self.others.get()?.get(index));
+        own.map_or(&self.first, |own| own.get_or_init(Box::default))
+    }
+}
 
 #[derive(Debug)]
 pub struct Counters {
@@ -55,8 +85,11 @@ pub struct Observation<'a> {
 
 impl RouteStats {
     pub fn observe(&self, request: &Observation<'_>) {
-        let counters = self.0.get_or_init(Box::default);
-        counters.count(request.method, request.status);
+        let shards = self.0.get_or_init(Box::default);
+        let counters = shards.of_this_worker();
+        if counters.count(request.method, request.status) == BUSY {
+            shards.others.get_or_init(|| (1..SHARDS).map(|_| OnceLock::new()).collect());
+        }
         counters.request_duration.observe(micros(request.duration));
         if let Some(upstream) = request.upstream {
             counters.response_duration.observe(micros(upstream));
@@ -66,12 +99,15 @@ impl RouteStats {
     }
 
     pub fn observe_connect(&self, duration: Duration) {
-        self.0.get_or_init(Box::default).connect_duration.observe(micros(duration));
+        self.0.get_or_init(Box::default).of_this_worker().connect_duration.observe(micros(duration));
     }
 
-    /// `None` before the first request.
-    pub fn counters(&self) -> Option<&Counters> {
-        self.0.get().map(|counters| &**counters)
+    /// The sets of counters to add up; none before the first request.
+    pub fn counters(&self) -> impl Iterator<Item = &Counters> {
+        self.0.get().into_iter().flat_map(|shards| {
+            let others = shards.others.get().into_iter().flatten().filter_map(OnceLock::get);
+            others.map(|counters| &**counters).chain([&shards.first])
+        })
     }
 }
 
@@ -128,7 +164,8 @@ impl Counters {
         classes
     }
 
-    fn count(&self, method: &Method, status: StatusCode) {
+    /// Returns the previous count.
+    fn count(&self, method: &Method, status: StatusCode) -> u64 {
         let method = METHODS.iter().position(|known| known == method).unwrap_or(METHODS.len());
         let key = ((method as u64) << 16 | u64::from(status.as_u16())) + 1;
         for slot in &self.requests {
@@ -140,14 +177,11 @@ impl Counters {
                 taken => taken,
             };
             if seen == key {
-                slot.count.fetch_add(1, Ordering::Relaxed);
-                return;
+                return slot.count.fetch_add(1, Ordering::Relaxed);
             }
         }
         let class = usize::from(status.as_u16() / 100).saturating_sub(1);
-        if let Some(count) = self.other.get(class) {
-            count.fetch_add(1, Ordering::Relaxed);
-        }
+        self.other.get(class).map_or(0, |count| count.fetch_add(1, Ordering::Relaxed))
     }
 }
 
@@ -181,19 +215,33 @@ mod tests {
     #[test]
     fn requests_are_counted_by_method_and_status() {
         let stats = RouteStats::default();
-        assert!(stats.counters().is_none());
+        assert!(stats.counters().next().is_none());
         observe(&stats, &Method::GET, 200);
         observe(&stats, &Method::GET, 200);
         observe(&stats, &Method::from_bytes(b"PROPFIND").unwrap(), 207);
-        let requests: Vec<_> = stats.counters().unwrap().requests().collect();
+        let requests: Vec<_> = stats.counters().flat_map(Counters::requests).collect();
         assert_eq!(requests, [("GET", "200".into(), 2), ("OTHER", "207".into(), 1)]);
+    }
+
+    #[test]
+    fn only_busy_routes_have_counters_for_each_worker() {
+        let stats = RouteStats::default();
+        let counts_after = |requests| {
+            for worker in 0..3 {
+                set_worker(worker);
+                (0..requests).for_each(|_| observe(&stats, &Method::GET, 200));
+            }
+            stats.counters().map(|counters| counters.by_class()[1]).collect::<Vec<_>>()
+        };
+        assert_eq!(counts_after(10), [30]);
+        assert_eq!(counts_after(BUSY), [BUSY, BUSY, BUSY + 30]);
     }
 
     #[test]
     fn clients_cannot_create_unlimited_series() {
         let stats = RouteStats::default();
         (200..300).for_each(|status| observe(&stats, &Method::GET, status));
-        let requests: Vec<_> = stats.counters().unwrap().requests().collect();
+        let requests: Vec<_> = stats.counters().flat_map(Counters::requests).collect();
         assert_eq!(requests.len(), SLOTS + 1);
         assert_eq!(requests.iter().map(|(_, _, count)| count).sum::<u64>(), 100);
         assert_eq!(requests.last().unwrap(), &("OTHER", "2xx".into(), 100 - SLOTS as u64));

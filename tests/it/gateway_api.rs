@@ -205,6 +205,19 @@ fn an_annotation_moves_a_host_and_back_on_open_connections() {
 }
 
 #[test]
+fn explain_tells_an_ingress_from_a_route_of_the_same_name() {
+    let backend = Backend::echo();
+    let ingress = Ingress::new("site", "a.example").path("Prefix", "/", "web");
+    let spec = format!("hostnames: [a.example], parentRefs: [{{name: edge}}], rules: [{{{TO_WEB}}}]");
+    let gateway = setup(&backend)
+        .manifest(ingress.own_annotation("prefer-gateway-api", "true").yaml())
+        .manifest(object("HTTPRoute", "site", &spec))
+        .start();
+    let steps = gateway.admin("/api/v1/explain?url=http://a.example/");
+    assert!(steps.contains("HTTPRoute") && !steps.contains("Ingress"), "{steps}");
+}
+
+#[test]
 fn a_solver_takes_only_its_challenge_from_a_route_without_hostnames() {
     let (web, acme) = (backend("web"), backend("acme"));
     let path = "/.well-known/acme-challenge/token";

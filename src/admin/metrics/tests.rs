@@ -111,6 +111,17 @@ fn value(samples: &[Sample], name: &str, labels: &[(&str, &str)]) -> Option<f64>
 }
 
 #[test]
+fn metrics_of_routes_can_be_excluded() {
+    let names = |gateway| scrape(gateway).into_iter().map(|sample| sample.name).collect::<HashSet<_>>();
+    let mut gateway = Gateway::sample();
+    Arc::make_mut(&mut gateway.snapshot.settings).exclude_socket_metrics =
+        vec!["nginx_ingress_controller_requests".into(), "request_size".into()];
+    let missing = ["requests", "request_size_bucket", "request_size_sum", "request_size_count"];
+    let missing = missing.map(|name| format!("nginx_ingress_controller_{name}"));
+    assert_eq!(&names(Gateway::sample()) - &names(gateway), missing.into());
+}
+
+#[test]
 fn metrics_of_ingress_nginx_are_available() {
     let mut gateway = Gateway::sample();
     gateway.view.pod = Some(ObjectName::new("ingress", "portcullis-0"));

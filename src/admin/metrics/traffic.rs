@@ -81,21 +81,45 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
         let labels = canary.map(|canary| (canary, RouteLabels::of_canary(canary)));
         std::iter::once((route, RouteLabels::of(route))).chain(labels)
     });
-    for (route, labels) in routes {
-        if let Some(counters) = route.stats.counters() {
-            let same = traffic.entry(labels).or_default();
+    for (route, labels) in routes.filter(|(route, _)| route.stats.counters().next().is_some()) {
+        let same = traffic.entry(labels).or_default();
+        for counters in route.stats.counters() {
             if !same.iter().any(|known| std::ptr::eq(*known, counters)) {
                 same.push(counters);
             }
         }
     }
-    let unrouted: Vec<_> = workers.iter().filter_map(|worker| worker.unrouted.counters()).collect();
+    let unrouted: Vec<_> = workers.iter().flat_map(|worker| worker.unrouted.counters()).collect();
     if !unrouted.is_empty() {
         traffic.insert(RouteLabels::unrouted(), unrouted);
     }
 
+    let excluded = &snapshot.settings.exclude_socket_metrics;
+    let is_wanted = |family: &Family| {
+        let short = family.name.strip_prefix("nginx_ingress_controller_");
+        !excluded.iter().any(|name| name == family.name || Some(name.as_str()) == short)
+    };
+    if is_wanted(&family::REQUESTS) {
+        counts(out, &traffic);
+    }
+    if is_wanted(&family::CONNECT_DURATION) {
+        connect_durations(out, &traffic);
+    }
+    let all: [(&Family, f64, Pick); 5] = [
+        (&family::REQUEST_DURATION, MICROSECONDS, |c| &c.request_duration),
+        (&family::RESPONSE_DURATION, MICROSECONDS, |c| &c.response_duration),
+        (&family::HEADER_DURATION, MICROSECONDS, |c| &c.response_duration),
+        (&family::REQUEST_SIZE, BYTES, |c| &c.request_size),
+        (&family::RESPONSE_SIZE, BYTES, |c| &c.response_size),
+    ];
+    for (family, per, pick) in all.into_iter().filter(|(family, ..)| is_wanted(family)) {
+        histograms(out, family, &traffic, per, pick);
+    }
+}
+
+fn counts(out: &mut Exposition, traffic: &Traffic<'_>) {
     let mut family = out.family(&family::REQUESTS);
-    for (labels, counters) in &traffic {
+    for (labels, counters) in traffic {
         let mut counts: BTreeMap<_, u64> = BTreeMap::new();
         for (method, status, count) in counters.iter().flat_map(|counters| counters.requests()) {
             *counts.entry((method, status)).or_default() += count;
@@ -105,12 +129,6 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
             family.add(&[&status, method, path, namespace, ingress, service, canary, host], count);
         }
     }
-    histograms(out, &family::REQUEST_DURATION, &traffic, MICROSECONDS, |c| &c.request_duration);
-    histograms(out, &family::RESPONSE_DURATION, &traffic, MICROSECONDS, |c| &c.response_duration);
-    histograms(out, &family::HEADER_DURATION, &traffic, MICROSECONDS, |c| &c.response_duration);
-    connect_durations(out, &traffic);
-    histograms(out, &family::REQUEST_SIZE, &traffic, BYTES, |c| &c.request_size);
-    histograms(out, &family::RESPONSE_SIZE, &traffic, BYTES, |c| &c.response_size);
 }
 
 /// As in nginx, requests on a reused connection count with a time of 0.

@@ -88,7 +88,6 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
         Unsupported("", "put the intermediate certificates into `tls.crt`"),
     ),
     ("enable-topology-aware-routing", Switch, Unsupported("", "endpoints of all zones get requests")),
-    ("exclude-socket-metrics", Value, NotNeeded(METRICS)),
     (
         "health-check-path",
         Value,
