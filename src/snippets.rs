@@ -78,7 +78,7 @@ impl Snippet {
         variables: &[Box<str>],
         dispensable: fn(&str) -> bool,
     ) -> Result<Self, SnippetError> {
-        let directives = syntax::directives(text).ok_or(SnippetError::Malformed)?;
+        let directives = syntax::directives(text).ok_or_else(|| directives::syntax_error(text))?;
         directives::read(directives, context, variables, dispensable)
     }
 

@@ -98,7 +98,7 @@ fn staple_cells(certificate: &Certificate) -> [Cell; 7] {
 
 fn cells(certificate: &Certificate, now: OffsetDateTime) -> [Cell; 7] {
     let Certificate { names, secret, serial, algorithm, not_after, hosts, default, ocsp } = certificate;
-    let hosts = if hosts.is_empty() && *default { "(every other name)".into() } else { abbreviated(hosts) };
+    let hosts = if hosts.is_empty() && *default { "(all other names)".into() } else { abbreviated(hosts) };
     [
         abbreviated(names).into(),
         secret.as_deref().unwrap_or("(generated)").into(),
@@ -172,7 +172,7 @@ mod tests {
         let table = table(&answer, datetime!(2026-11-30 00:00 UTC), false);
         insta::assert_snapshot!(table, @r"
         NAMES                    SECRET       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
-        ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (every other name)
+        ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (all other names)
         a.example, b.example +1  shop/tls     0123456789ab…  RSA          2026-12-03 (3d)       good          a.example
         old.example              (generated)                              2026-11-01 (expired)                \u{1b}[2J
                                  (generated)

@@ -30,7 +30,7 @@ impl StatusArgs {
 }
 
 fn report(status: &Value, colors: bool) -> String {
-    let mut facts = Table::new(["WHAT", "IS"]);
+    let mut facts = Table::new(["ITEM", "VALUE"]);
     for (what, is) in facts_of(status) {
         facts.add([what.into(), is]);
     }
@@ -224,7 +224,7 @@ mod tests {
                 "handshakes_full": 2, "handshakes_resumed": 3, "handshakes_failed": 4 }],
         });
         insta::assert_snapshot!(report(&status, false), @r"
-        WHAT          IS
+        ITEM          VALUE
         ready         no: draining
         version       0.1.0
         generation    7

@@ -329,3 +329,12 @@ fn is_url(text: &str) -> bool {
 pub(super) fn is_redirect(status: StatusCode) -> bool {
     matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308)
 }
+
+/// Lua blocks have their own syntax, so their directive is the more useful cause.
+pub(super) fn syntax_error(text: &str) -> SnippetError {
+    let mut words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    match words.find(|word| word.ends_with("_by_lua_block")) {
+        Some(name) => SnippetError::Directive { name: name.into(), instead: instead_of(name) },
+        None => SnippetError::Malformed,
+    }
+}

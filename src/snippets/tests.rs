@@ -179,3 +179,9 @@ proptest! {
         let _ = Snippet::parse(&text, Context::Server, &[], |_| true);
     }
 }
+
+#[test]
+fn a_lua_block_is_reported_by_its_directive() {
+    let error = read("access_by_lua_block { ngx.exit(403) }").unwrap_err().to_string();
+    assert!(error.contains("access_by_lua_block") && error.contains("no code is run"), "{error}");
+}

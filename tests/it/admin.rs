@@ -79,7 +79,7 @@ fn prints_certificates_as_table_and_json() {
     assert_eq!(rows.len(), 2, "{table}");
     assert!(rows[0].starts_with("NAMES"), "{table}");
     assert!(rows[1].starts_with("ingress.local  (generated)"), "{table}");
-    assert!(rows[1].contains("(364d)  no_responder  (every other name)"), "{table}");
+    assert!(rows[1].contains("(364d)  no_responder  (all other names)"), "{table}");
     assert!(!table.contains('\x1b'), "no colors without a terminal");
 
     let json: Value = serde_json::from_str(&answer(&["certs", "--admin", &admin, "--output=json"])).unwrap();

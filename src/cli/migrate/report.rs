@@ -150,11 +150,12 @@ fn code(text: &str) -> String {
     format!("{fence}{gap}{text}{gap}{fence}")
 }
 
-/// Escapes Markdown except code in backquotes.
+/// Escapes Markdown except backquotes, and underscores in words, which cannot open emphasis.
 fn escaped(text: &str) -> String {
     let mut out = String::new();
     for char in text.chars() {
-        if matches!(char, '\\' | '*' | '_' | '[' | ']' | '<' | '>' | '#' | '|') {
+        let is_in_word = char == '_' && out.ends_with(char::is_alphanumeric);
+        if !is_in_word && matches!(char, '\\' | '*' | '_' | '[' | ']' | '<' | '>' | '#' | '|') {
             out.push('\\');
         }
         out.push(if char.is_control() { ' ' } else { char });

@@ -83,7 +83,7 @@ pub(super) fn backend(store: &Store, route: &Route) -> Result<Value, String> {
         RouteAction::Forward(key) if key.service.namespace == ingress.namespace => key,
         RouteAction::Refuse(cause) => {
             return Err(format!(
-                "{cause} of Ingress {ingress} is invalid or refers to a missing object: run without --to for details"
+                "{cause} of Ingress {ingress} is invalid, is unsupported or refers to a missing object: run without --to for details"
             ));
         }
         _ => return Err(format!("path {path} of Ingress {ingress} needs a Service in the same namespace")),

@@ -55,7 +55,7 @@ impl Feed {
         match error {
             // There can be many of these watches.
             _ if self.decoder.is_polled => tracing::debug!(what = %self.target.name, "{message}"),
-            ApiError::Refused { code: 400 | 403 | 404, .. } | ApiError::Absent => {
+            ApiError::Refused { code: 400 | 401 | 403 | 404, .. } | ApiError::Absent => {
                 tracing::warn!(what = %self.target.name, "{message}");
             }
             // Usually a restart of the API server.
