@@ -120,7 +120,7 @@ pub struct RouteDetails<'a> {
     route: RouteJson<'a>,
     path_type: &'static str,
     conditions: Vec<String>,
-    /// Ready ones last.
+    /// Ready endpoints come last.
     addresses: Vec<Address>,
 }
 

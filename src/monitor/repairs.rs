@@ -147,7 +147,8 @@ impl Repairs<'_> {
     }
 
     fn find_in_manifests(self, text: &str) -> String {
-        let folders = self.0.snapshot.settings.manifests.iter();
+        let folders =
+            self.0.snapshot.settings.manifests.iter().filter_map(|folder| std::path::absolute(folder).ok());
         let folders: Vec<_> = folders.map(|folder| quote(&folder.to_string_lossy()).into_owned()).collect();
         format!("grep -RnF -e {} {}", quote(text), folders.join(" "))
     }

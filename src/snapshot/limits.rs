@@ -38,7 +38,7 @@ pub struct DownloadRate {
 }
 
 impl DownloadRate {
-    /// From numbers of KiB; `None` if the first is 0.
+    /// Both arguments are in KiB. `None` if the rate is 0.
     pub fn new(per_second: u32, after: u32) -> Option<Self> {
         let bytes = |number: u32| u64::from(number) * 1024;
         Some(Self { per_second: NonZeroU64::new(bytes(per_second))?, after: bytes(after) })

@@ -15,7 +15,7 @@ fingerprint() {
   echo "$(stat -c %s "$file") $(sha256sum < "$file" | cut -d ' ' -f 1)"
 }
 
-expect() { # WHAT IT IS, WHAT IT SHOULD BE
+expect() { # ACTUAL EXPECTED
   [ "$1" = "$2" ] || { echo "'$1' instead of '$2'"; return 1; }
 }
 

@@ -166,3 +166,12 @@ fn http3_adds_udp_ports() {
     let without_service = "config: {use-http3: 'true'}, service: {enableHttp3: false}";
     assert_eq!(with_udp(without_service), ["NetworkPolicy", "Deployment"]);
 }
+
+/// `helm upgrade --reuse-values` renders the templates without the defaults that were added since the installation.
+#[test]
+fn renders_without_newer_defaults() {
+    let Some(helm) = helm() else { return };
+    let values = "{ca: null, mesh: null, defaultBackend: null, tcp: null, udp: null, \
+                  controller: {service: {targetPorts: null}, gatewayClassResource: null, scope: {enabled: true}}}";
+    assert!(rendered(&helm, values).contains("targetPort: https"));
+}

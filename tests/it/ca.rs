@@ -106,7 +106,7 @@ fn rotate_key_runs_through_its_phases() {
     assert_eq!(shown["rollover"]["waiting_for"].as_array().unwrap().len(), 1);
     let refused = state.run(&["rotate-key"]);
     assert_eq!(refused.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("has not reached everyone"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("is not complete"));
     assert_eq!(state.json(&["rotate-key", "--settle", "0s"])["rollover"]["phase"], "sign");
     assert_eq!(state.code(&["verify", "old/cert-chain.pem"]), 0);
     assert!(state.json(&["rotate-key", "--settle", "0s"])["rollover"].is_null());

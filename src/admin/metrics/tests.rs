@@ -327,18 +327,20 @@ proptest! {
 const INTRODUCTION: &str = "\
 # Metrics
 
-<!-- Generated from the table in src/admin/metrics/families.rs: PORTCULLIS_UPDATE_DOCS=1 cargo test --lib admin::metrics -->
+<!-- Generated from src/admin/metrics/families.rs: PORTCULLIS_UPDATE_DOCS=1 cargo test --lib admin::metrics -->
 
 `/metrics` on the admin port, in the Prometheus text format.
 
-- Metrics that ingress-nginx also has keep its names and labels (`nginx_ingress_controller_…`), so that its dashboards and
-  alerts continue to work. They also carry `controller_class` and, in a pod, `controller_namespace` and `controller_pod`.
-- `service` is the Service that handled the request. `canary` is `namespace-service-port` for a canary, otherwise empty.
-- `host` is a host of an Ingress, `_` for rules without a host, and `_unknown` for requests to any other host. `path` is the
-  path in the Ingress.
-- The number of series depends only on the configuration, not on clients: unusual methods count as `OTHER`, and after 24
-  combinations of method and status on one route, further ones count as `OTHER` with a status class (`4xx`).
-- A route has series from its first request until it is deleted.
+- Metrics that ingress-nginx also has keep its names and labels (`nginx_ingress_controller_…`), so that its dashboards
+  and alerts continue to work. They also have `controller_class` and, in a pod, `controller_namespace` and
+  `controller_pod`.
+- `service` is the Service that handled the request. `canary` is `namespace-service-port` for a canary, or empty.
+- `host` is a host of an Ingress, `_` for rules without a host, and `_unknown` for requests to any other host. `path`
+  is the path in the Ingress.
+- The number of series depends only on the configuration, not on clients: unusual methods count as `OTHER`, and after
+  24 combinations of method and status on one route, further ones count as `OTHER` with a status class (`4xx`).
+- A route has series from its first request until it is deleted. With thousands of routes, omit histograms with
+  [`exclude-socket-metrics`](settings.md#exclude-socket-metrics).
 - Histograms of requests have no `status` and `method` labels; `nginx_ingress_controller_requests` has both.
 - With the workload CA enabled, there are also metrics with the names of Istio's CA.
 

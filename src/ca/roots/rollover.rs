@@ -66,7 +66,7 @@ impl Readiness {
 pub enum RolloverError {
     #[error(transparent)]
     Root(#[from] RootError),
-    #[error("the present phase has not reached everyone: {}", .0.missing.join("; "))]
+    #[error("the current phase is not complete: {}", .0.missing.join("; "))]
     NotReady(Readiness),
 }
 

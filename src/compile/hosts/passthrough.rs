@@ -39,7 +39,7 @@ impl Hosts<'_> {
             let is_named = host.pattern != HostPattern::Any;
             let Some(route) = route.filter(|_| is_named) else {
                 let why = if is_named {
-                    "it has no path / there that leads to a Service"
+                    "the Ingress has no path / with a Service for this host"
                 } else {
                     "passthrough selects the backend by SNI, so the rule needs a host"
                 };

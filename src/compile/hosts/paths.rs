@@ -18,7 +18,7 @@ type Compiled = Result<Arc<PathPattern>, PatternError>;
 #[derive(Default)]
 pub(super) struct Patterns {
     compiled: HashMap<Box<str>, Compiled>,
-    /// Replacements for invalid expressions, for rejecting requests.
+    /// Patterns that close the paths of invalid expressions.
     covering: HashMap<Box<str>, Arc<PathPattern>>,
 }
 

@@ -55,7 +55,7 @@ pub(super) fn alias(flag: &str, value: &Raw) -> Option<Treatment> {
 const NGINX: &str = "it configures nginx internals";
 const METRICS: &str = "docs/metrics.md lists the metrics and their labels";
 const PASSTHROUGH: &str = "TLS passthrough needs no separate port";
-const GEOIP: &str = "GeoIP is not supported";
+const GEOIP: &str = "there is no GeoIP database";
 const KUBECONFIG: &str = "set the API server and its CA in a kubeconfig file (`--kubeconfig`)";
 
 /// Sorted by name.

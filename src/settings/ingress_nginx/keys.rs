@@ -90,7 +90,7 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("forwarded-for-proxy-protocol-header", NotNeeded("this header is not needed")),
     ("forwarded-host-header", Unsupported("X-Forwarded-Host", NOT_YET)),
     ("geoip*", NotNeeded("it requires `use-geoip2`")),
-    ("global-allowed-response-headers", NotNeeded("it only affects the annotation `custom-headers`")),
+    ("global-allowed-response-headers", NotNeeded("`custom-headers` needs no allowlist")),
     ("grpc-buffer-size-kb", NotNeeded(NGINX)),
     ("gzip-disable", NotNeeded("it only affects obsolete browsers")),
     ("http-access-log-path", NotNeeded(STDOUT)),
@@ -143,7 +143,7 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("upstream-keepalive-requests", NotNeeded(FOREVER)),
     ("upstream-keepalive-time", NotNeeded(FOREVER)),
     ("use-geoip", NotNeeded("its databases no longer exist")),
-    ("use-geoip2", Unsupported("", "GeoIP is not supported")),
+    ("use-geoip2", Unsupported("", "there is no GeoIP database")),
     ("variables-hash-*", NotNeeded(NGINX)),
     ("worker-cpu-affinity", NotNeeded(NGINX)),
 ];

@@ -289,7 +289,7 @@ fn reads_config_maps_of_ingress_nginx() {
     insta::assert_snapshot!(notices(&loaded), @r"
     Info allow-snippet-annotations: has no effect: supported snippets are always allowed, see docs/annotations.md
     Info ssl-protocols: TLSv1 not supported and ignored; supported are TLSv1.2, TLSv1.3
-    Warning use-geoip2: is not supported: GeoIP is not supported
+    Warning use-geoip2: is not supported: there is no GeoIP database
     ");
 }
 

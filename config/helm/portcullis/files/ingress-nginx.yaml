@@ -17,7 +17,7 @@ controller:
   hostname: ""
   keda: autoscaling by resources is in controller.autoscaling
   lifecycle: ""
-  maxmindLicenseKey: GeoIP is not supported
+  maxmindLicenseKey: there is no GeoIP database
   name: ""
   progressDeadlineSeconds: ""
   resizePolicy: ""

@@ -62,8 +62,8 @@ app.kubernetes.io/component: controller
 {{- with $image.digest }}@{{ . }}{{ end -}}
 {{- end -}}
 
-{{- /* The rules of one kind, Role or ClusterRole, as config/kubernetes/rbac.yaml has them, by the names of this release;
-       where `resources` is given, only those that are about them. */ -}}
+{{- /* Rules of the Role or ClusterRole in config/kubernetes/rbac.yaml, with the names of this release. `resources`
+       filters them. */ -}}
 {{- define "portcullis.rules" -}}
 {{- $fullname := include "portcullis.fullname" .root -}}
 {{- $own := dict "portcullis" $fullname "portcullis-session-tickets" (printf "%s-session-tickets" $fullname) -}}
@@ -103,7 +103,7 @@ true
 {{- end -}}
 {{- end -}}
 
-{{- /* A value as text. Whole numbers stay so: Helm reads them as floating-point and would write 6.3e+07. */ -}}
+{{- /* A value as text. Integers keep their digits: Helm reads them as floating-point and would write 6.3e+07. */ -}}
 {{- define "portcullis.text" -}}
 {{- if and (kindIs "float64" .) (eq . (floor .)) -}}
 {{- int64 . -}}
@@ -119,8 +119,8 @@ runAsGroup: {{ .Values.controller.image.runAsGroup }}
 seccompProfile: { type: RuntimeDefault }
 {{- end -}}
 
-{{- /* A line for each of `values` that is neither in `ours`, the values of this chart, nor in `theirs`, those that the chart
-       of ingress-nginx has besides: there an empty text means that nothing is lost without the value. */ -}}
+{{- /* A note for each value without an effect. `ours` has the values of this chart, `theirs` the notes for those of
+       ingress-nginx; an empty note is omitted. */ -}}
 {{- define "portcullis.differences" -}}
 {{- range $name, $value := .values -}}
 {{- $path := printf "%s%s" $.path $name -}}

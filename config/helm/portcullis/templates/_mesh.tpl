@@ -48,7 +48,7 @@ mesh-root-namespace: {{ quote .Values.mesh.rootNamespace }}
 {{- end }}
 {{- end -}}
 
-{{- /* Most of them require a restart, which a change of the environment causes. */ -}}
+{{- /* Environment variables, so that a change restarts the pods: most of these settings require a restart. */ -}}
 {{- define "portcullis.meshEnv" -}}
 {{- range $key, $value := include "portcullis.meshSettings" . | fromYaml }}
 {{- if toString $value }}

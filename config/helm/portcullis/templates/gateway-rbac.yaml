@@ -22,7 +22,7 @@ subjects:
 {{- end }}
 {{- /* The RoleBinding of a scoped installation does not cover GatewayClasses, which are cluster-scoped. */}}
 {{- $hasApi := .Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1/GatewayClass" }}
-{{- if and .Values.rbac.create .Values.controller.scope.enabled .Values.controller.gatewayClassResource.enabled $hasApi }}
+{{- if and .Values.rbac.create .Values.controller.scope.enabled (.Values.controller.gatewayClassResource).enabled $hasApi }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

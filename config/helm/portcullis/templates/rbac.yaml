@@ -35,7 +35,7 @@ roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ incl
 subjects:
 - { kind: ServiceAccount, name: {{ include "portcullis.serviceAccountName" . }}, namespace: {{ .Release.Namespace }} }
 {{- if .Values.controller.scope.enabled }}
-{{- /* A RoleBinding gives no right to what belongs to no namespace. */}}
+{{- /* A RoleBinding does not cover cluster-scoped resources. */}}
 {{- $cluster := list }}
 {{- if .Values.controller.admissionWebhooks.enabled }}{{ $cluster = append $cluster "validatingwebhookconfigurations" }}{{ end }}
 {{- if not .Values.controller.publishService.enabled }}{{ $cluster = append $cluster "nodes" }}{{ end }}

@@ -49,7 +49,7 @@ spec:
   {{- if .enableHttp }}
   - name: http
     port: {{ .ports.http }}
-    targetPort: {{ .targetPorts.http }}
+    targetPort: {{ (.targetPorts).http | default "http" }}
     {{- if and .nodePorts.http (ne .type "ClusterIP") }}
     nodePort: {{ .nodePorts.http }}
     {{- end }}
@@ -57,7 +57,7 @@ spec:
   {{- if .enableHttps }}
   - name: https
     port: {{ .ports.https }}
-    targetPort: {{ .targetPorts.https }}
+    targetPort: {{ (.targetPorts).https | default "https" }}
     {{- if and .nodePorts.https (ne .type "ClusterIP") }}
     nodePort: {{ .nodePorts.https }}
     {{- end }}

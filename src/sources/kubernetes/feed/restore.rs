@@ -27,8 +27,7 @@ impl Feed {
         cache_handle.confirmed(version).await;
     }
 
-    /// Adds the cached versions of unusable objects that are new to this generation, because the previous generation
-    /// served those.
+    /// Restores the last good version of invalid objects from the cache, as the previous generation served it.
     pub(super) async fn restore_unusable(&mut self) {
         let unusable = std::mem::take(&mut self.listing.delta.unusable);
         let Some(cache_handle) = &self.cache_handle else { return };
