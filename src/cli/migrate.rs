@@ -93,7 +93,7 @@ impl MigrateArgs {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (installation, examined) = LocalSet::new().block_on(&runtime, self.read())?;
         if let Some(file) = &self.write_values {
-            let values = installation.values()?;
+            let values = installation.values(&examined.store)?;
             let written = File::create_new(file).and_then(|mut file| file.write_all(values.as_bytes()));
             written.with_context(|| format!("cannot create {}", file.display()))?;
         }

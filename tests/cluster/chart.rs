@@ -171,7 +171,7 @@ fn http3_adds_udp_ports() {
 #[test]
 fn renders_without_newer_defaults() {
     let Some(helm) = helm() else { return };
-    let values = "{ca: null, mesh: null, defaultBackend: null, tcp: null, udp: null, \
+    let values = "{ca: null, mesh: null, defaultBackend: null, \
                   controller: {service: {targetPorts: null}, gatewayClassResource: null, scope: {enabled: true}}}";
     assert!(rendered(&helm, values).contains("targetPort: https"));
 }

@@ -197,6 +197,19 @@ fn migrate_installation(manifests: &str, values: &str) -> (Option<i32>, Vec<Stri
 }
 
 #[test]
+fn a_default_class_stays_the_default() {
+    for is_default in [true, false] {
+        let class = format!(
+            "{{apiVersion: networking.k8s.io/v1, kind: IngressClass, spec: {{controller: k8s.io/ingress-nginx}}, \
+             metadata: {{name: nginx, annotations: {{ingressclass.kubernetes.io/is-default-class: '{is_default}'}}}}}}"
+        );
+        let controller = &migrate_installation(&class, "").2["controller"];
+        assert_eq!(controller["ingressClassResource"]["default"] == true, is_default);
+        assert_eq!(controller["watchIngressWithoutClass"] == true, is_default);
+    }
+}
+
+#[test]
 fn reads_flags_and_config_maps_of_the_deployment() {
     let (code, settings, values) =
         migrate_installation(include_str!("../ingress-nginx/installation.yaml"), "");

@@ -8,6 +8,7 @@ use super::input::Input;
 use crate::diagnostics::Diagnostic;
 use crate::settings::Settings;
 use crate::settings::choices::Source;
+use crate::store::Store;
 
 pub(super) struct Installation {
     controller: Controller,
@@ -59,7 +60,13 @@ impl Installation {
     }
 
     /// Returns the values file for the chart of Portcullis.
-    pub fn values(&self) -> anyhow::Result<String> {
-        self.values.clone().for_portcullis(&self.controller, &self.settings)
+    pub fn values(&self, store: &Store) -> anyhow::Result<String> {
+        let (mut values, mut settings) = (self.values.clone(), self.settings.clone());
+        if store.ingress_class(&settings.ingress_class).is_some_and(|class| class.default) {
+            values.set("controller.ingressClassResource.default", json!(true));
+            // No default class exists between the removal of ingress-nginx and the next upgrade.
+            settings.watch_ingress_without_class = true;
+        }
+        values.for_portcullis(&self.controller, &settings)
     }
 }
