@@ -46,11 +46,12 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
         Self { a, b, a_to_b: Direction::new(first), b_to_a: Direction::new(second), idle, silence }
     }
 
-    /// Ready when both directions have closed, or with `TimedOut` after `idle` without traffic.
+    /// Ready when both directions have closed, or with `TimedOut` after `idle` without traffic. The relay must then
+    /// be dropped.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let before = self.passed();
-        let a_to_b = self.a_to_b.poll(cx, &mut self.a, &mut self.b)?;
-        let b_to_a = self.b_to_a.poll(cx, &mut self.b, &mut self.a)?;
+        let a_to_b = self.a_to_b.poll(cx, &mut self.a, &mut self.b, self.b_to_a.state)?;
+        let b_to_a = self.b_to_a.poll(cx, &mut self.b, &mut self.a, self.a_to_b.state)?;
         if a_to_b.is_ready() && b_to_a.is_ready() {
             return Poll::Ready(Ok(()));
         }
@@ -105,6 +106,7 @@ impl Direction {
         cx: &mut Context<'_>,
         source: &mut impl RelayStream,
         sink: &mut impl RelayStream,
+        opposite: State,
     ) -> Poll<io::Result<()>> {
         loop {
             while let Some(rest @ [_, ..]) = self.waiting.get(self.written..) {
@@ -117,6 +119,10 @@ impl Direction {
             }
             match self.state {
                 State::Closed => return Poll::Ready(Ok(())),
+                // Dropping the socket sends the FIN without another system call.
+                State::Closing if opposite == State::Closed && sink.plain().is_some() => {
+                    self.state = State::Closed
+                }
                 State::Closing => {
                     ready!(Pin::new(&mut *sink).poll_shutdown(cx))?;
                     self.state = State::Closed;
