@@ -1,0 +1,1 @@
+"""Measures Portcullis and its peers under the same load."""

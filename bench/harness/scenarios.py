@@ -1,0 +1,72 @@
+"""The scenarios, in the order of the report."""
+
+from dataclasses import dataclass, field
+
+from . import measure
+from .loadgen import Load
+from .measure import Measurement, cpu, cpu_per_gib
+from .target import Feature, Site
+
+
+@dataclass(frozen=True)
+class Scenario:
+    name: str
+    rows: list[str]  # "label, unit"; lower is better, except for rates ("/s")
+    measure: Measurement
+    site: Site = field(default_factory=Site)
+    requires: Feature | None = None
+    slow: bool = False  # has a server of its own, and fewer rounds
+
+
+GRPC = Site(backend="grpc")
+PASSTHROUGH = Site(backend="tls")
+
+SCENARIOS = [
+    Scenario("handshake", ["Handshake, µs"], cpu(Load("handshake"))),
+    Scenario("mlkem", ["with ML-KEM, µs"], cpu(Load("handshake", key_exchange="mlkem")), requires="mlkem"),
+    Scenario("rsa", ["with RSA, µs"], cpu(Load("handshake")), Site(rsa=True)),
+    Scenario("resumption", ["resumed, µs"], cpu(Load("handshake", key_exchange="resumed"))),
+    Scenario("http1", ["HTTP/1.1, µs"], cpu(Load("http1"))),
+    Scenario("http2", ["HTTP/2, µs"], cpu(Load("http2", 10, streams=10))),
+    Scenario("http3", ["HTTP/3, µs"], cpu(Load("http3", 10, streams=10)), Site(http3=True), "http3"),
+    Scenario("grpc-unary", ["gRPC call, µs"], cpu(Load("grpc", 10, streams=10)), GRPC),
+    Scenario("grpc-stream", ["gRPC message, µs"], cpu(Load("grpc", 10, streams=10, messages=100)), GRPC),
+    Scenario("websocket", ["WebSocket message, µs"], cpu(Load("websocket"))),
+    Scenario("download", ["Download, ms/GiB"], cpu_per_gib(Load("download", 8))),
+    Scenario("upload", ["Upload, ms/GiB"], cpu_per_gib(Load("upload", 8))),
+    Scenario("endpoints", ["1,000 endpoints, µs"], measure.cpu_with_full_pool, Site(endpoints=1000)),
+    Scenario("passthrough", ["Pass-through, µs"], cpu(Load("handshake")), PASSTHROUGH, "passthrough"),
+    Scenario(
+        "passthrough-bulk", ["Pass-through, ms/GiB"], cpu_per_gib(Load("download", 8)), PASSTHROUGH, "passthrough"
+    ),
+    Scenario(
+        "latency", ["Half of peak, 1,000/s", "latency p50, µs", "latency p99, µs", "latency p99.9, µs"], measure.latency
+    ),
+    Scenario("idle", [f"{measure.IDLE_CONNECTIONS:,} idle, KiB each", "busy one p99, µs"], measure.idle, slow=True),
+    Scenario(
+        "hosts",
+        ["10,000 hosts: start, s", "memory, MiB", "handshake, µs"],
+        measure.many_hosts,
+        Site(hosts=10_000),
+        slow=True,
+    ),
+    Scenario(
+        "rotation", ["Rotation: delay, ms", "CPU time, ms"], measure.rotation, Site(hosts=1000), "rotation", slow=True
+    ),
+    Scenario(
+        "changes",
+        ["100 changes/s: GET, µs", "latency p99, µs"],
+        measure.ingress_changes,
+        Site(hosts=1000),
+        "ingress",
+        slow=True,
+    ),
+]
+
+
+def by_start(scenarios: list[Scenario]) -> list[list[Scenario]]:
+    """Groups of scenarios that run on the same server."""
+    groups: dict[Site | str, list[Scenario]] = {}
+    for scenario in scenarios:
+        groups.setdefault(scenario.name if scenario.slow else scenario.site, []).append(scenario)
+    return list(groups.values())

@@ -1,0 +1,72 @@
+"""The interface between scenarios and the configuration of a server."""
+
+import shutil
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import ClassVar, Literal
+
+from . import certificates, system
+from .certificates import Certificate
+from .loadgen import ENDPOINTS
+
+Feature = Literal["mlkem", "http3", "passthrough", "rotation", "ingress"]
+Arguments = Sequence[str | Path]
+
+MAX_CONNECTIONS = min(60_000, system.OPEN_FILES)
+POOL_SIZE = 4096  # idle backend connections
+
+
+@dataclass(frozen=True)
+class Site:
+    """Hosts and backend of a server. Scenarios with the same site share a start."""
+
+    hosts: int = 1
+    rsa: bool = False
+    backend: Literal["http", "grpc", "tls"] = "http"  # "tls" is pass-through
+    endpoints: int = 1
+    http3: bool = False
+
+
+class Target(ABC):
+    """Configuration of one start of a server."""
+
+    features: ClassVar[tuple[Feature, ...]]
+    version_argument: ClassVar[str] = "--version"
+
+    def __init__(self, name: str, site: Site, workers: int, backend_port: int, folder: Path) -> None:
+        self.program = system.program(name)
+        self.site = site
+        self.workers = workers
+        self.folder = folder
+        self.port, self.admin_port = system.free_ports(2)
+        self.address = f"127.0.0.1:{self.port}"
+        self.backend_port = backend_port
+        self.backend_ips = ENDPOINTS[: site.endpoints]
+        self.endpoints = [f"{ip}:{backend_port}" for ip in self.backend_ips]
+        self.certificates = list(certificates.generate(site.hosts, site.rsa))
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir(parents=True)
+
+    @abstractmethod
+    def configure(self) -> Arguments:
+        """Writes the configuration, and returns the arguments of the program."""
+
+    def environment(self) -> dict[str, str]:
+        return {}
+
+    def rotate(self, certificate: Certificate) -> None:
+        """Replaces the certificate of the first host. Required for the feature "rotation"."""
+        raise NotImplementedError
+
+    def add_alias(self, host: str, alias: str) -> None:
+        """Changes the Ingress of `host` to serve `alias` too. Required for the feature "ingress"."""
+        raise NotImplementedError
+
+    def write(self, name: str, text: str) -> Path:
+        """Replaces a file atomically."""
+        path, partial = self.folder / name, self.folder / "partial"
+        path.parent.mkdir(exist_ok=True)
+        partial.write_text(text)
+        return partial.rename(path)

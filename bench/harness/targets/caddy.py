@@ -1,0 +1,57 @@
+"""Caddy with certificates from files. Loading a configuration through the admin API replaces them."""
+
+import json
+from contextlib import closing
+from http.client import HTTPConnection
+
+from ..certificates import Certificate
+from ..system import BenchError
+from ..target import POOL_SIZE, Arguments, Target
+
+
+class Caddy(Target):
+    features = ("mlkem", "http3", "rotation")
+    version_argument = "version"
+
+    def configure(self) -> Arguments:
+        return ["run", "--config", self.write("caddy.json", self.config())]
+
+    def environment(self) -> dict[str, str]:
+        return {"GOMAXPROCS": str(self.workers), "XDG_DATA_HOME": str(self.folder), "XDG_CONFIG_HOME": str(self.folder)}
+
+    def config(self) -> str:
+        proxy = {
+            "handler": "reverse_proxy",
+            "upstreams": [{"dial": address} for address in self.endpoints],
+            "load_balancing": {"selection_policy": {"policy": "round_robin"}},
+            "transport": {
+                "protocol": "http",
+                "versions": ["h2c"] if self.site.backend == "grpc" else ["1.1"],
+                "compression": False,
+                "keep_alive": {"max_idle_conns_per_host": POOL_SIZE},
+            },
+        }
+        server = {
+            "listen": [self.address],
+            "protocols": ["h1", "h2", "h3"] if self.site.http3 else ["h1", "h2"],
+            "automatic_https": {"disable": True},
+            "tls_connection_policies": [{}],
+            "routes": [{"handle": [proxy]}],
+        }
+        files = [{"certificate": str(c.chain), "key": str(c.key)} for c in self.certificates]
+        config = {
+            "admin": {"listen": f"127.0.0.1:{self.admin_port}", "config": {"persist": False}},
+            "logging": {"logs": {"default": {"level": "ERROR"}}},
+            "apps": {
+                "http": {"servers": {"gateway": server}, "grace_period": "1s"},
+                "tls": {"cache": {"capacity": 50_000}, "certificates": {"load_files": files}},
+            },
+        }
+        return json.dumps(config)
+
+    def rotate(self, certificate: Certificate) -> None:
+        self.certificates[0] = certificate
+        with closing(HTTPConnection("127.0.0.1", self.admin_port, timeout=30)) as api:
+            api.request("POST", "/load", self.config(), {"Content-Type": "application/json"})
+            if (response := api.getresponse()).status != 200:
+                raise BenchError(f"admin API: {response.read().decode().strip()}")

@@ -1,0 +1,114 @@
+"""Envoy with a filter chain for each host. A file with an SDS secret replaces certificates."""
+
+import json
+from pathlib import Path
+
+from ..certificates import Certificate
+from ..target import MAX_CONNECTIONS, Arguments, Target
+
+Message = dict[str, object]
+
+PREFIX = "type.googleapis.com/envoy.extensions."
+
+
+def extension(kind: str, **fields: object) -> Message:
+    return {"name": kind, "typed_config": {"@type": PREFIX + kind, **fields}}
+
+
+def address(ip: str, port: int, protocol: str = "TCP") -> Message:
+    return {"socket_address": {"address": ip, "port_value": port, "protocol": protocol}}
+
+
+def key_pair(certificate: Certificate) -> Message:
+    return {
+        "certificate_chain": {"inline_string": certificate.chain.read_text()},
+        "private_key": {"inline_string": certificate.key.read_text()},
+    }
+
+
+def connection_manager(codec: str) -> Message:
+    route = {"match": {"prefix": "/"}, "route": {"cluster": "service", "timeout": "0s"}}
+    return extension(
+        "filters.network.http_connection_manager.v3.HttpConnectionManager",
+        stat_prefix="gateway",
+        codec_type=codec,
+        generate_request_id=False,
+        upgrade_configs=[{"upgrade_type": "websocket"}],
+        http_filters=[extension("filters.http.router.v3.Router", dynamic_stats=False)],
+        route_config={"virtual_hosts": [{"name": "all", "domains": ["*"], "routes": [route]}]},
+    )
+
+
+class Envoy(Target):
+    features = ("mlkem", "http3", "passthrough", "rotation")
+
+    def configure(self) -> Arguments:
+        listeners = [self.tcp_listener(), *([self.quic_listener()] if self.site.http3 else [])]
+        config = {
+            "node": {"id": "bench", "cluster": "bench"},
+            "static_resources": {"listeners": listeners, "clusters": [self.cluster()]},
+        }
+        path = self.write("envoy.json", json.dumps(config))
+        return ["-c", path, "--concurrency", str(self.workers), "--disable-hot-restart", "--log-level", "warning"]
+
+    def tcp_listener(self) -> Message:
+        return {
+            "address": address("127.0.0.1", self.port),
+            "listener_filters": [extension("filters.listener.tls_inspector.v3.TlsInspector")],
+            "filter_chains": [
+                {"filter_chain_match": {"server_names": [certificate.host]}, **self.filter_chain(certificate)}
+                for certificate in self.certificates
+            ],
+        }
+
+    def filter_chain(self, certificate: Certificate) -> Message:
+        if self.site.backend == "tls":
+            proxy = extension("filters.network.tcp_proxy.v3.TcpProxy", stat_prefix="gateway", cluster="service")
+            return {"filters": [proxy]}
+        tls: Message = {
+            "alpn_protocols": ["h2", "http/1.1"],
+            "tls_params": {"ecdh_curves": ["X25519MLKEM768", "X25519", "P-256"]},
+        }
+        # Only the rotated host uses SDS: each file takes an inotify instance, of which Linux allows 128.
+        if certificate is self.certificates[0]:
+            source = {"path_config_source": {"path": str(self.write_secret(certificate))}}
+            tls["tls_certificate_sds_secret_configs"] = [{"name": certificate.host, "sds_config": source}]
+        else:
+            tls["tls_certificates"] = [key_pair(certificate)]
+        return {
+            "filters": [connection_manager("AUTO")],
+            "transport_socket": extension("transport_sockets.tls.v3.DownstreamTlsContext", common_tls_context=tls),
+        }
+
+    def quic_listener(self) -> Message:
+        tls = {"common_tls_context": {"tls_certificates": [key_pair(self.certificates[0])]}}
+        transport = extension("transport_sockets.quic.v3.QuicDownstreamTransport", downstream_tls_context=tls)
+        return {
+            "address": address("127.0.0.1", self.port, "UDP"),
+            "udp_listener_config": {"quic_options": {}, "downstream_socket_config": {"prefer_gro": True}},
+            "filter_chains": [{"filters": [connection_manager("HTTP3")], "transport_socket": transport}],
+        }
+
+    def cluster(self) -> Message:
+        endpoints = [{"endpoint": {"address": address(ip, self.backend_port)}} for ip in self.backend_ips]
+        kind = "upstreams.http.v3.HttpProtocolOptions"
+        protocol = "http2_protocol_options" if self.site.backend == "grpc" else "http_protocol_options"
+        return {
+            "name": "service",
+            "load_assignment": {"cluster_name": "service", "endpoints": [{"lb_endpoints": endpoints}]},
+            "circuit_breakers": {"thresholds": [{"max_connections": MAX_CONNECTIONS}]},
+            "typed_extension_protocol_options": {
+                f"envoy.extensions.{kind}": {"@type": PREFIX + kind, "explicit_http_config": {protocol: {}}}
+            },
+        }
+
+    def write_secret(self, certificate: Certificate) -> Path:
+        secret = {
+            "@type": PREFIX + "transport_sockets.tls.v3.Secret",
+            "name": certificate.host,
+            "tls_certificate": key_pair(certificate),
+        }
+        return self.write("sds/secret.json", json.dumps({"resources": [secret]}))
+
+    def rotate(self, certificate: Certificate) -> None:
+        self.write_secret(certificate)

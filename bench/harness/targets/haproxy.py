@@ -1,0 +1,77 @@
+"""HAProxy with a crt-list. The runtime API replaces certificates."""
+
+import socket
+from typing import ClassVar
+
+from ..certificates import Certificate
+from ..system import BenchError
+from ..target import MAX_CONNECTIONS, Arguments, Feature, Target
+
+
+class HAProxy(Target):
+    features: ClassVar[tuple[Feature, ...]] = ("mlkem", "http3", "passthrough", "rotation")
+    version_argument = "-vv"
+
+    def configure(self) -> Arguments:
+        passthrough = self.site.backend == "tls"
+        protocol = "proto h2" if self.site.backend == "grpc" else ""
+        servers = "\n  ".join(f"server s{index} {address} {protocol}" for index, address in enumerate(self.endpoints))
+        config = f"""
+global
+  nbthread {self.workers}
+  maxconn {MAX_CONNECTIONS}
+  no strict-limits  # Idle connections need one file descriptor instead of two.
+  stats socket {self.folder}/api mode 600 level admin
+  {self.tuning()}
+defaults
+  mode {"tcp" if passthrough else "http"}
+  timeout connect 5s
+  timeout client 5m
+  timeout server 5m
+frontend gateway
+  {self.passthrough() if passthrough else self.termination()}
+backend service
+  balance roundrobin
+  {"option splice-auto" if passthrough else "http-reuse always"}
+  {servers}
+"""
+        return ["-db", "-f", self.write("haproxy.cfg", config)]
+
+    def tuning(self) -> str:
+        return ""
+
+    def termination(self) -> str:
+        crt_list = self.write("crt-list", "".join(f"{c.chain_and_key} {c.host}\n" for c in self.certificates))
+        return f"""
+  bind {self.address} ssl crt-list {crt_list} alpn h2,http/1.1
+  {f"bind quic4@{self.address} ssl crt-list {crt_list} alpn h3" if self.site.http3 else ""}
+  default_backend service"""
+
+    def passthrough(self) -> str:
+        return f"""
+  bind {self.address}
+  tcp-request inspect-delay 5s
+  tcp-request content accept if {{ req.ssl_hello_type 1 }}
+  use_backend service if {{ req.ssl_sni -i {self.certificates[0].host} }}"""
+
+    def rotate(self, certificate: Certificate) -> None:
+        name = self.certificates[0].chain_and_key
+        self.command(f"set ssl cert {name} <<\n{certificate.chain_and_key.read_text()}", expected="Transaction")
+        self.command(f"commit ssl cert {name}", expected="Success")
+
+    def command(self, text: str, expected: str) -> None:
+        with socket.socket(socket.AF_UNIX) as api, api.makefile() as reader:
+            api.settimeout(10)
+            api.connect(str(self.folder / "api"))
+            api.sendall(f"{text}\n".encode())
+            if expected not in (answer := reader.read()):
+                raise BenchError(f"runtime API: {answer.strip()}")
+
+
+class HAProxy2(HAProxy):
+    """HAProxy 2.6 of Debian 12, whose OpenSSL has neither ML-KEM nor QUIC."""
+
+    features = ("passthrough", "rotation")
+
+    def tuning(self) -> str:
+        return ""

@@ -1,0 +1,81 @@
+"""nginx with a server block for each host. A reload replaces certificates."""
+
+import os
+import signal
+
+from ..certificates import Certificate
+from ..system import SCRATCH
+from ..target import MAX_CONNECTIONS, POOL_SIZE, Arguments, Target
+
+STREAM_MODULE = SCRATCH / "testing/usr/lib/nginx/modules/ngx_stream_module.so"
+UNLIMITED = 1_000_000_000
+
+
+class Nginx(Target):
+    features = ("mlkem", "http3", "passthrough", "rotation")
+    version_argument = "-V"
+
+    def configure(self) -> Arguments:
+        passthrough = self.site.backend == "tls"
+        servers = " ".join(f"server {address};" for address in self.endpoints)
+        config = f"""
+{f"load_module {STREAM_MODULE};" if passthrough else ""}
+daemon off;
+pid {self.folder}/pid;
+error_log stderr warn;
+worker_processes {self.workers};
+events {{ worker_connections {MAX_CONNECTIONS}; }}
+{self.stream(servers) if passthrough else self.http(servers)}
+"""
+        return ["-e", "stderr", "-c", self.write("nginx.conf", config)]
+
+    def stream(self, servers: str) -> str:
+        return f"""
+stream {{
+  upstream service {{ {servers} }}
+  map $ssl_preread_server_name $service {{ {self.certificates[0].host} service; }}
+  server {{ listen {self.address} reuseport; ssl_preread on; proxy_buffer_size 64k; proxy_pass $service; }}
+}}"""
+
+    def http(self, servers: str) -> str:
+        modules = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+        return f"""
+http {{
+  access_log off;
+  {" ".join(f"{module}_temp_path {self.folder}/{module};" for module in modules)}
+  http2 on;
+  keepalive_timeout 5m;
+  keepalive_requests {UNLIMITED};
+  server_names_hash_max_size 131072;
+  server_names_hash_bucket_size 128;
+  ssl_session_cache shared:SSL:10m;
+  quic_gso on;
+  client_body_buffer_size 64k;
+  proxy_request_buffering off;
+  proxy_buffers 4 64k;
+  proxy_max_temp_file_size 0;
+  proxy_http_version 1.1;
+  proxy_set_header Host $host;
+  proxy_set_header Upgrade $http_upgrade;
+  proxy_set_header Connection $connection_upgrade;
+  map $http_upgrade $connection_upgrade {{ default upgrade; "" ""; }}
+  upstream service {{ {servers} keepalive {POOL_SIZE}; keepalive_requests {UNLIMITED}; }}
+  {"".join(map(self.server, self.certificates))}
+}}"""
+
+    def server(self, certificate: Certificate) -> str:
+        options = "reuseport" if certificate is self.certificates[0] else ""
+        return f"""
+  server {{
+    listen {self.address} ssl {options};
+    {f"listen {self.address} quic {options};" if self.site.http3 else ""}
+    server_name {certificate.host};
+    ssl_certificate {certificate.chain};
+    ssl_certificate_key {certificate.key};
+    location / {{ {"grpc_pass grpc" if self.site.backend == "grpc" else "proxy_pass http"}://service; }}
+  }}"""
+
+    def rotate(self, certificate: Certificate) -> None:
+        self.certificates[0] = certificate
+        self.configure()
+        os.kill(int((self.folder / "pid").read_text()), signal.SIGHUP)

@@ -1,0 +1,93 @@
+"""Portcullis with the directory source: one Service, and a Secret and an Ingress for each host."""
+
+import json
+from base64 import b64encode
+
+from ..certificates import Certificate
+from ..target import MAX_CONNECTIONS, Arguments, Target
+
+ANNOTATIONS = {
+    "http": {},
+    "grpc": {"nginx.ingress.kubernetes.io/backend-protocol": "GRPC"},
+    "tls": {"nginx.ingress.kubernetes.io/ssl-passthrough": "true"},
+}
+PATH = "{path: /, pathType: Prefix, backend: {service: {name: backend, port: {number: 80}}}}"
+
+
+class Portcullis(Target):
+    features = ("mlkem", "http3", "passthrough", "rotation", "ingress")
+
+    def configure(self) -> Arguments:
+        self.write_service()
+        for certificate in self.certificates:
+            self.write_secret(certificate)
+            self.write_ingress(certificate.host)
+        settings = {
+            "manifests": str(self.folder / "manifests"),
+            "state-dir": str(self.folder / "state"),
+            "bind-address": "127.0.0.1",
+            "http-port": 0,
+            "https-port": self.port,
+            "admin-port": self.admin_port,
+            "workers": self.workers,
+            "log-level": "warn",
+            "access-log": False,
+            "max-connections": MAX_CONNECTIONS,
+            "keep-alive": "5m",
+            "enable-ssl-passthrough": self.site.backend == "tls",
+        }
+        if self.site.http3:
+            settings["use-http3"] = True
+        return ["serve", "--settings", self.write("settings/settings.json", json.dumps(settings))]
+
+    def rotate(self, certificate: Certificate) -> None:
+        self.write_secret(certificate)
+
+    def add_alias(self, host: str, alias: str) -> None:
+        self.write_ingress(host, alias)
+
+    def write_service(self) -> None:
+        manifest = f"""
+apiVersion: networking.k8s.io/v1
+kind: IngressClass
+metadata: {{name: portcullis}}
+spec: {{controller: portcullis.dev/ingress-controller}}
+---
+apiVersion: v1
+kind: Service
+metadata: {{name: backend, namespace: bench}}
+spec: {{ports: [{{port: 80}}]}}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {{name: backend, namespace: bench, labels: {{kubernetes.io/service-name: backend}}}}
+addressType: IPv4
+ports: [{{port: {self.backend_port}}}]
+endpoints: {json.dumps([{"addresses": [ip]} for ip in self.backend_ips])}
+"""
+        self.write("manifests/backend.yaml", manifest)
+
+    def write_secret(self, certificate: Certificate) -> None:
+        manifest = f"""
+apiVersion: v1
+kind: Secret
+metadata: {{name: {certificate.host}, namespace: bench}}
+type: kubernetes.io/tls
+data:
+  tls.crt: {b64encode(certificate.chain.read_bytes()).decode()}
+  tls.key: {b64encode(certificate.key.read_bytes()).decode()}
+"""
+        self.write(f"manifests/{certificate.host}.secret.yaml", manifest)
+
+    def write_ingress(self, host: str, *aliases: str) -> None:
+        rules = ", ".join(f"{{host: {name}, http: {{paths: [{PATH}]}}}}" for name in (host, *aliases))
+        manifest = f"""
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {{name: {host}, namespace: bench, annotations: {json.dumps(ANNOTATIONS[self.site.backend])}}}
+spec:
+  ingressClassName: portcullis
+  tls: [{{hosts: [{host}], secretName: {host}}}]
+  rules: [{rules}]
+"""
+        self.write(f"manifests/{host}.ingress.yaml", manifest)

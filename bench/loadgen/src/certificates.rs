@@ -1,0 +1,55 @@
+//! Certificate chains of a leaf and an intermediate, each leaf with its own key.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::Result;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+
+#[derive(serde::Deserialize)]
+pub struct Options {
+    folder: PathBuf,
+    count: usize,
+    rsa: bool,
+}
+
+pub fn hostname(index: usize) -> String {
+    format!("h{index:05}.bench.test")
+}
+
+/// Writes `HOST.crt` (the chain), `HOST.key` and `HOST.pem` (both) for each host.
+pub fn generate(options: &Options) -> Result<()> {
+    let algorithm = if options.rsa { &rcgen::PKCS_RSA_SHA256 } else { &rcgen::PKCS_ECDSA_P256_SHA256 };
+    let root = Issuer::new(authority("Bench Root"), KeyPair::generate_for(algorithm)?);
+    let (params, key) = (authority("Bench Intermediate"), KeyPair::generate_for(algorithm)?);
+    let intermediate = params.signed_by(&key, &root)?.pem();
+    let issuer = Issuer::new(params, key);
+
+    fs::create_dir_all(&options.folder)?;
+    for host in (0..options.count).map(hostname) {
+        let key = KeyPair::generate_for(algorithm)?;
+        let chain = leaf(&host)?.signed_by(&key, &issuer)?.pem() + &intermediate;
+        let key = key.serialize_pem();
+        for (extension, text) in [("pem", format!("{chain}{key}")), ("crt", chain), ("key", key)] {
+            fs::write(options.folder.join(format!("{host}.{extension}")), text)?;
+        }
+    }
+    Ok(())
+}
+
+fn authority(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params
+}
+
+fn leaf(host: &str) -> Result<CertificateParams> {
+    let mut params = CertificateParams::new([host.to_owned()])?;
+    params.distinguished_name.push(DnType::CommonName, host);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    params.use_authority_key_identifier_extension = true;
+    Ok(params)
+}

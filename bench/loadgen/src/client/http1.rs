@@ -1,0 +1,119 @@
+//! HTTP/1.1 clients: with a persistent connection, or with a handshake for each request.
+
+use std::pin::Pin;
+use std::task::{self, Waker};
+
+use anyhow::{Result, ensure};
+use rustls::HandshakeKind;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt};
+
+use super::Client;
+use super::tls::{Connector, Stream};
+use crate::certificates::hostname;
+use crate::head;
+use crate::payload::{Expected, LARGE, SMALL};
+
+pub struct Request {
+    host: String,
+    bytes: Vec<u8>,
+    response_body: &'static [u8],
+    response_head: Vec<u8>,
+}
+
+impl Request {
+    pub fn small(host: &str) -> Self {
+        Self::new("GET /small", host, "", &SMALL)
+    }
+
+    pub fn download(host: &str) -> Self {
+        Self::new("GET /large", host, "", &LARGE)
+    }
+
+    pub fn upload(host: &str) -> Self {
+        let mut request =
+            Self::new("POST /upload", host, &format!("Content-Length: {}\r\n", LARGE.len()), &SMALL);
+        request.bytes.extend_from_slice(&LARGE);
+        request
+    }
+
+    fn new(line: &str, host: &str, fields: &str, response_body: &'static [u8]) -> Self {
+        let bytes = format!("{line} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: loadgen\r\n{fields}\r\n").into();
+        Self { host: host.to_owned(), bytes, response_body, response_head: Vec::new() }
+    }
+
+    /// Returns whether the connection stays open.
+    async fn send(&mut self, stream: &mut Stream) -> Result<bool> {
+        stream.write_all(&self.bytes).await?;
+        stream.flush().await?;
+        head::read(stream, &mut self.response_head).await?;
+        let mut fields = [httparse::EMPTY_HEADER; head::MAX_FIELDS];
+        let mut response = httparse::Response::new(&mut fields);
+        response.parse(&self.response_head)?;
+        ensure!(response.code == Some(200), "status {}", response.code.unwrap_or_default());
+        let length = head::field(response.headers, "content-length").and_then(|value| value.parse().ok());
+        ensure!(length == Some(self.response_body.len()), "wrong Content-Length");
+        Expected(self.response_body).read(stream).await?;
+        Ok(!head::closes(response.headers))
+    }
+}
+
+pub struct KeepAlive {
+    connector: Connector,
+    request: Request,
+    stream: Option<Box<Stream>>,
+}
+
+impl KeepAlive {
+    pub fn new(connector: Connector, request: Request) -> Self {
+        Self { connector, request, stream: None }
+    }
+
+    pub fn is_open(&mut self) -> bool {
+        let mut context = task::Context::from_waker(Waker::noop());
+        self.stream.as_mut().is_some_and(|stream| Pin::new(stream).poll_fill_buf(&mut context).is_pending())
+    }
+}
+
+impl Client for KeepAlive {
+    /// A connection that the server closed between two requests is no failure.
+    async fn exchange(&mut self) -> Result<()> {
+        let mut stream = match (self.is_open(), self.stream.take()) {
+            (true, Some(stream)) => stream,
+            _ => Box::new(self.connector.connect(&self.request.host).await?),
+        };
+        self.stream = self.request.send(&mut stream).await?.then_some(stream);
+        Ok(())
+    }
+}
+
+pub struct Handshakes {
+    connector: Connector,
+    hosts: usize,
+    resume: bool,
+    expected: HandshakeKind,
+}
+
+impl Handshakes {
+    pub fn new(connector: Connector, hosts: usize, resume: bool) -> Self {
+        Self { connector, hosts, resume, expected: HandshakeKind::Full }
+    }
+}
+
+impl Client for Handshakes {
+    async fn exchange(&mut self) -> Result<()> {
+        let host = hostname(fastrand::usize(..self.hosts));
+        let mut stream = self.connector.connect(&host).await?;
+        Request::new("GET /small", &host, "Connection: close\r\n", &SMALL).send(&mut stream).await?;
+        // The server closes first, so that no client port stays in TIME_WAIT. Some omit close_notify.
+        ensure!(stream.fill_buf().await.unwrap_or_default().is_empty(), "data after the response");
+        ensure!(
+            stream.get_ref().1.handshake_kind() == Some(self.expected),
+            "handshake not {:?}",
+            self.expected
+        );
+        if self.resume {
+            self.expected = HandshakeKind::Resumed;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! HTTP/2 client. Clones share the connection.
+
+use std::future::poll_fn;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use h2::client::{ResponseFuture, SendRequest};
+use h2::{RecvStream, SendStream};
+use http::{Request, Uri, request};
+
+use super::Client;
+use super::tls::Connector;
+use crate::payload::{Expected, SMALL};
+
+#[derive(Clone)]
+pub struct Http2 {
+    sender: SendRequest<Bytes>,
+    uri: Uri,
+}
+
+impl Http2 {
+    pub async fn connect(connector: &Connector, host: &str, path: &str) -> Result<Self> {
+        let (sender, connection) = h2::client::Builder::new()
+            .initial_window_size(1 << 20)
+            .initial_connection_window_size(1 << 24)
+            .handshake(connector.connect(host).await?)
+            .await?;
+        tokio::spawn(connection);
+        Ok(Self { sender, uri: format!("https://{host}{path}").parse()? })
+    }
+
+    pub async fn send(
+        &mut self,
+        request: request::Builder,
+        end: bool,
+    ) -> Result<(ResponseFuture, SendStream<Bytes>)> {
+        poll_fn(|context| self.sender.poll_ready(context)).await?;
+        let request = request.uri(self.uri.clone()).header("user-agent", "loadgen").body(())?;
+        Ok(self.sender.send_request(request, end)?)
+    }
+}
+
+impl Client for Http2 {
+    async fn exchange(&mut self) -> Result<()> {
+        let (response, _) = self.send(Request::builder(), true).await?;
+        let mut body = expect_success(response).await?;
+        Expected(&SMALL).read_http2(&mut body).await?;
+        expect_end(&mut body).await
+    }
+}
+
+pub async fn expect_success(response: ResponseFuture) -> Result<RecvStream> {
+    let response = response.await?;
+    ensure!(response.status() == 200, "status {}", response.status());
+    Ok(response.into_body())
+}
+
+pub async fn expect_end(body: &mut RecvStream) -> Result<()> {
+    while let Some(chunk) = body.data().await {
+        ensure!(chunk?.is_empty(), "body too long");
+    }
+    Ok(())
+}

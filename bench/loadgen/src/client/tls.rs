@@ -1,0 +1,109 @@
+//! TLS 1.3 with one group and one cipher suite, so that all servers do the same cryptography.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use anyhow::Result;
+use rustls::client::Resumption;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use tokio::io::BufReader;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio_rustls::TlsConnector;
+
+pub type Stream = tokio_rustls::client::TlsStream<BufReader<TcpStream>>;
+
+#[derive(Clone, Copy, PartialEq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyExchange {
+    X25519,
+    Mlkem,
+    Resumed,
+}
+
+#[derive(Clone)]
+pub struct Connector {
+    pub server: SocketAddr,
+    pub source: Option<Ipv4Addr>,
+    /// rustls reads 4 KiB at a time, which is too slow for downloads. It bypasses a smaller buffer.
+    pub read_buffer: usize,
+    pub config: Arc<ClientConfig>,
+}
+
+impl Connector {
+    pub fn new(port: u16, alpn: &str, exchange: KeyExchange) -> Result<Self> {
+        let mut provider = aws_lc_rs::default_provider();
+        provider.kx_groups = match exchange {
+            KeyExchange::Mlkem => vec![kx_group::X25519MLKEM768],
+            KeyExchange::X25519 | KeyExchange::Resumed => vec![kx_group::X25519],
+        };
+        provider.cipher_suites = vec![cipher_suite::TLS13_AES_128_GCM_SHA256];
+        let verifier = AnyCertificate(provider.signature_verification_algorithms.supported_schemes());
+        let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&[&rustls::version::TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier))
+            .with_no_client_auth();
+        config.alpn_protocols = vec![alpn.into()];
+        if exchange != KeyExchange::Resumed {
+            config.resumption = Resumption::disabled();
+        }
+        Ok(Self {
+            server: (Ipv4Addr::LOCALHOST, port).into(),
+            source: None,
+            read_buffer: 1,
+            config: Arc::new(config),
+        })
+    }
+
+    pub async fn connect(&self, host: &str) -> Result<Stream> {
+        let socket = TcpSocket::new_v4()?;
+        socket.set_nodelay(true)?;
+        if let Some(source) = self.source {
+            socket.bind((source, 0).into())?;
+        }
+        let stream = BufReader::with_capacity(self.read_buffer, socket.connect(self.server).await?);
+        Ok(TlsConnector::from(self.config.clone()).connect(host.to_owned().try_into()?, stream).await?)
+    }
+}
+
+/// Verification would make the client slower than the server. Connections stay on the loopback interface.
+#[derive(Debug)]
+struct AnyCertificate(Vec<SignatureScheme>);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.clone()
+    }
+}

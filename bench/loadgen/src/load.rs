@@ -1,0 +1,175 @@
+//! Runs clients in windows. One line on the standard input starts a window, and the next one ends it.
+//!
+//! No operation is in flight between windows, so the server's CPU time belongs to exactly the counted ones.
+
+use std::cell::{Cell, RefCell};
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::task::{JoinSet, coop};
+use tokio::time::{sleep, timeout};
+
+use crate::certificates::hostname;
+use crate::client::Client;
+use crate::client::grpc::Grpc;
+use crate::client::http1::{Handshakes, KeepAlive, Request};
+use crate::client::http2::Http2;
+use crate::client::http3::Http3;
+use crate::client::tls::{Connector, KeyExchange};
+use crate::client::websocket::WebSocket;
+use crate::schedule::Schedule;
+use crate::tally::Tally;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Options {
+    port: u16,
+    operation: Operation,
+    key_exchange: KeyExchange,
+    connections: usize,
+    /// Concurrent streams of each connection.
+    streams: usize,
+    /// Messages of each gRPC call.
+    messages: usize,
+    /// Number of hosts that handshakes choose from.
+    hosts: usize,
+    /// Operations per second. Default: each client continues as soon as it has a response.
+    rate: Option<f64>,
+    /// Additional connections that stay open after one request.
+    idle: u32,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Operation {
+    Handshake,
+    Http1,
+    Download,
+    Upload,
+    WebSocket,
+    Http2,
+    Grpc,
+    Http3,
+}
+
+pub async fn run(options: Options) -> Result<()> {
+    let host = &hostname(0);
+    let connector = |alpn| Connector::new(options.port, alpn, options.key_exchange);
+    let buffered = |alpn| connector(alpn).map(|connector| Connector { read_buffer: 64 << 10, ..connector });
+    let http1 = |request| Ok(vec![KeepAlive::new(buffered("http/1.1")?, request)]);
+    match options.operation {
+        Operation::Handshake => {
+            let resume = options.key_exchange == KeyExchange::Resumed;
+            drive(&options, async || Ok(vec![Handshakes::new(connector("http/1.1")?, options.hosts, resume)]))
+                .await
+        }
+        Operation::Http1 => drive(&options, async || http1(Request::small(host))).await,
+        Operation::Download => drive(&options, async || http1(Request::download(host))).await,
+        Operation::Upload => drive(&options, async || http1(Request::upload(host))).await,
+        Operation::WebSocket => {
+            drive(&options, async || Ok(vec![WebSocket::connect(&connector("http/1.1")?, host).await?])).await
+        }
+        Operation::Http2 => {
+            drive(&options, async || {
+                Ok(vec![Http2::connect(&buffered("h2")?, host, "/small").await?; options.streams])
+            })
+            .await
+        }
+        Operation::Grpc => {
+            drive(&options, async || {
+                let connection = Http2::connect(&buffered("h2")?, host, "/bench.Echo/Echo").await?;
+                Ok((0..options.streams).map(|_| Grpc::new(connection.clone(), options.messages)).collect())
+            })
+            .await
+        }
+        Operation::Http3 => {
+            drive(&options, async || {
+                Ok(vec![Http3::connect(&connector("h3")?, host).await?; options.streams])
+            })
+            .await
+        }
+    }
+}
+
+/// `connect` returns the clients of one connection.
+async fn drive<C: Client>(options: &Options, connect: impl AsyncFn() -> Result<Vec<C>>) -> Result<()> {
+    let mut idle = open_idle(options).await.context("opening idle connections")?;
+    let mut clients = Vec::new();
+    for _ in 0..options.connections {
+        clients.extend(timeout(TIMEOUT, connect()).await.context("connecting")??);
+    }
+    println!("ready");
+
+    let mut commands = BufReader::new(tokio::io::stdin()).lines();
+    while commands.next_line().await?.is_some() {
+        let schedule = options.rate.map(Schedule::new).transpose()?;
+        let window = Rc::new(Window { schedule, ..Window::default() });
+        let mut tasks = JoinSet::new();
+        for client in clients {
+            tasks.spawn_local(window.clone().repeat(client));
+        }
+        commands.next_line().await?;
+        window.end.set(Some(Instant::now()));
+        let finished = timeout(TIMEOUT, tasks.join_all()).await.context("waiting for the last responses")?;
+        clients = finished.into_iter().collect::<Result<_>>()?;
+
+        let mut tally = window.tally.take();
+        // Without budget, Tokio would report a closed socket as pending.
+        let closed =
+            coop::unconstrained(async { idle.extract_if(.., |client| !client.is_open()).count() }).await;
+        (0..closed).for_each(|_| tally.fail("idle connection closed"));
+        println!("{}", tally.summary());
+    }
+    // Gives the connection tasks time to send CONNECTION_CLOSE, which no kernel does for QUIC.
+    drop(clients);
+    sleep(Duration::from_millis(5)).await;
+    Ok(())
+}
+
+async fn open_idle(options: &Options) -> Result<Vec<KeepAlive>> {
+    let connector = Connector::new(options.port, "http/1.1", options.key_exchange)?;
+    let open = async |index: u32| {
+        // One source address has too few ports.
+        let source = Some(Ipv4Addr::from_bits(Ipv4Addr::new(127, 2, 0, 1).to_bits() + index / 1000));
+        let mut client =
+            KeepAlive::new(Connector { source, ..connector.clone() }, Request::small(&hostname(0)));
+        timeout(TIMEOUT, client.exchange()).await??;
+        Ok(client)
+    };
+    stream::iter(0..options.idle).map(open).buffer_unordered(32).try_collect().await
+}
+
+#[derive(Default)]
+struct Window {
+    schedule: Option<Schedule>,
+    end: Cell<Option<Instant>>,
+    tally: RefCell<Tally>,
+}
+
+impl Window {
+    async fn repeat<C: Client>(self: Rc<Self>, mut client: C) -> Result<C> {
+        loop {
+            let start = match &self.schedule {
+                Some(schedule) => schedule.next().await?,
+                None => Instant::now(),
+            };
+            if self.end.get().is_some_and(|end| start >= end) {
+                return Ok(client);
+            }
+            match client.exchange().await {
+                Ok(()) => self.tally.borrow_mut().succeed(start.elapsed()),
+                Err(error) => {
+                    self.tally.borrow_mut().fail(&error.to_string());
+                    // A broken connection fails without yielding.
+                    sleep(Duration::from_millis(5)).await;
+                }
+            }
+        }
+    }
+}

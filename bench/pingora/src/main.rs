@@ -1,0 +1,101 @@
+//! A reverse proxy on Pingora with the TLS stack of Portcullis: certificates by SNI, round robin, nothing else.
+
+use std::collections::HashMap;
+use std::error::Error;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use async_trait::async_trait;
+use pingora_core::listeners::tls::TlsSettings;
+use pingora_core::modules::http::HttpModules;
+use pingora_core::server::Server;
+use pingora_core::server::configuration::ServerConf;
+use pingora_core::upstreams::peer::HttpPeer;
+use pingora_proxy::{ProxyHttp, Session, http_proxy_service};
+use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::ResolvesServerCertUsingSni;
+use rustls::sign::CertifiedKey;
+
+#[derive(serde::Deserialize)]
+struct Config {
+    listen: String,
+    workers: usize,
+    pool_size: usize,
+    /// PEM file with chain and key, by host.
+    certificates: HashMap<String, PathBuf>,
+    endpoints: Vec<SocketAddr>,
+    grpc: bool,
+}
+
+struct RoundRobin {
+    endpoints: Vec<SocketAddr>,
+    grpc: bool,
+    next: AtomicUsize,
+}
+
+#[async_trait]
+impl ProxyHttp for RoundRobin {
+    type CTX = ();
+
+    fn new_ctx(&self) {}
+
+    // The default adds a compression module to each request.
+    fn init_downstream_modules(&self, _: &mut HttpModules) {}
+
+    async fn upstream_peer(&self, _: &mut Session, _: &mut ()) -> pingora_core::Result<Box<HttpPeer>> {
+        let index = self.next.fetch_add(1, Ordering::Relaxed) % self.endpoints.len();
+        let mut peer = Box::new(HttpPeer::new(self.endpoints[index], false, String::new()));
+        if self.grpc {
+            peer.options.set_http_version(2, 2);
+            peer.options.max_h2_streams = 100;
+        }
+        Ok(peer)
+    }
+}
+
+fn tls(certificates: &HashMap<String, PathBuf>) -> Result<TlsSettings, Box<dyn Error>> {
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let mut resolver = ResolvesServerCertUsingSni::new();
+    for (host, path) in certificates {
+        let pem = std::fs::read(path)?;
+        let chain = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>()?;
+        resolver
+            .add(host, CertifiedKey::from_der(chain, PrivateKeyDer::from_pem_slice(&pem)?, &provider)?)?;
+    }
+    let mut config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(resolver));
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    config.ticketer = aws_lc_rs::Ticketer::new()?;
+    Ok(TlsSettings::from_server_config(Arc::new(config)))
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let argument = std::env::args().nth(1).ok_or("usage: pingora CONFIG.json | --version")?;
+    if argument == "--version" {
+        println!(env!("CARGO_PKG_VERSION"));
+        return Ok(());
+    }
+    let config: Config = serde_json::from_slice(&std::fs::read(argument)?)?;
+    let settings = ServerConf {
+        threads: config.workers,
+        work_stealing: false,
+        upstream_keepalive_pool_size: config.pool_size,
+        grace_period_seconds: Some(0),
+        graceful_shutdown_timeout_seconds: Some(0),
+        ..ServerConf::default()
+    };
+    let mut server = Server::new_with_opt_and_conf(None, settings);
+    server.bootstrap();
+    let proxy = RoundRobin { endpoints: config.endpoints, grpc: config.grpc, next: AtomicUsize::new(0) };
+    let mut service = http_proxy_service(&server.configuration, proxy);
+    service.add_tls_with_settings(&config.listen, None, tls(&config.certificates)?);
+    server.add_service(service);
+    server.run_forever()
+}

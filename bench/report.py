@@ -1,0 +1,81 @@
+#!/usr/bin/env python3
+"""Prints the raw results of run.py as a Markdown table."""
+
+import argparse
+import textwrap
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from statistics import median
+
+from harness.results import Results, Sample
+
+NOISY_CORES = 0.2
+DASH = "–"
+
+Series = dict[int, float]  # by round
+
+
+def number(value: float) -> str:
+    return f"{value:,.{0 if value >= 99.95 else 1 if value >= 1 else 2}f}"
+
+
+def ratio(ours: Series, theirs: Series) -> str:
+    """Median and range of the ratios within each round, which cancels slow drift of the machine."""
+    ratios = [ours[index] / theirs[index] for index in ours.keys() & theirs.keys() if theirs[index] > 0]
+    if not ratios:
+        return DASH
+    return f"{median(ratios):.2f}" + (f" ({min(ratios):.2f}–{max(ratios):.2f})" if len(ratios) > 1 else "")
+
+
+def cell(samples: list[Sample], series: Series) -> str:
+    if not series:
+        return "failed" if samples else DASH
+    return number(median(series.values())) + ("†" if any(sample.failures for sample in samples) else "")
+
+
+def table(results: Results) -> Iterator[list[str]]:
+    targets = list(results.versions)
+    peers = [target for target in targets if target not in ("portcullis", "baseline")]
+    rivals = peers or [target for target in targets if target == "baseline"]
+    yield ["", *targets, "÷ baseline" if rivals == ["baseline"] else "÷ best peer"]
+    yield ["---", *["--:"] * len(targets), "---"]
+    for scenario, labels in results.rows.items():
+        samples = {t: [s for s in results.samples if (s.target, s.scenario) == (t, scenario)] for t in targets}
+        for index, label in enumerate(labels):
+            series = {t: {s.round: s.values[index] for s in samples[t] if s.values} for t in targets}
+            ranking = sorted((series[t] for t in rivals if series[t]), key=lambda values: median(values.values()))
+            best = ranking[-1 if label.endswith("/s") else 0] if ranking else {}
+            yield [label, *(cell(samples[t], series[t]) for t in targets), ratio(series.get("portcullis", {}), best)]
+
+
+def method(results: Results) -> str:
+    rounds = {sample.scenario: sample.round for sample in results.samples}
+    most = max(rounds.values(), default=0)
+    fewer = ", ".join(f"{scenario}: {count}" for scenario, count in rounds.items() if count < most)
+    versions = ", ".join(f"{target} {version}" for target, version in results.versions.items())
+    noisy = sum(sample.windows[-1].foreign_cores > NOISY_CORES for sample in results.samples if sample.windows)
+    return (
+        f"Machine: {results.machine}. Workers: {results.workers}. Window: {results.seconds} s. "
+        f"Rounds: {most}{f' ({fewer})' if fewer else ''}. Versions: {versions}. "
+        f"Other processes used more than {NOISY_CORES} cores in {noisy} of {len(results.samples)} measurements."
+    )
+
+
+def failures(results: Results) -> str:
+    totals: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for sample in results.samples:
+        totals[f"{sample.target}, {sample.scenario}"].update(sample.failures)
+    lines = [f"- {case}: {reason} ({count:,})" for case, counts in totals.items() for reason, count in counts.items()]
+    return "\n".join(["† Failures:", "", *lines]) if lines else "No operation failed."
+
+
+def render(results: Results) -> str:
+    rows = "\n".join(f"| {' | '.join(row)} |" for row in table(results))
+    return "\n\n".join([rows, textwrap.fill(method(results), 119), failures(results)])
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("results", type=Path)
+    print(render(Results.load(parser.parse_args().results)))
