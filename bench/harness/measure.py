@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import cycle, islice
 
 from . import certificates, system
 from .loadgen import Backend, Clients, Load, Window
@@ -95,51 +96,47 @@ def many_hosts(trial: Trial) -> list[float]:
     return [server.start_seconds, server.memory_kib() / 1024, micros_per_operation(window)]
 
 
-def rotate(trial: Trial, first_edition: int) -> list[float]:
-    """Replaces a certificate repeatedly, and returns the seconds until each one was served."""
-    successors = [certificates.generate(1, edition=first_edition + index)[0] for index in range(ROTATIONS)]
-    delays, end = [], time.monotonic() + 2 * trial.seconds
-    for certificate in successors:
-        start = time.monotonic()
-        trial.server.target.rotate(certificate)
-        trial.server.wait_for(certificate)
-        delays.append(time.monotonic() - start)
-        time.sleep(0.1)
-        if time.monotonic() > end:
-            break
-    return delays
-
-
 def rotation(trial: Trial) -> list[float]:
     server = trial.server
+    successors = iter([certificates.generate(1, edition=1 + index)[0] for index in range(2 * ROTATIONS)])
     delays: list[float] = []
-    trial.run(Load("http1", connections=16, rate=800), lambda: delays.extend(rotate(trial, 1)))
 
-    # The CPU time is measured without the load, and excludes that of the probes.
-    start = server.cpu_seconds()
-    for _ in range(50):
-        server.probe(server.target.certificates[0].host)
-    per_probe = (server.cpu_seconds() - start) / 50
-    start, probes = server.cpu_seconds(), server.probes
-    count = len(rotate(trial, 1 + ROTATIONS))
-    spent = server.cpu_seconds() - start - (server.probes - probes) * per_probe
-    return [statistics.median(delays) * 1000, spent / count * 1000]
+    def rotate_under_load() -> None:
+        end = time.monotonic() + 2 * trial.seconds
+        while time.monotonic() < end and len(delays) < ROTATIONS:
+            certificate, start = next(successors), time.monotonic()
+            server.target.rotate(certificate)
+            server.wait_for(certificate)
+            delays.append(time.monotonic() - start)
+            time.sleep(0.1)
+
+    def cpu_of_rotation() -> float:
+        """Waits instead of polling, because the probes would take more CPU time than the rotation."""
+        certificate, start = next(successors), server.cpu_seconds()
+        server.target.rotate(certificate)
+        time.sleep(1.5 * max(delays) + 0.1)
+        spent = server.cpu_seconds() - start
+        server.wait_for(certificate, timeout=0)
+        return spent
+
+    trial.run(Load("http1", connections=16, rate=800), rotate_under_load)
+    return [statistics.median(delays) * 1000, statistics.median(cpu_of_rotation() for _ in delays) * 1000]
 
 
 def ingress_changes(trial: Trial) -> list[float]:
     target = trial.server.target
-    count = max(1, round(trial.seconds * CHANGES_PER_SECOND))
-    aliases: dict[str, str] = {}
+    without_load = (certificate.host for certificate in target.certificates[1:])
+    hosts = list(islice(cycle(without_load), round(2 * trial.seconds * CHANGES_PER_SECOND)))
 
     def change() -> None:
         start = time.monotonic()
-        for index in range(count):
-            host = target.certificates[index % target.site.hosts].host
-            aliases[host] = f"alias{index}.bench.test"
-            target.add_alias(host, aliases[host])
-            time.sleep(max(0, start + (index + 1) / CHANGES_PER_SECOND - time.monotonic()))
+        for count, host in enumerate(hosts, 1):
+            target.change_path(host, f"/moved/{count}")
+            time.sleep(max(0, start + count / CHANGES_PER_SECOND - time.monotonic()))
 
     window = trial.run(Load("http1"), change)
     time.sleep(0.5)
-    trial.failures.update("change not applied" for alias in aliases.values() if not trial.server.probe(alias))
+    for answer in map(trial.server.probe, set(hosts)):
+        if not answer or answer[0] != 404:
+            trial.failures["the previous path does not return 404"] += 1
     return [micros_per_operation(window), window.latency["p99"]]

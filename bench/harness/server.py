@@ -23,7 +23,6 @@ class Server:
     def __init__(self, target: Target) -> None:
         self.target = target
         self.log = target.folder / "log"
-        self.probes = 0
 
     def __enter__(self) -> Self:
         target = self.target
@@ -63,9 +62,8 @@ class Server:
     def memory_kib(self) -> int:
         return system.memory_kib(system.session(self.process.pid))
 
-    def probe(self, host: str) -> bytes | None:
-        """The certificate of a new connection, if a request on it succeeds."""
-        self.probes += 1
+    def probe(self, host: str) -> tuple[int, bytes | None] | None:
+        """Status and certificate of a request on a new connection."""
         try:
             with socket.create_connection(("127.0.0.1", self.target.port), timeout=10) as tcp:
                 tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
@@ -74,16 +72,16 @@ class Server:
                     tls.sendall(f"GET /small HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
                     response.begin()
                     response.read()
-                    return leaf if response.status == 200 else None
+                    return response.status, leaf
         except (OSError, HTTPException):
             return None
 
     def wait_for(self, certificate: Certificate, timeout: float = 15) -> None:
         leaf, start = certificate.leaf(), time.monotonic()
-        while self.probe(certificate.host) != leaf:
+        while self.probe(certificate.host) != (200, leaf):
             waited = time.monotonic() - start
             if self.process.poll() is not None:
                 raise BenchError(f"exit code {self.process.returncode}, see {self.log}")
             if waited > timeout:
-                raise BenchError(f"{certificate.host} is not served after {timeout} s, see {self.log}")
+                raise BenchError(f"{certificate.host} is not served with its certificate in time, see {self.log}")
             time.sleep(min(waited / 20, 0.05))

@@ -60,8 +60,8 @@ class Target(ABC):
         """Replaces the certificate of the first host. Required for the feature "rotation"."""
         raise NotImplementedError
 
-    def add_alias(self, host: str, alias: str) -> None:
-        """Changes the Ingress of `host` to serve `alias` too. Required for the feature "ingress"."""
+    def change_path(self, host: str, path: str) -> None:
+        """Changes the Ingress of `host` to serve only `path`. Required for the feature "ingress"."""
         raise NotImplementedError
 
     def write(self, name: str, text: str) -> Path:

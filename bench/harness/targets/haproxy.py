@@ -4,7 +4,7 @@ import socket
 from typing import ClassVar
 
 from ..certificates import Certificate
-from ..system import BenchError
+from ..system import OPEN_FILES, BenchError
 from ..target import MAX_CONNECTIONS, Arguments, Feature, Target
 
 
@@ -20,9 +20,9 @@ class HAProxy(Target):
 global
   nbthread {self.workers}
   maxconn {MAX_CONNECTIONS}
+  ulimit-n {OPEN_FILES}
   no strict-limits  # Idle connections need one file descriptor instead of two.
   stats socket {self.folder}/api mode 600 level admin
-  {self.tuning()}
 defaults
   mode {"tcp" if passthrough else "http"}
   timeout connect 5s
@@ -36,9 +36,6 @@ backend service
   {servers}
 """
         return ["-db", "-f", self.write("haproxy.cfg", config)]
-
-    def tuning(self) -> str:
-        return ""
 
     def termination(self) -> str:
         crt_list = self.write("crt-list", "".join(f"{c.chain_and_key} {c.host}\n" for c in self.certificates))
@@ -72,6 +69,3 @@ class HAProxy2(HAProxy):
     """HAProxy 2.6 of Debian 12, whose OpenSSL has neither ML-KEM nor QUIC."""
 
     features = ("passthrough", "rotation")
-
-    def tuning(self) -> str:
-        return ""

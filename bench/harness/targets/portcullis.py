@@ -11,7 +11,6 @@ ANNOTATIONS = {
     "grpc": {"nginx.ingress.kubernetes.io/backend-protocol": "GRPC"},
     "tls": {"nginx.ingress.kubernetes.io/ssl-passthrough": "true"},
 }
-PATH = "{path: /, pathType: Prefix, backend: {service: {name: backend, port: {number: 80}}}}"
 
 
 class Portcullis(Target):
@@ -21,7 +20,7 @@ class Portcullis(Target):
         self.write_service()
         for certificate in self.certificates:
             self.write_secret(certificate)
-            self.write_ingress(certificate.host)
+            self.write_ingress(certificate.host, "/")
         settings = {
             "manifests": str(self.folder / "manifests"),
             "state-dir": str(self.folder / "state"),
@@ -43,8 +42,8 @@ class Portcullis(Target):
     def rotate(self, certificate: Certificate) -> None:
         self.write_secret(certificate)
 
-    def add_alias(self, host: str, alias: str) -> None:
-        self.write_ingress(host, alias)
+    def change_path(self, host: str, path: str) -> None:
+        self.write_ingress(host, path)
 
     def write_service(self) -> None:
         manifest = f"""
@@ -79,8 +78,7 @@ data:
 """
         self.write(f"manifests/{certificate.host}.secret.yaml", manifest)
 
-    def write_ingress(self, host: str, *aliases: str) -> None:
-        rules = ", ".join(f"{{host: {name}, http: {{paths: [{PATH}]}}}}" for name in (host, *aliases))
+    def write_ingress(self, host: str, path: str) -> None:
         manifest = f"""
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -88,6 +86,9 @@ metadata: {{name: {host}, namespace: bench, annotations: {json.dumps(ANNOTATIONS
 spec:
   ingressClassName: portcullis
   tls: [{{hosts: [{host}], secretName: {host}}}]
-  rules: [{rules}]
+  rules:
+    - host: {host}
+      http:
+        paths: [{{path: {path}, pathType: Prefix, backend: {{service: {{name: backend, port: {{number: 80}}}}}}}}]
 """
         self.write(f"manifests/{host}.ingress.yaml", manifest)
