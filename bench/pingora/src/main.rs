@@ -14,7 +14,6 @@ use pingora_core::server::Server;
 use pingora_core::server::configuration::ServerConf;
 use pingora_core::upstreams::peer::HttpPeer;
 use pingora_proxy::{ProxyHttp, Session, http_proxy_service};
-use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -59,7 +58,7 @@ impl ProxyHttp for RoundRobin {
 }
 
 fn tls(certificates: &HashMap<String, PathBuf>) -> Result<TlsSettings, Box<dyn Error>> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
+    let provider = aws_lc_rs::default_provider();
     let mut resolver = ResolvesServerCertUsingSni::new();
     for (host, path) in certificates {
         let pem = std::fs::read(path)?;
@@ -67,13 +66,12 @@ fn tls(certificates: &HashMap<String, PathBuf>) -> Result<TlsSettings, Box<dyn E
         resolver
             .add(host, CertifiedKey::from_der(chain, PrivateKeyDer::from_pem_slice(&pem)?, &provider)?)?;
     }
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    config.ticketer = aws_lc_rs::Ticketer::new()?;
-    Ok(TlsSettings::from_server_config(Arc::new(config)))
+    // Must precede the first service, for which Pingora would install ring, which has no ML-KEM.
+    provider.install_default().map_err(|_| "another crypto provider is installed")?;
+    let mut settings = TlsSettings::intermediate("", "")?;
+    settings.set_cert_resolver(Arc::new(resolver));
+    settings.enable_h2();
+    Ok(settings)
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -83,6 +81,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Ok(());
     }
     let config: Config = serde_json::from_slice(&std::fs::read(argument)?)?;
+    let tls = tls(&config.certificates)?;
     let settings = ServerConf {
         threads: config.workers,
         work_stealing: false,
@@ -95,7 +94,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     server.bootstrap();
     let proxy = RoundRobin { endpoints: config.endpoints, grpc: config.grpc, next: AtomicUsize::new(0) };
     let mut service = http_proxy_service(&server.configuration, proxy);
-    service.add_tls_with_settings(&config.listen, None, tls(&config.certificates)?);
+    service.add_tls_with_settings(&config.listen, None, tls);
     server.add_service(service);
     server.run_forever()
 }
