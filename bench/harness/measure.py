@@ -1,0 +1,142 @@
+"""Measurements on a running server. Each returns one value for each row of its scenario."""
+
+import statistics
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import cycle, islice
+
+from . import certificates, system
+from .loadgen import Backend, Clients, Load, Window
+from .server import Server
+from .system import BenchError
+
+# Servers keep a part of their file descriptors for backend connections.
+IDLE_CONNECTIONS = min(50_000, system.OPEN_FILES * 9 // 10)
+CHANGES_PER_SECOND = 100
+ROTATIONS = 20
+
+
+@dataclass
+class Trial:
+    """One scenario on one server, with all its windows and failures."""
+
+    server: Server
+    backend: Backend
+    seconds: float
+    windows: list[Window] = field(default_factory=list)
+    failures: Counter[str] = field(default_factory=Counter)
+
+    @contextmanager
+    def clients(self, load: Load) -> Iterator[Clients]:
+        """Connected clients, after a warm-up."""
+        with Clients(load, self.server.target.port, self.server.cpu_seconds, self.backend) as clients:
+            self.failures.update(clients.window(lambda: time.sleep(self.seconds / 5)).failures)
+            yield clients
+
+    def window(self, clients: Clients, action: Callable[[], None] | None = None) -> Window:
+        window = clients.window(action or (lambda: time.sleep(self.seconds)))
+        self.windows.append(window)
+        self.failures.update(window.failures)
+        if not window.operations:
+            raise BenchError("no operation succeeded")
+        return window
+
+    def run(self, load: Load, action: Callable[[], None] | None = None) -> Window:
+        with self.clients(load) as clients:
+            return self.window(clients, action)
+
+
+Measurement = Callable[[Trial], list[float]]
+
+
+def micros_per_operation(window: Window) -> float:
+    return window.server_cpu_seconds * 1e6 / window.operations
+
+
+def cpu(load: Load) -> Measurement:
+    return lambda trial: [micros_per_operation(trial.run(load))]
+
+
+def cpu_per_gib(load: Load) -> Measurement:
+    """Milliseconds, for operations of 1 MiB."""
+    return lambda trial: [micros_per_operation(trial.run(load)) * 1024 / 1000]
+
+
+def cpu_with_full_pool(trial: Trial) -> list[float]:
+    """Extends the warm-up until even a slow server has connected to each endpoint."""
+    with trial.clients(Load("http1")) as clients:
+        remaining = 2 * trial.server.target.site.endpoints
+        while remaining > 0:
+            remaining -= trial.window(clients, lambda: time.sleep(0.05)).operations
+        return [micros_per_operation(trial.window(clients))]
+
+
+def latency(trial: Trial) -> list[float]:
+    peak = trial.run(Load("http1"), lambda: time.sleep(trial.seconds / 3))
+    rate = peak.operations / peak.seconds / 2
+    window = trial.run(Load("http1", rate=rate))
+    return [rate / 1000, *(window.latency[name] for name in ("p50", "p99", "p99.9"))]
+
+
+def idle(trial: Trial) -> list[float]:
+    with trial.clients(Load("handshake")):
+        before = trial.server.memory_kib()
+    with trial.clients(Load("http1", connections=1, idle=IDLE_CONNECTIONS)) as clients:
+        window = trial.window(clients)
+        return [(trial.server.memory_kib() - before) / IDLE_CONNECTIONS, window.latency["p99"]]
+
+
+def many_hosts(trial: Trial) -> list[float]:
+    server = trial.server
+    time.sleep(trial.seconds)  # Some servers still work after their first response.
+    window = trial.run(Load("handshake", hosts=server.target.site.hosts))
+    return [server.start_seconds, server.memory_kib() / 1024, micros_per_operation(window)]
+
+
+def rotation(trial: Trial) -> list[float]:
+    server = trial.server
+    successors = iter([certificates.generate(1, edition=1 + index)[0] for index in range(2 * ROTATIONS)])
+    delays: list[float] = []
+
+    def rotate_under_load() -> None:
+        end = time.monotonic() + 2 * trial.seconds
+        while time.monotonic() < end and len(delays) < ROTATIONS:
+            certificate, start = next(successors), time.monotonic()
+            server.target.rotate(certificate)
+            server.wait_for(certificate)
+            delays.append(time.monotonic() - start)
+            time.sleep(0.1)
+
+    def cpu_of_rotation() -> float:
+        """Waits instead of polling, because the probes would take more CPU time than the rotation."""
+        certificate, start = next(successors), server.cpu_seconds()
+        server.target.rotate(certificate)
+        time.sleep(1.5 * max(delays) + 0.1)
+        spent = server.cpu_seconds() - start
+        server.wait_for(certificate, timeout=0)
+        return spent
+
+    trial.run(Load("http1", connections=16, rate=800), rotate_under_load)
+    return [statistics.median(delays) * 1000, statistics.median(cpu_of_rotation() for _ in delays) * 1000]
+
+
+def ingress_changes(trial: Trial) -> list[float]:
+    target = trial.server.target
+    without_load = (certificate.host for certificate in target.certificates[1:])
+    hosts = list(islice(cycle(without_load), round(2 * trial.seconds * CHANGES_PER_SECOND)))
+
+    def change() -> None:
+        start = time.monotonic()
+        for count, host in enumerate(hosts, 1):
+            target.change_path(host, f"/moved/{count}")
+            time.sleep(max(0, start + count / CHANGES_PER_SECOND - time.monotonic()))
+
+    window = trial.run(Load("http1"), change)
+    time.sleep(0.5)
+    for answer in map(trial.server.probe, set(hosts)):
+        if not answer or answer[0] != 404:
+            trial.failures["the previous path does not return 404"] += 1
+    return [micros_per_operation(window), window.latency["p99"]]
