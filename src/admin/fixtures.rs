@@ -13,12 +13,11 @@ use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
 use crate::monitor::Monitor;
 use crate::monitor::configuration::Configuration;
 use crate::names::HostPattern;
-use crate::settings::choices::LoadBalance;
 use crate::settings::{ChangeCounts, Settings};
 use crate::snapshot::Snapshot;
 use crate::snapshot::certificates::{Binding, Certificate, HostCertificates, Stapling};
 use crate::snapshot::clusters::{Cluster, ClusterKey, Endpoint};
-use crate::snapshot::hosts::{BackendProtocol, Host, HttpsRedirect, Route, RouteAction, RoutePolicy};
+use crate::snapshot::hosts::{Host, Route, RouteAction, RoutePolicy};
 use crate::snapshot::paths::{PathMap, PathMatch};
 use crate::snapshot::shared::Shared;
 use crate::store::objects::{Kind, ObjectName, ServicePortRef};
@@ -237,35 +236,10 @@ fn owned((kind, path, route): (PathMatch, &str, &Arc<Route>)) -> (PathMatch, Box
 }
 
 fn policy() -> RoutePolicy {
-    let timeout = Duration::from_secs(60);
     RoutePolicy {
-        redirect: HttpsRedirect::Never,
-        preserve_trailing_slash: false,
-        port_in_redirects: false,
-        protocol: BackendProtocol::Http1,
-        backend_mtls: false,
-        backend_tls: None,
-        headers: None,
-        snippet: None,
-        cors: None,
-        sources: None,
-        either_suffices: false,
-        auth: None,
-        external_auth: None,
-        limits: None,
-        download_rate: None,
         max_body: None,
-        connect_timeout: timeout,
-        read_timeout: timeout,
-        send_timeout: timeout,
-        affinity: None,
-        hash_by: None,
-        persistence: Default::default(),
-        balance: LoadBalance::RoundRobin,
-        retries: None,
-        mirror: None,
-        is_logged: true,
-        error_pages: None,
+        connect_timeout: Duration::from_secs(60),
+        ..RoutePolicy::new(&Settings::default())
     }
 }
 

@@ -59,13 +59,13 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Client addresses that are allowed; all others get **403**. The client address is the source IP of the
     /// connection, or comes from the PROXY protocol header or a trusted `X-Forwarded-For` (setting
     /// `use-forwarded-headers`). Redirects are sent before this check.
-    "whitelist-source-range": NETWORKS => |stated, networks| stated.sources.allowed = Some(networks.into()),
+    "whitelist-source-range": NETWORKS => |stated, networks| stated.route.sources.allowed = Some(networks.into()),
         Closes, "the setting `whitelist-source-range`", NETWORKS_EXAMPLE;
     /// Same as `whitelist-source-range`, but takes precedence.
-    "allowlist-source-range": NETWORKS => |stated, networks| stated.sources.allowed = Some(networks.into()),
+    "allowlist-source-range": NETWORKS => |stated, networks| stated.route.sources.allowed = Some(networks.into()),
         Closes, "the setting `whitelist-source-range`", NETWORKS_EXAMPLE;
     /// Client addresses that are denied with **403**, even if `whitelist-source-range` allows them.
-    "denylist-source-range": NETWORKS => |stated, networks| stated.sources.denied = Some(networks.into()),
+    "denylist-source-range": NETWORKS => |stated, networks| stated.route.sources.denied = Some(networks.into()),
         Closes, "the setting `denylist-source-range`", "192.0.2.0/24";
     /// Requires a user name and password from the Secret in `auth-secret`. Other requests get **401**. The
     /// `Authorization` header is also sent to the backend. `digest` (RFC 7616, with MD5) needs a file of `htdigest` and
@@ -87,7 +87,7 @@ pub const ROWS: &[Annotation] = annotations! {
     "auth-realm": REALM => |stated, realm| stated.auth.realm = realm,
         Ignored, "empty", "Protected area";
     /// `all`: clients need an allowed address and a valid password. `any`: one of them is sufficient.
-    "satisfy": SATISFY => |stated, any| stated.either_suffices = any,
+    "satisfy": SATISFY => |stated, any| stated.route.policy.either_suffices = Some(any),
         Ignored, "`all`", "any";
 };
 

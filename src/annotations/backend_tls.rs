@@ -70,30 +70,30 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Secret for TLS connections to backends (`backend-protocol` `HTTPS` or `GRPCS`): `tls.crt` and `tls.key`
     /// contain the client certificate of the gateway, `ca.crt` the CA for `proxy-ssl-verify`. Each part is optional.
     /// Changes apply to new connections. If the Secret is missing or invalid, requests get 503.
-    "proxy-ssl-secret": ROUTE_SECRET => |stated, secret| stated.backend.tls().secret = Some(secret),
+    "proxy-ssl-secret": ROUTE_SECRET => |stated, secret| stated.route.backend.tls().secret = Some(secret),
         Ignored, "no client certificate", "shop/backend-tls";
     /// Verifies the certificates of backends. They must be issued by a CA in `ca.crt` of `proxy-ssl-secret`, or by a
     /// public CA if that is not set, and contain the name in `proxy-ssl-name`. If the Secret also has a `ca.crl`, it
     /// must contain a valid revocation list for every CA in the chain. If the verification fails, the client gets
     /// 502.
-    "proxy-ssl-verify": ON_OFF => |stated, on| stated.backend.tls().verify = on,
+    "proxy-ssl-verify": ON_OFF => |stated, on| stated.route.backend.tls().verify = on,
         Narrows {
-            apply: |stated| stated.backend.tls().verify = true,
+            apply: |stated| stated.route.backend.tls().verify = true,
             consequence: "Backends are verified until the value is corrected",
         }, "`off`", "on";
     /// Maximum number of intermediate certificates in the chain of a backend.
-    "proxy-ssl-verify-depth": DEPTH => |stated, depth| stated.backend.tls().depth = Some(depth),
+    "proxy-ssl-verify-depth": DEPTH => |stated, depth| stated.route.backend.tls().depth = Some(depth),
         Ignored, "`1`", "2";
     /// Name that the certificate of the backend must contain. The gateway also sends it as SNI.
-    "proxy-ssl-name": NAME => |stated, name| stated.backend.tls().name = Some(name),
+    "proxy-ssl-name": NAME => |stated, name| stated.route.backend.tls().name = Some(name),
         Ignored, "the host of the request, as the backend gets it", "backend.example.com";
     /// Sends the name as SNI.
-    "proxy-ssl-server-name": ON_OFF => |stated, on| stated.backend.tls().hides_name = !on,
+    "proxy-ssl-server-name": ON_OFF => |stated, on| stated.route.backend.tls().hides_name = !on,
         Ignored, "`on`", "off";
     /// TLS versions for connections to backends.
-    "proxy-ssl-protocols": VERSIONS => |stated, versions| stated.backend.tls().versions = versions,
+    "proxy-ssl-protocols": VERSIONS => |stated, versions| stated.route.backend.tls().versions = versions,
         Ignored, "both", "TLSv1.3";
     /// TLS 1.2 cipher suites for connections to backends. Those of TLS 1.3 are always enabled.
-    "proxy-ssl-ciphers": CIPHERS => |stated, ciphers| stated.backend.tls().ciphers = ciphers,
+    "proxy-ssl-ciphers": CIPHERS => |stated, ciphers| stated.route.backend.tls().ciphers = ciphers,
         Ignored, "all supported suites", "HIGH:!aNULL:!MD5";
 };

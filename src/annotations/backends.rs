@@ -70,25 +70,25 @@ const TRIES: Reader<u32> = Reader { expects: "a whole number", read: |value| who
 pub const ROWS: &[Annotation] = annotations! {
     /// Protocol of the endpoints, not case-sensitive: `HTTP` (HTTP/1.1), `HTTPS`, `GRPC` (HTTP/2 without TLS),
     /// `GRPCS`, or `AUTO_HTTP` (the scheme in `X-Forwarded-Proto`). `FCGI` is not supported: requests get 503.
-    "backend-protocol": PROTOCOL => |stated, protocol| stated.backend.protocol = Some(protocol),
+    "backend-protocol": PROTOCOL => |stated, protocol| stated.route.backend.protocol = Some(protocol),
         Ignored, "`HTTP`", "GRPC";
     /// `close` opens a new connection to the backend for each request. WebSockets work with every value.
-    "connection-proxy-header": CONNECTION => |stated, persistence| stated.backend.persistence = persistence,
+    "connection-proxy-header": CONNECTION => |stated, persistence| stated.route.backend.persistence = persistence,
         Ignored, "`keep-alive`", "close";
     /// `1.0` sends HTTP/1.0 requests, each on a new connection. Requests that need HTTP/1.1 still use it: WebSockets,
     /// bodies of unknown length and `Expect: 100-continue`.
-    "proxy-http-version": VERSION => |stated, version| stated.backend.version = Some(version),
+    "proxy-http-version": VERSION => |stated, version| stated.route.backend.version = Some(version),
         Ignored, "the setting `proxy-http-version`", "1.0";
     /// Mutual TLS with workloads of the mesh (`HTTP` becomes `HTTPS`, and `GRPC` becomes `GRPCS`): the gateway
     /// presents its own certificate (setting `ca-gateway-account`) and accepts only certificates of the workload CA
     /// from its trust domain. Without that setting, requests fail.
-    "backend-mtls": SWITCH => |stated, on| stated.backend.mtls = on,
+    "backend-mtls": SWITCH => |stated, on| stated.route.backend.mtls = on,
         Ignored, "`false`", "true";
     /// Sends requests to the cluster IP of the Service instead of its endpoints, for a mesh or network that balances
     /// the load. The gateway then does not know which endpoints are ready. Headless Services are reached through
     /// their endpoints. If mesh policies could apply to the pods, requests get 403, because the gateway cannot know
     /// which pod would respond.
-    "service-upstream": SWITCH => |stated, on| stated.backend.by_service = Some(on),
+    "service-upstream": SWITCH => |stated, on| stated.route.backend.by_service = Some(on),
         Ignored, "the setting `service-upstream`", "true";
     /// Forwards TLS connections for the hosts of the Ingress to the backend of the path `/`, which terminates TLS
     /// with its own certificate. Requires the setting `enable-ssl-passthrough`. See
@@ -104,29 +104,29 @@ pub const ROWS: &[Annotation] = annotations! {
     "issue-certificate": SWITCH => |_, _| {},
         Ignored, "`false`", "true";
     /// Maximum size of a request body, in bytes or with `k`, `m` or `g`. Larger ones get 413. `0` means no limit.
-    "proxy-body-size": BODY_SIZE => |stated, size| stated.backend.max_body = Some(size),
+    "proxy-body-size": BODY_SIZE => |stated, size| stated.route.policy.max_body = Some(size),
         Ignored, "the setting `proxy-body-size`", "8m";
     /// Timeout for connecting to an endpoint, in seconds.
-    "proxy-connect-timeout": SECONDS => |stated, time| stated.backend.connect_timeout = Some(time),
+    "proxy-connect-timeout": SECONDS => |stated, time| stated.route.policy.connect_timeout = Some(time),
         Ignored, "the setting `proxy-connect-timeout`", "5";
     /// Timeout for the response of an endpoint and for pauses within it, in seconds. For WebSockets and bidirectional
     /// streams, the maximum time without data.
-    "proxy-read-timeout": SECONDS => |stated, time| stated.backend.read_timeout = Some(time),
+    "proxy-read-timeout": SECONDS => |stated, time| stated.route.policy.read_timeout = Some(time),
         Ignored, "the setting `proxy-read-timeout`", "3600";
     /// Timeout for pauses while a request is sent to an endpoint, in seconds.
-    "proxy-send-timeout": SECONDS => |stated, time| stated.backend.send_timeout = Some(time),
+    "proxy-send-timeout": SECONDS => |stated, time| stated.route.policy.send_timeout = Some(time),
         Ignored, "the setting `proxy-send-timeout`", "3600";
     /// Causes for a retry at another endpoint: `error`, `timeout` (of connecting), `http_500`, `http_502`, `http_503`,
     /// `http_504`, `http_403`, `http_404`, `http_429`, `non_idempotent` or `off`. A request with a body is not sent
     /// again after a status.
-    "proxy-next-upstream": NEXT_UPSTREAM => |stated, causes| stated.backend.retries().causes = Some(causes),
+    "proxy-next-upstream": NEXT_UPSTREAM => |stated, causes| stated.route.backend.retries().causes = Some(causes),
         Ignored, "the setting `proxy-next-upstream`", "error timeout http_503";
     /// Attempts for one request; 0 means one for every endpoint.
-    "proxy-next-upstream-tries": TRIES => |stated, tries| stated.backend.retries().tries = Some(tries),
+    "proxy-next-upstream-tries": TRIES => |stated, tries| stated.route.backend.retries().tries = Some(tries),
         Ignored, "the setting `proxy-next-upstream-tries`", "2";
     /// Time limit for retries, in seconds; 0 means no limit.
     "proxy-next-upstream-timeout": TRIES => |stated, seconds| {
-            stated.backend.retries().timeout = Some(Duration::from_secs(seconds.into()));
+            stated.route.backend.retries().timeout = Some(Duration::from_secs(seconds.into()));
         },
         Ignored, "the setting `proxy-next-upstream-timeout`", "10";
 };

@@ -40,7 +40,7 @@ const LEGACY: Reader<bool> = Reader {
 /// If the Ingress became a main Ingress, it could take over paths without their access restrictions.
 const TAKES_NO_PATH: OnInvalid = OnInvalid::Narrows {
     apply: |stated| {
-        stated.refusal = Some("canary");
+        stated.route.refusal = Some("canary");
         stated.canary.is_unreadable = true;
     },
     consequence: CLOSES,

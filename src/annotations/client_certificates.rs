@@ -41,28 +41,28 @@ pub const ROWS: &[Annotation] = annotations! {
     /// other Ingresses; if several Ingresses set it, the oldest one applies. If the Secret is missing or has no
     /// usable CA, every request to the host gets 403. Plain HTTP is redirected to HTTPS, or gets 403 if
     /// `ssl-redirect` is `false`. See [client-certificates.md](client-certificates.md).
-    "auth-tls-secret": ROUTE_SECRET => |stated, secret| stated.client_certificates.secret = Some(secret),
+    "auth-tls-secret": ROUTE_SECRET => |stated, secret| stated.host.client_certificates.secret = Some(secret),
         Ignored, "no client certificate is requested", "shop/client-ca";
     /// `on` requires a valid certificate. `optional` also allows clients without a certificate. `optional_no_ca` also
     /// allows certificates of unknown CAs, which only prove that the client has the private key. `off` requests no
     /// certificate.
-    "auth-tls-verify-client": VERIFY => |stated, verify| stated.client_certificates.verify = Some(verify),
+    "auth-tls-verify-client": VERIFY => |stated, verify| stated.host.client_certificates.verify = Some(verify),
         Ignored, "`on` if `auth-tls-secret` is set", "optional";
     /// Maximum number of intermediate certificates in the chain of a client, up to 6.
-    "auth-tls-verify-depth": DEPTH => |stated, depth| stated.client_certificates.depth = Some(depth),
+    "auth-tls-verify-depth": DEPTH => |stated, depth| stated.host.client_certificates.depth = Some(depth),
         Ignored, "`1`", "2";
     /// Allows only clients whose subject matches; others get 403. The pattern can match any part of the subject, such
     /// as `CN=web,O=Shop,C=DE`, and is case-sensitive: `CN=web` also matches `CN=website` and `O=CN=web`, but
     /// `^CN=web(,|$)` does not. Lookaround and backreferences are not supported. If the pattern is invalid, every
     /// request to the host gets 403.
-    "auth-tls-match-cn": SUBJECT => |stated, subject| stated.client_certificates.subject = Some(subject),
+    "auth-tls-match-cn": SUBJECT => |stated, subject| stated.host.client_certificates.subject = Some(subject),
         Ignored, "all subjects are allowed", "^CN=(web|app)(,|$)";
     /// Sends the client certificate to backends in `ssl-client-cert`, as percent-encoded PEM.
     "auth-tls-pass-certificate-to-upstream":
-        SWITCH => |stated, on| stated.client_certificates.pass_certificate = on,
+        SWITCH => |stated, on| stated.host.client_certificates.pass_certificate = on,
         Ignored, "`false`", "true";
     /// Redirects clients without a valid certificate to this page (302) instead of responding with 400. Requests for
     /// the page itself still get 400.
-    "auth-tls-error-page": ERROR_PAGE => |stated, page| stated.client_certificates.error_page = Some(page),
+    "auth-tls-error-page": ERROR_PAGE => |stated, page| stated.host.client_certificates.error_page = Some(page),
         Ignored, "the response 400", "https://www.example.com/no-certificate";
 };

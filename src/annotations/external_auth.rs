@@ -182,7 +182,7 @@ pub const ROWS: &[Annotation] = annotations! {
     "auth-always-set-cookie": SWITCH => |stated, on| stated.login.always_set_cookie = on,
         Ignored, "only with status 200, 201, 204, 206 or a redirect", "true";
     /// Applies the setting `global-auth-url` to the routes.
-    "enable-global-auth": SWITCH => |stated, on| stated.global_login = Some(on),
+    "enable-global-auth": SWITCH => |stated, on| stated.route.global_login = Some(on),
         Ignored, "`true`", "false";
 };
 

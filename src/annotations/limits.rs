@@ -26,10 +26,10 @@ pub const ROWS: &[Annotation] = annotations! {
     "limit-burst-multiplier": FACTOR => |stated, factor| stated.limits.burst_multiplier = factor,
         Ignored, "`5`", "1";
     /// Maximum rate of each response, in KiB per second.
-    "limit-rate": LIMIT => |stated, rate| stated.downloads.rate = Some(rate),
+    "limit-rate": LIMIT => |stated, rate| stated.route.downloads.rate = Some(rate),
         Ignored, "the setting `limit-rate`", "500";
     /// First part of a response that `limit-rate` does not limit, in KiB.
-    "limit-rate-after": LIMIT => |stated, after| stated.downloads.after = Some(after),
+    "limit-rate-after": LIMIT => |stated, after| stated.route.downloads.after = Some(after),
         Ignored, "the setting `limit-rate-after`", "1024";
     /// Client addresses that are exempt from `limit-rps`, `limit-rpm` and `limit-connections`.
     "limit-whitelist": NETWORKS => |stated, networks| stated.limits.exempt = networks,

@@ -30,7 +30,7 @@ pub const ROWS: &[Annotation] = annotations! {
     "mirror-host": TEXT => |stated, host| stated.mirror.host = Some(host),
         Ignored, "the host of `mirror-target`", "$host";
     /// Writes the requests to the access log.
-    "enable-access-log": SWITCH => |stated, on| stated.is_unlogged = !on,
+    "enable-access-log": SWITCH => |stated, on| stated.route.policy.is_logged = Some(on),
         Ignored, "`true`", "false";
 };
 

@@ -120,7 +120,7 @@ pub fn read(object: &ObjectRef, annotations: &BTreeMap<String, String>, prefix: 
         // An annotation that is overridden is validated too.
         let is_shadowed = previous.replace(given.name) == Some(given.name);
         let mut value = Value::new(given.text, &owner);
-        if let Some(snippet) = &read.stated.host_snippet {
+        if let Some(snippet) = &read.stated.host.snippet {
             value.variables.clone_from(&snippet.variables);
         }
         let mut unused = Stated::default();
@@ -205,7 +205,7 @@ impl<'a> Given<'a> {
             },
             Some(Known::WithoutEffect(name, treatment)) => {
                 if treatment.closes_routes(self.text) {
-                    stated.refusal.get_or_insert(name);
+                    stated.route.refusal.get_or_insert(name);
                 }
                 treatment.diagnostic(name, self.text)
             }

@@ -25,18 +25,18 @@ const STATUS: Reader<StatusCode> = Reader {
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Redirects plain HTTP to HTTPS if an Ingress of the host has a `tls` section.
-    "ssl-redirect": SWITCH => |stated, on| stated.https.redirect = Some(on),
+    "ssl-redirect": SWITCH => |stated, on| stated.route.https.redirect = Some(on),
         Ignored, "the setting `ssl-redirect`", "false";
     /// Redirects plain HTTP to HTTPS even if no Ingress of the host has a `tls` section, for example if a load
     /// balancer terminates TLS. Takes precedence over `ssl-redirect`.
-    "force-ssl-redirect": SWITCH => |stated, on| stated.https.force_redirect = Some(on),
+    "force-ssl-redirect": SWITCH => |stated, on| stated.route.https.force_redirect = Some(on),
         Ignored, "the setting `force-ssl-redirect`", "true";
     /// Redirects to HTTPS lead to `https://HOST/` instead of `https://HOST`. Trailing slashes of longer paths are
     /// always preserved.
-    "preserve-trailing-slash": SWITCH => |stated, on| stated.https.preserve_trailing_slash = on,
+    "preserve-trailing-slash": SWITCH => |stated, on| stated.route.policy.preserve_trailing_slash = Some(on),
         Ignored, "`false`", "true";
     /// Redirects to HTTPS contain the port in the setting `https-port`, unless it is 443.
-    "use-port-in-redirects": SWITCH => |stated, on| stated.https.names_port = Some(on),
+    "use-port-in-redirects": SWITCH => |stated, on| stated.route.policy.port_in_redirects = Some(on),
         Ignored, "the setting `use-port-in-redirects`", "true";
     /// Redirects all requests to this URL. Redirects to other sites are sent before the redirect to HTTPS, those to a
     /// path or with `$scheme` after it. Supported variables: `$scheme`, `$host`, `$http_host`, `$uri`,

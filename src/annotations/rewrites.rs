@@ -72,15 +72,15 @@ impl From<TemplateError> for Invalid {
 
 /// Access restrictions must cover the paths in both syntaxes.
 const BOTH_SYNTAXES: OnInvalid = OnInvalid::Narrows {
-    apply: |stated| stated.paths = PathSyntax::Unreadable,
+    apply: |stated| stated.host.paths = PathSyntax::Unreadable,
     consequence: "The paths of this Ingress are matched both as regular expressions and as plain text",
 };
 
 /// The closed routes must cover the paths in both syntaxes.
 const CLOSES_BOTH_SYNTAXES: OnInvalid = OnInvalid::Narrows {
     apply: |stated| {
-        stated.refusal = Some("rewrite-target");
-        stated.paths = PathSyntax::Unreadable;
+        stated.route.refusal = Some("rewrite-target");
+        stated.host.paths = PathSyntax::Unreadable;
     },
     consequence: CLOSES,
 };
@@ -92,37 +92,37 @@ pub const ROWS: &[Annotation] = annotations! {
     /// long, the last one in alphabetical order. The expression is compared with the canonical path: ASCII, with
     /// escapes such as `%2F`. Lookaround and backreferences are not supported; paths that use them are reported
     /// (`InvalidPattern`) and not served.
-    "use-regex": SWITCH => |stated, on| stated.paths = if on { PathSyntax::Patterns } else { PathSyntax::Plain },
+    "use-regex": SWITCH => |stated, on| stated.host.paths = if on { PathSyntax::Patterns } else { PathSyntax::Plain },
         BOTH_SYNTAXES, "`false`", "true";
     /// Replaces the request path for the backend. `$1` to `$9` are the groups of the path. The query is kept and
     /// added to that of the target. Paths that differ from this value become regular expressions, see `use-regex`.
     /// Requests whose result would contain `.` or `..` segments get 400. A URL redirects the client instead (302), and
     /// can contain the variables of `auth-cache-key`.
     "rewrite-target": TARGET => |stated, target| match target {
-            RewriteTarget::Path(path) => stated.rewriting.target = Some(Arc::new(path)),
-            RewriteTarget::Url(url) => stated.rewriting.redirect = Some(Arc::new(url)),
+            RewriteTarget::Path(path) => stated.route.rewriting.target = Some(Arc::new(path)),
+            RewriteTarget::Url(url) => stated.route.rewriting.redirect = Some(Arc::new(url)),
         },
         CLOSES_BOTH_SYNTAXES, "none", "/$2";
     /// Sets the header `X-Forwarded-Prefix` for the backend. `$1` to `$9` are the groups of the path.
-    "x-forwarded-prefix": TEMPLATE => |stated, prefix| stated.rewriting.prefix = Some(Arc::new(prefix)),
+    "x-forwarded-prefix": TEMPLATE => |stated, prefix| stated.route.rewriting.prefix = Some(Arc::new(prefix)),
         Ignored, "the header of the client", "/shop";
     /// ConfigMap with response headers, which replace those of the backend. Values can contain the variables of
     /// `auth-cache-key`.
-    "custom-headers": CONFIG_MAP => |stated, name| stated.response_fields = Some(name),
+    "custom-headers": CONFIG_MAP => |stated, name| stated.route.policy.response_fields = Some(name),
         Ignored, "none", "security-headers";
     /// Replaces the Host header for the backend. It is also used as SNI. Supported variables: `$service_name`,
     /// `$namespace`, and `$service_port` if the Ingress sets the port by number.
-    "upstream-vhost": HOST => |stated, host| stated.rewriting.host = Some(host),
+    "upstream-vhost": HOST => |stated, host| stated.route.rewriting.host = Some(host),
         Ignored, "the Host header of the client", "$service_name.$namespace.svc.cluster.local";
     /// Additional names for the hosts of the Ingress, with the same routes, including those of other Ingresses.
     /// Wildcards cover one label; regular expressions (`~…`) are reported and ignored. A name is not used if it has
     /// its own rules or if an older Ingress uses it as alias of another host. If several Ingresses of a host set
     /// aliases, those of the oldest one apply (`AliasConflict`). The certificate comes from a `tls` entry for the
     /// alias, or from the host if its certificate covers the alias.
-    "server-alias": ALIASES => |stated, hosts| stated.aliases = hosts,
+    "server-alias": ALIASES => |stated, hosts| stated.host.aliases = hosts.into(),
         Ignored, "none", "shop.example.org, *.shop.example.org";
     /// Lets HTTPRoutes and GRPCRoutes serve the hosts of this Ingress even if they are younger. Hosts without such a
     /// route are not affected. See [Migrating to the Gateway API](migrating-to-gateway-api.md).
-    "prefer-gateway-api": SWITCH => |stated, on| stated.prefers_gateway_api = on,
+    "prefer-gateway-api": SWITCH => |stated, on| stated.host.prefers_gateway_api = on,
         Ignored, "`false`", "true";
 };

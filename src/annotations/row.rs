@@ -128,7 +128,7 @@ impl Annotation {
     pub(super) fn refuse(&self, invalid: &Invalid, stated: &mut Stated) {
         match self.handling(invalid) {
             OnInvalid::Ignored => {}
-            OnInvalid::Closes => stated.refusal = Some(self.name),
+            OnInvalid::Closes => stated.route.refusal = Some(self.name),
             OnInvalid::Narrows { apply, .. } => apply(stated),
         }
     }

@@ -73,7 +73,7 @@ pub const ROWS: &[Annotation] = annotations! {
         Ignored, "`3`", "2";
     /// Load balancing algorithm: `round_robin`; `ewma` selects the endpoint with the lower response time of two;
     /// `least_conn` selects the one with the fewest open requests. `affinity` and `upstream-hash-by` take precedence.
-    "load-balance": ALGORITHM => |stated, algorithm| stated.backend.balance = Some(algorithm),
+    "load-balance": ALGORITHM => |stated, algorithm| stated.route.policy.balance = Some(algorithm),
         Ignored, "the setting `load-balance`", "ewma";
     /// `cookie` enables session affinity (sticky sessions): a cookie identifies the endpoint. It contains no address,
     /// and all replicas of the gateway interpret it in the same way. If the endpoint is removed, the session moves to

@@ -31,8 +31,8 @@ const REQUEST_FIELDS: Reader<Vec<(HeaderName, RequestText)>> = Reader {
 /// The snippet may protect the routes of other objects on the hosts.
 const CLOSES_HOSTS: OnInvalid = OnInvalid::Narrows {
     apply: |stated| {
-        stated.refusal = Some("server-snippet");
-        stated.host_refusal = Some("server-snippet");
+        stated.route.refusal = Some("server-snippet");
+        stated.host.refusal = Some("server-snippet");
     },
     consequence: CLOSES,
 };
@@ -47,19 +47,19 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `return 444` results in 403. With any other directive, requests get 503, because it may restrict access; the
     /// diagnostic contains the directive and an alternative. Does not apply to paths in the setting
     /// `no-tls-redirect-locations`.
-    "server-snippet": OF_SERVER => |stated, snippet| stated.host_snippet = Some(snippet.into()),
+    "server-snippet": OF_SERVER => |stated, snippet| stated.host.snippet = Some(snippet.into()),
         CLOSES_HOSTS, "none", "location = /internal { deny all; }";
     /// nginx configuration for the routes of the Ingress. Supports the directives of `server-snippet` except
     /// `location`. `auth_request_set` with `proxy_set_header` forwards a response header of `auth-url`.
     /// `proxy_ssl_name` and `proxy_ssl_server_name` have the same effect as the annotations.
     "configuration-snippet": OF_ROUTE => |stated, snippet| {
             if let Some(name) = &snippet.backend_tls.name {
-                stated.backend.tls().name = Some(name.clone());
+                stated.route.backend.tls().name = Some(name.clone());
             }
             if let Some(sends_name) = snippet.backend_tls.sends_name {
-                stated.backend.tls().hides_name = !sends_name;
+                stated.route.backend.tls().hides_name = !sends_name;
             }
-            stated.snippet = Some(snippet.into());
+            stated.route.snippet = Some(snippet.into());
         },
         Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";";
     /// Headers for requests to `auth-url`. Supports only `proxy_set_header`.

@@ -7,7 +7,7 @@ use super::*;
 use crate::names::HostPattern;
 use crate::names::kind::Kind;
 use crate::routes::Role;
-use crate::routes::effects::{ClientCertificates, Contents, Effects, HostEffects, PathSyntax, RouteDefaults};
+use crate::routes::effects::{ClientCertificates, Effects, HostEffects, PathSyntax, RouteDefaults};
 use crate::routes::references::SecretNameError;
 use crate::search::NoPattern;
 use crate::settings::Settings;
@@ -46,7 +46,7 @@ fn effects(annotations: &Annotations) -> Effects {
 }
 
 fn policy(annotations: &Annotations, settings: &Settings) -> RoutePolicy {
-    effects(annotations).over(&RouteDefaults::of_settings(settings), Contents::default())
+    effects(annotations).over(&RouteDefaults::of_settings(settings))
 }
 
 fn policy_of(name: &str, value: &str) -> RoutePolicy {
@@ -136,7 +136,7 @@ fn own_prefix_takes_precedence() {
     ]);
     assert_eq!(policy(&all, &Settings::default()).read_timeout, Duration::from_secs(2));
     let mine = read_under("mine.example", &annotations([("mine.example/proxy-read-timeout", "3")]));
-    assert_eq!(mine.stated.backend.read_timeout, Some(Duration::from_secs(3)));
+    assert_eq!(mine.stated.route.policy.read_timeout, Some(Duration::from_secs(3)));
     assert!(mine.own.is_empty());
     // The overridden annotation is validated too.
     let mut shadowed = all.clone();

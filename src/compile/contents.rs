@@ -1,62 +1,119 @@
-//! The data of other objects that routes refer to: users of a Secret, header fields of a ConfigMap. If it cannot be
-//! read, the routes that need it are closed.
+//! The data of other objects that routes refer to, such as the users of a Secret. One function each adds it to the
+//! policy of a route, or returns the problem.
 
-use super::auth::{self, AUTH_SECRET, AuthError};
-use super::backend_tls::{self, BackendTlsError};
-use super::external_auth::{self, LoginError};
-use super::external_names::ExternalNameError;
-use super::header_fields;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use super::auth::{self, AUTH_SECRET};
+use super::{backend_tls, external_auth, header_fields};
 use crate::annotations;
 use crate::diagnostics::{Diagnostic, Severity};
 use crate::routes::RouteSet;
-use crate::routes::effects::{Contents, Effects, StatedMirror};
+use crate::routes::effects::Effects;
 use crate::settings::Settings;
 use crate::snapshot::external_auth::ExternalAuth;
-use crate::snapshot::hosts::BackendProtocol;
-use crate::snapshot::mirror::Mirror;
+use crate::snapshot::mirror::{Mirror, Mirrors};
+use crate::snapshot::route_policy::{BackendProtocol, RoutePolicy};
+use crate::snippets::header_rules::ResponseRule;
 use crate::store::Store;
-use std::sync::Arc;
 
-/// A reference to data that cannot be read.
-pub(super) struct Missing {
-    /// The annotation that refers to it.
-    pub annotation: &'static str,
+type Content = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
+type Outcome = Result<(), Problem>;
+
+const CONTENTS: &[Content] = &[users, login, backend_certificates, response_fields, mirror];
+
+struct Problem {
+    severity: Severity,
+    annotation: &'static str,
     reason: &'static str,
     message: String,
+    /// Serving the routes without the data could expose them.
+    closes: bool,
 }
 
-pub(super) fn resolve(effects: &Effects, store: &Store, settings: &Settings) -> Result<Contents, Missing> {
-    let auth = effects.password.as_ref().map(|password| auth::resolve(password, store)).transpose()?;
-    let login = effects.login.as_ref().map(|login| external_auth::resolve(login, store, settings));
-    let backend_tls = match effects.backend.protocol() {
-        BackendProtocol::Https | BackendProtocol::Grpcs | BackendProtocol::ClientScheme
-            if !effects.backend.mtls =>
+impl Problem {
+    fn new(annotation: &'static str, reason: &'static str, message: String) -> Self {
+        Self { severity: Severity::Error, annotation, reason, message, closes: false }
+    }
+
+    fn closing(annotation: &'static str, reason: &'static str, error: &dyn Display) -> Self {
+        let message = format!("{error}. Requests get 503 until this is corrected.");
+        Self { closes: true, ..Self::new(annotation, reason, message) }
+    }
+}
+
+fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    let Some(password) = &effects.password else { return Ok(()) };
+    let auth =
+        auth::resolve(password, store).map_err(|it| Problem::closing(AUTH_SECRET, it.reason(), &it))?;
+    let unusable = auth.users.unusable;
+    policy.auth = Some(auth);
+    if unusable == 0 {
+        return Ok(());
+    }
+    let message = format!(
+        "{unusable} users of the Secret are ignored: docs/annotations.md lists the supported password hashes."
+    );
+    Err(Problem { severity: Severity::Warning, ..Problem::new(AUTH_SECRET, "UnusableUsers", message) })
+}
+
+fn login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    let Some(login) = &effects.login else { return Ok(()) };
+    let auth = external_auth::resolve(login, store, settings);
+    policy.external_auth = Some(auth.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
+    Ok(())
+}
+
+fn backend_certificates(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    use BackendProtocol::{ClientScheme, Grpcs, Https};
+    let backend = &effects.backend;
+    let applies = matches!(backend.protocol(), Https | Grpcs | ClientScheme) && !backend.mtls;
+    let Some(stated) = backend.tls.as_ref().filter(|_| applies) else { return Ok(()) };
+    let tls = backend_tls::resolve(stated, store);
+    policy.backend_tls = Some(tls.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
+    Ok(())
+}
+
+fn response_fields(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    let Some(config_map) = &effects.policy.response_fields else { return Ok(()) };
+    let fields = header_fields::resolve(config_map, store).map_err(|error| {
+        Problem::new("custom-headers", error.reason(), format!("{error}. Responses do not get its fields."))
+    })?;
+    for (name, value) in fields {
+        Arc::make_mut(policy.headers.get_or_insert_default()).response.push(ResponseRule::Set(name, value));
+    }
+    Ok(())
+}
+
+fn mirror(effects: &Effects, _: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    let Some(stated) = &effects.mirror else { return Ok(()) };
+    let server = external_auth::server(&stated.server, settings).map_err(|error| {
+        let message = format!("The server is not allowed: {error}. It gets no requests.");
+        Problem::new("mirror-target", "ExternalNameRefused", message)
+    })?;
+    let mirror =
+        Mirror { url: stated.url.clone(), server, host: stated.host.clone(), gets_body: stated.gets_body };
+    policy.mirror = Some(Mirrors::new(Some(mirror.into())));
+    Ok(())
+}
+
+/// Adds all contents to `policy`. If an annotation closes the routes, adds none and returns its name.
+pub(super) fn resolve(
+    effects: &Effects,
+    store: &Store,
+    settings: &Settings,
+    policy: &mut RoutePolicy,
+) -> Result<(), &'static str> {
+    let mut resolved = policy.clone();
+    for content in CONTENTS {
+        if let Err(Problem { closes: true, annotation, .. }) =
+            content(effects, store, settings, &mut resolved)
         {
-            &effects.backend.tls
+            return Err(annotation);
         }
-        _ => &None,
-    };
-    let backend_tls = backend_tls.as_ref().map(|stated| backend_tls::resolve(stated, store));
-    let response_fields = effects.response_fields.as_ref();
-    // Missing response headers expose nothing: the routes stay open, and `diagnose` reports it.
-    let response_fields = response_fields.and_then(|name| header_fields::resolve(name, store).ok());
-    Ok(Contents {
-        auth,
-        external_auth: login.transpose()?,
-        backend_tls: backend_tls.transpose()?,
-        // The same applies to an unusable mirror.
-        mirror: effects.mirror.as_ref().and_then(|stated| mirror(stated, settings).ok()),
-        response_fields: response_fields.unwrap_or_default(),
-    })
-}
-
-fn mirror(stated: &StatedMirror, settings: &Settings) -> Result<Arc<Mirror>, ExternalNameError> {
-    Ok(Arc::new(Mirror {
-        url: stated.url.clone(),
-        server: external_auth::server(&stated.server, settings)?,
-        host: stated.host.clone(),
-        gets_body: stated.gets_body,
-    }))
+    }
+    *policy = resolved;
+    Ok(())
 }
 
 /// Resolves the external authentication of all routes.
@@ -87,59 +144,12 @@ pub(super) fn diagnose_defaults(store: &Store, settings: &Settings) -> Vec<Diagn
 
 /// Reports problems with the objects that a route set refers to.
 pub(super) fn diagnose(set: &RouteSet, store: &Store, settings: &Settings) -> Vec<Diagnostic> {
-    let fields = set.effects.response_fields.as_ref().map(|name| header_fields::resolve(name, store));
-    let fields = fields.and_then(Result::err).map(|error| {
-        let message = format!("{error}. Responses do not get its fields.");
-        (Severity::Error, "custom-headers", error.reason(), message)
-    });
-    let mirror = set.effects.mirror.as_ref().and_then(|stated| mirror(stated, settings).err());
-    let mirror = mirror.map(|error| {
-        let message = format!("The server is not allowed: {error}. It gets no requests.");
-        (Severity::Error, "mirror-target", "ExternalNameRefused", message)
-    });
-    let problems = about_access(set, store, settings).into_iter().chain(fields).chain(mirror);
-    let report = |(severity, annotation, reason, message)| {
+    let mut unused = RoutePolicy::new(settings);
+    let problems =
+        CONTENTS.iter().filter_map(|content| content(&set.effects, store, settings, &mut unused).err());
+    let report = |Problem { severity, annotation, reason, message, .. }| {
         let field = annotations::field_of(annotation, &set.own_annotations, &settings.annotations_prefix);
         Diagnostic::new(severity, set.object(), field, reason, message)
     };
     problems.map(report).collect()
-}
-
-/// Severity, annotation, reason and message.
-type Problem = (Severity, &'static str, &'static str, String);
-
-/// Problems with the objects that access control needs.
-fn about_access(set: &RouteSet, store: &Store, settings: &Settings) -> Option<Problem> {
-    match resolve(&set.effects, store, settings) {
-        Ok(Contents { auth: Some(auth), .. }) if auth.users.unusable > 0 => {
-            let message = format!(
-                "{} users of the Secret are ignored: docs/annotations.md lists the supported password hashes.",
-                auth.users.unusable
-            );
-            Some((Severity::Warning, AUTH_SECRET, "UnusableUsers", message))
-        }
-        Ok(_) => None,
-        Err(Missing { annotation, reason, message }) => {
-            let message = format!("{message}. Requests get 503 until this is corrected.");
-            Some((Severity::Error, annotation, reason, message))
-        }
-    }
-}
-
-impl From<AuthError> for Missing {
-    fn from(error: AuthError) -> Self {
-        Self { annotation: AUTH_SECRET, reason: error.reason(), message: error.to_string() }
-    }
-}
-
-impl From<LoginError> for Missing {
-    fn from(error: LoginError) -> Self {
-        Self { annotation: error.annotation(), reason: error.reason(), message: error.to_string() }
-    }
-}
-
-impl From<BackendTlsError> for Missing {
-    fn from(error: BackendTlsError) -> Self {
-        Self { annotation: error.annotation(), reason: error.reason(), message: error.to_string() }
-    }
 }

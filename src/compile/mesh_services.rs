@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::clusters::compile_mesh_cluster;
 use crate::names::HostPattern;
-use crate::routes::effects::{Contents, Effects, RouteDefaults};
+use crate::routes::effects::{Effects, RouteDefaults};
 use crate::settings::Settings;
 use crate::snapshot::clusters::ClusterKey;
 use crate::snapshot::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
@@ -90,7 +90,7 @@ fn protocol(port: &ServicePort) -> AppProtocol {
 
 /// A request may pause for as long as a tunnel, and its body has no limit. The tunnel determines the backend.
 fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
-    let defaults = Effects::default().over(&RouteDefaults::of_gateway_api(settings), Contents::default());
+    let defaults = Effects::default().over(&RouteDefaults::of_gateway_api(settings));
     let idle = settings.hbone_idle_timeout;
     Arc::new(Route {
         host: HostPattern::Any,

@@ -2,7 +2,6 @@
 //! the specification for routes of the Gateway API.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::{HeaderName, Method, StatusCode};
 use ipnet::IpNet;
@@ -14,24 +13,22 @@ use crate::names::object::ObjectName;
 use crate::net::proxy_protocol::ProxyVersion;
 use crate::search::{NoPattern, SearchPattern};
 use crate::settings::Settings;
-use crate::settings::choices::{HttpVersion, LoadBalance, TlsVersion};
+use crate::settings::choices::{HttpVersion, TlsVersion};
 use crate::snapshot::access::SourceRanges;
 use crate::snapshot::affinity::{Affinity, Hashing};
 use crate::snapshot::client_auth::VerifyClient;
 use crate::snapshot::clusters::{ClusterKey, Endpoint};
 use crate::snapshot::cors::Cors;
 use crate::snapshot::error_pages::ErrorPages;
-use crate::snapshot::external_auth::{AuthCache, ExternalAuth};
-use crate::snapshot::hosts::{BackendProtocol, BackendTls, HttpsRedirect, Persistence, RoutePolicy};
+use crate::snapshot::external_auth::AuthCache;
 use crate::snapshot::limits::{DownloadRate, Limits};
-use crate::snapshot::mirror::{Mirror, Mirrors};
-use crate::snapshot::passwords::PasswordAuth;
 use crate::snapshot::redirects::{Location, Redirect};
 use crate::snapshot::retries::RetryRules;
 use crate::snapshot::rewrites::{PathTarget, Template, UrlTarget};
+use crate::snapshot::route_policy::{BackendProtocol, HttpsRedirect, Persistence, RoutePolicy, StatedPolicy};
 use crate::snapshot::traces::TraceOptions;
 use crate::snippets::Snippet;
-use crate::snippets::header_rules::{HeaderRules, ResponseRule};
+use crate::snippets::header_rules::HeaderRules;
 use crate::snippets::replacements::{Replacement, ResponsePart};
 use crate::snippets::request_text::RequestText;
 use crate::tls::policy::CipherPreference;
@@ -39,6 +36,7 @@ use crate::tls::policy::CipherPreference;
 /// Options for the requests of a rule.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Effects {
+    pub policy: StatedPolicy,
     /// Annotation that restricts access but cannot be enforced: all requests get 503.
     pub refusal: Option<&'static str>,
     /// Redirects all requests.
@@ -47,8 +45,6 @@ pub struct Effects {
     pub rewriting: Rewriting,
     pub replacements: Replacements,
     pub sources: Sources,
-    /// An allowed address or a successful authentication is sufficient.
-    pub either_suffices: bool,
     pub password: Option<Password>,
     pub login: Option<Box<Login>>,
     /// Whether global external authentication applies if `login` is not set.
@@ -57,15 +53,12 @@ pub struct Effects {
     pub downloads: DownloadEffects,
     /// `configuration-snippet`.
     pub snippet: Option<Arc<Snippet>>,
-    /// ConfigMap with response headers.
-    pub response_fields: Option<ObjectName>,
     pub cors: Option<Arc<Cors>>,
     pub affinity: Option<Arc<Affinity>>,
     pub hash_by: Option<Arc<Hashing>>,
     pub backend: BackendEffects,
     pub errors: ErrorEffects,
     pub mirror: Option<Box<StatedMirror>>,
-    pub is_unlogged: bool,
     pub traces: TraceOptions,
 }
 
@@ -87,8 +80,6 @@ pub struct HttpsEffects {
     pub redirect: Option<bool>,
     /// Also redirects hosts without TLS. Takes precedence over `redirect`.
     pub force_redirect: Option<bool>,
-    pub preserve_trailing_slash: bool,
-    pub names_port: Option<bool>,
 }
 
 /// Changes to the forwarded request.
@@ -154,15 +145,9 @@ pub struct BackendEffects {
     pub by_service: Option<bool>,
     pub persistence: Persistence,
     pub version: Option<HttpVersion>,
-    pub balance: Option<LoadBalance>,
     pub retries: Option<Box<RetryRules>>,
     /// Service that is used while the Service of the rule has no endpoints.
     pub fallback: Option<ObjectName>,
-    /// In bytes. `Some(None)` is unlimited.
-    pub max_body: Option<Option<u64>>,
-    pub connect_timeout: Option<Duration>,
-    pub read_timeout: Option<Duration>,
-    pub send_timeout: Option<Duration>,
 }
 
 /// Rate limit for responses, in KiB. 0 means no limit.
@@ -262,22 +247,16 @@ impl ClientCertificates {
 
 /// Defaults for options that an object does not set.
 pub struct RouteDefaults {
+    pub policy: RoutePolicy,
     pub redirect_to_https: bool,
     pub force_redirect_to_https: bool,
     pub allowed_sources: Box<[IpNet]>,
     pub denied_sources: Box<[IpNet]>,
-    pub names_port_in_redirects: bool,
     pub download_rate: u32,
     pub download_after: u32,
-    /// In bytes. `None` is unlimited.
-    pub max_body: Option<u64>,
-    pub connect_timeout: Duration,
-    pub read_timeout: Duration,
-    pub send_timeout: Duration,
     pub error_statuses: Box<[StatusCode]>,
     pub keeps_backend_errors: bool,
     pub default_backend: Option<ObjectName>,
-    pub balance: LoadBalance,
     pub version: HttpVersion,
     /// `location-snippet`.
     pub snippet: Option<Arc<Snippet>>,
@@ -289,21 +268,16 @@ impl RouteDefaults {
     /// Defaults for Ingresses.
     pub fn of_settings(settings: &Settings) -> Self {
         Self {
+            policy: RoutePolicy::new(settings),
             redirect_to_https: settings.ssl_redirect,
             force_redirect_to_https: settings.force_ssl_redirect,
             allowed_sources: settings.whitelist_source_range.clone().into(),
             denied_sources: settings.denylist_source_range.clone().into(),
-            names_port_in_redirects: settings.use_port_in_redirects,
             download_rate: settings.limit_rate,
             download_after: settings.limit_rate_after,
-            max_body: settings.proxy_body_size,
-            connect_timeout: settings.proxy_connect_timeout,
-            read_timeout: settings.proxy_read_timeout,
-            send_timeout: settings.proxy_send_timeout,
             error_statuses: error_statuses(settings),
             keeps_backend_errors: settings.disable_proxy_intercept_errors,
             default_backend: settings.default_backend_service.clone(),
-            balance: settings.load_balance,
             version: settings.proxy_http_version,
             snippet: settings.location_snippet.snippet(),
             headers: HeaderRules::default(),
@@ -317,7 +291,7 @@ impl RouteDefaults {
             force_redirect_to_https: false,
             download_rate: 0,
             download_after: 0,
-            max_body: None,
+            policy: RoutePolicy { max_body: None, ..RoutePolicy::new(settings) },
             error_statuses: Box::default(),
             default_backend: None,
             ..Self::of_settings(settings)
@@ -329,17 +303,6 @@ fn error_statuses(settings: &Settings) -> Box<[StatusCode]> {
     settings.custom_http_errors.iter().filter_map(|status| StatusCode::from_u16(*status).ok()).collect()
 }
 
-/// Contents of other objects that the options refer to.
-#[derive(Clone, Debug, Default)]
-pub struct Contents {
-    pub auth: Option<Arc<PasswordAuth>>,
-    pub external_auth: Option<Arc<ExternalAuth>>,
-    pub backend_tls: Option<Arc<BackendTls>>,
-    pub mirror: Option<Arc<Mirror>>,
-    /// Response headers.
-    pub response_fields: Box<[(HeaderName, RequestText)]>,
-}
-
 impl Effects {
     /// Services for external authentication and mirroring.
     pub fn other_services(&self) -> impl Iterator<Item = &ServiceBackend> {
@@ -348,85 +311,42 @@ impl Effects {
         login.into_iter().chain(mirror).filter_map(|server| server.service.as_ref())
     }
 
-    /// Combines the options with `defaults`.
-    pub fn over(&self, defaults: &RouteDefaults, contents: Contents) -> RoutePolicy {
-        // Both types are destructured without `..`, so that a new option cannot be forgotten.
-        let Self {
-            // Used for the route itself, not for its policy.
-            refusal: _,
-            redirect: _,
-            rewriting: _,
-            password: _,
-            login: _,
-            mirror: _,
-            global_login: _,
-            response_fields: _,
-            traces: _,
-            https,
-            sources,
-            either_suffices,
-            limits,
-            downloads,
-            snippet,
-            cors,
-            affinity,
-            hash_by,
-            replacements,
-            backend,
-            errors,
-            is_unlogged,
-        } = self;
-        let Contents { auth, mut external_auth, backend_tls, mirror, response_fields } = contents;
-        let copied = snippet.as_ref().filter(|snippet| !snippet.auth_fields.is_empty());
-        if let (Some(auth), Some(snippet)) = (&mut external_auth, copied) {
-            Arc::make_mut(auth).renamed_fields = snippet.auth_fields.clone().into();
-        }
+    /// Combines the options with `defaults`. `compile` adds the contents of other objects.
+    pub fn over(&self, defaults: &RouteDefaults) -> RoutePolicy {
+        let Self { sources, downloads, snippet, backend, .. } = self;
         let allowed = sources.allowed.as_ref().unwrap_or(&defaults.allowed_sources);
         let denied = sources.denied.as_ref().unwrap_or(&defaults.denied_sources);
         RoutePolicy {
-            redirect: https.over(defaults),
-            preserve_trailing_slash: https.preserve_trailing_slash,
-            port_in_redirects: https.names_port.unwrap_or(defaults.names_port_in_redirects),
+            redirect: self.https.over(defaults),
             protocol: backend.protocol(),
             persistence: match backend.version.unwrap_or(defaults.version) {
                 HttpVersion::Http10 => Persistence::Http10,
                 HttpVersion::Http11 => backend.persistence,
             },
             backend_mtls: backend.mtls,
-            backend_tls,
-            mirror: mirror.map(|target| Mirrors::new(Some(target))),
-            is_logged: !is_unlogged,
-            headers: header_rules(defaults, snippet.as_deref(), replacements, response_fields),
+            headers: header_rules(defaults, snippet.as_deref(), &self.replacements),
             snippet: active_snippet(defaults.snippet.as_ref(), snippet.as_ref()),
-            cors: cors.clone(),
+            cors: self.cors.clone(),
             sources: SourceRanges::new(allowed, denied),
-            either_suffices: *either_suffices,
-            auth,
-            external_auth,
-            limits: limits.clone(),
+            limits: self.limits.clone(),
             download_rate: DownloadRate::new(
                 downloads.rate.unwrap_or(defaults.download_rate),
                 downloads.after.unwrap_or(defaults.download_after),
             ),
-            max_body: backend.max_body.unwrap_or(defaults.max_body),
-            connect_timeout: backend.connect_timeout.unwrap_or(defaults.connect_timeout),
-            read_timeout: backend.read_timeout.unwrap_or(defaults.read_timeout),
-            send_timeout: backend.send_timeout.unwrap_or(defaults.send_timeout),
-            affinity: affinity.clone(),
-            hash_by: hash_by.clone(),
-            balance: backend.balance.unwrap_or(defaults.balance),
+            affinity: self.affinity.clone(),
+            hash_by: self.hash_by.clone(),
             retries: backend.retries.clone(),
-            error_pages: errors.over(defaults, backend.fallback.as_ref()),
+            error_pages: self.errors.over(defaults, backend.fallback.as_ref()),
+            ..self.policy.over(&defaults.policy)
         }
     }
 }
 
-/// Returns the default rules, followed by those of the snippet and the ConfigMap.
+/// Returns the default rules, followed by those of the snippet.
 fn header_rules(
     defaults: &RouteDefaults,
     snippet: Option<&Snippet>,
     replacements: &Replacements,
-    response_fields: Box<[(HeaderName, RequestText)]>,
 ) -> Option<Arc<HeaderRules>> {
     let snippets = [defaults.snippet.as_deref(), snippet].into_iter().flatten();
     let mut rules = defaults.headers.clone();
@@ -435,7 +355,6 @@ fn header_rules(
         rules.replacements.retain(|default| default.part != *part);
         rules.replacements.extend(replacement.clone());
     }
-    rules.response.extend(response_fields.into_iter().map(|(name, value)| ResponseRule::Set(name, value)));
     (!rules.is_empty()).then(|| Arc::new(rules))
 }
 

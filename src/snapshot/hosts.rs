@@ -1,36 +1,24 @@
-//! Hosts, their routes and the compiled options of each route.
+//! Hosts and their routes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::Request;
 
 use super::SharedMap;
-use super::access::SourceRanges;
-use super::affinity::{Affinity, Hashing};
 use super::canary::CanaryRules;
 use super::client_auth::ClientAuth;
 use super::clusters::ClusterKey;
 use super::conditions::Conditions;
-use super::cors::Cors;
-use super::error_pages::ErrorPages;
-use super::external_auth::ExternalAuth;
-use super::limits::{DownloadRate, Limits};
-use super::mirror::Mirrors;
-use super::passwords::PasswordAuth;
 use super::paths::PathMap;
 use super::redirects::Redirect;
-use super::retries::RetryRules;
 use super::rewrites::Rewrite;
+pub use super::route_policy::{BackendProtocol, BackendTls, HttpsRedirect, Persistence, RoutePolicy};
 use super::split::Split;
 use crate::names::object::ObjectName;
 use crate::names::{HostName, HostPattern, parent_of};
 use crate::net::proxy_protocol::ProxyVersion;
-use crate::settings::choices::LoadBalance;
 use crate::snippets::Snippet;
-use crate::snippets::header_rules::HeaderRules;
 use crate::telemetry::route_stats::RouteStats;
-use crate::tls::client::ClientTls;
 use crate::tls::policy::TlsPolicy;
 
 /// All hosts: exact names, one-label wildcards (held by the name after `*.`) and the rules without a host.
@@ -239,101 +227,4 @@ pub enum RouteAction {
     Redirect(Arc<Redirect>),
     /// 503: this annotation restricts access and cannot be enforced.
     Refuse(&'static str),
-}
-
-/// Options from annotations and settings, shared by the routes of an Ingress.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RoutePolicy {
-    pub redirect: HttpsRedirect,
-    /// The redirect to HTTPS of `/` ends with the slash.
-    pub preserve_trailing_slash: bool,
-    /// The redirect to HTTPS names the port.
-    pub port_in_redirects: bool,
-    pub protocol: BackendProtocol,
-    pub persistence: Persistence,
-    /// TLS backends are mesh workloads and use mutual TLS.
-    pub backend_mtls: bool,
-    /// TLS options for other backends. `None` accepts any certificate and presents none.
-    pub backend_tls: Option<Arc<BackendTls>>,
-    /// Header fields that the route sets or removes.
-    pub headers: Option<Arc<HeaderRules>>,
-    /// Snippet directives other than header rules.
-    pub snippet: Option<Arc<Snippet>>,
-    /// `None` leaves CORS to the backend.
-    pub cors: Option<Arc<Cors>>,
-    /// Allowed and denied client addresses. `None` allows all.
-    pub sources: Option<Arc<SourceRanges>>,
-    /// Basic or digest authentication.
-    pub auth: Option<Arc<PasswordAuth>>,
-    /// An allowed address or authentication is enough; otherwise both are required.
-    pub either_suffices: bool,
-    /// The service that authenticates requests, if any.
-    pub external_auth: Option<Arc<ExternalAuth>>,
-    /// Rate and concurrency limits per client address.
-    pub limits: Option<Arc<Limits>>,
-    /// Bandwidth limit for responses.
-    pub download_rate: Option<DownloadRate>,
-    /// Bytes of request body; `None` is unlimited.
-    pub max_body: Option<u64>,
-    pub connect_timeout: Duration,
-    /// Longest wait for the response, and between two reads of its body.
-    pub read_timeout: Duration,
-    /// Longest wait between two writes of the request.
-    pub send_timeout: Duration,
-    /// Session affinity.
-    pub affinity: Option<Arc<Affinity>>,
-    /// Consistent hashing. Session affinity takes precedence.
-    pub hash_by: Option<Arc<Hashing>>,
-    /// Applies without affinity and hashing.
-    pub balance: LoadBalance,
-    /// Overrides the retry settings.
-    pub retries: Option<Box<RetryRules>>,
-    /// Gets a copy of each request.
-    pub mirror: Option<Arc<Mirrors<Self>>>,
-    /// Requests are in the access log.
-    pub is_logged: bool,
-    /// Errors that are replaced with responses of the default backend.
-    pub error_pages: Option<Arc<ErrorPages>>,
-}
-
-/// When plain HTTP is answered with a redirect to HTTPS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HttpsRedirect {
-    Never,
-    /// Like `Never`, and plain HTTP is allowed even if the host requires client certificates. For ACME challenges.
-    Exempt,
-    /// `ssl-redirect`: if the host has TLS.
-    IfTls,
-    /// `force-ssl-redirect`.
-    Always,
-}
-
-/// TLS to the backends of a route.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackendTls {
-    pub tls: ClientTls,
-    /// For SNI and verification; `None` is the host of the request.
-    pub name: Option<Box<str>>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum BackendProtocol {
-    Http1,
-    /// HTTP/2 with prior knowledge, which gRPC uses.
-    H2c,
-    Https,
-    /// `Https` if the client uses HTTPS, otherwise `Http1`.
-    ClientScheme,
-    /// gRPC over TLS: HTTP/2 by ALPN.
-    Grpcs,
-}
-
-/// Reuse of HTTP/1 connections to a backend.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Persistence {
-    #[default]
-    KeepAlive,
-    Close,
-    /// Like `Close`, with HTTP/1.0 for requests that do not need HTTP/1.1.
-    Http10,
 }

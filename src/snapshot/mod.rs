@@ -32,6 +32,7 @@ pub mod policies;
 pub mod redirects;
 pub mod retries;
 pub mod rewrites;
+pub mod route_policy;
 mod served;
 pub mod shared;
 pub mod split;

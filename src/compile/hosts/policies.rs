@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::compile::{contents, header_fields};
-use crate::routes::effects::{Contents, Effects, RouteDefaults};
+use crate::routes::effects::{Effects, RouteDefaults};
 use crate::settings::Settings;
 use crate::snapshot::external_auth::ExternalAuth;
 use crate::snapshot::hosts::{HttpsRedirect, RoutePolicy};
@@ -44,7 +44,7 @@ impl<'a> Policies<'a> {
     pub fn with_defaults(store: &'a Store, settings: &'a Settings, defaults: RouteDefaults) -> Self {
         let headers = header_fields::defaults(store, settings);
         let defaults = RouteDefaults { headers, ..defaults };
-        let policy = Effects::default().over(&defaults, Contents::default());
+        let policy = Effects::default().over(&defaults);
         let plain = Resolved::new(policy, None, false);
         let global_auth = contents::global_auth(store, settings).map(|auth| auth.map_err(drop));
         Self { store, settings, defaults, plain, global_auth, resolved: HashMap::new() }
@@ -72,16 +72,19 @@ impl<'a> Policies<'a> {
     }
 
     fn resolve(&self, effects: &Effects) -> Resolved {
-        let contents = contents::resolve(effects, self.store, self.settings);
-        let mut refusal = effects.refusal.or(contents.as_ref().err().map(|missing| missing.annotation));
-        let mut contents = contents.unwrap_or_default();
+        let mut policy = effects.over(&self.defaults);
+        let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
+        let mut refusal = effects.refusal.or(missing);
         let is_global = effects.login.is_none() && effects.global_login.unwrap_or(true);
         match self.global_auth.as_ref().filter(|_| is_global) {
             None => {}
-            Some(Ok(auth)) => contents.external_auth = Some(auth.clone()),
+            Some(Ok(auth)) => policy.external_auth = Some(auth.clone()),
             Some(Err(())) => refusal = refusal.or(Some(GLOBAL_AUTH)),
         }
-        let policy = effects.over(&self.defaults, contents);
+        let copied = effects.snippet.as_ref().filter(|snippet| !snippet.auth_fields.is_empty());
+        if let (Some(auth), Some(snippet)) = (&mut policy.external_auth, copied) {
+            Arc::make_mut(auth).renamed_fields = snippet.auth_fields.clone().into();
+        }
         let restricts_access = refusal.is_some()
             || policy.auth.is_some()
             || policy.external_auth.is_some()

@@ -34,7 +34,6 @@ use crate::proxy::client::http1::serve;
 use crate::proxy::client::service::{ClientLimits, DownloadBody, Service};
 use crate::proxy::client::stream::ClientStream;
 use crate::proxy::exchange::body_error::RequestBodyError;
-use crate::settings::choices::LoadBalance;
 use crate::snapshot::clusters::ClusterKey;
 use crate::snapshot::hosts::HttpsRedirect;
 
@@ -165,35 +164,7 @@ pub fn cluster(addresses: &[SocketAddr]) -> Cluster {
 }
 
 pub fn policy(protocol: BackendProtocol) -> RoutePolicy {
-    RoutePolicy {
-        redirect: HttpsRedirect::Never,
-        preserve_trailing_slash: false,
-        port_in_redirects: false,
-        protocol,
-        backend_mtls: false,
-        backend_tls: None,
-        headers: None,
-        snippet: None,
-        cors: None,
-        sources: None,
-        either_suffices: false,
-        auth: None,
-        external_auth: None,
-        limits: None,
-        download_rate: None,
-        max_body: None,
-        connect_timeout: Duration::from_secs(5),
-        read_timeout: Duration::from_secs(60),
-        send_timeout: Duration::from_secs(60),
-        affinity: None,
-        hash_by: None,
-        persistence: Default::default(),
-        balance: LoadBalance::RoundRobin,
-        retries: None,
-        mirror: None,
-        is_logged: true,
-        error_pages: None,
-    }
+    RoutePolicy { protocol, max_body: None, ..RoutePolicy::new(&Settings::default()) }
 }
 
 pub fn request(method: Method, body: impl Into<Bytes>) -> Request<Upload> {
