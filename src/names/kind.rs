@@ -4,93 +4,82 @@ use std::fmt;
 
 use serde::Serialize;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub enum Kind {
+const CORE: &[&str] = &["v1"];
+const NETWORKING: &[&str] = &["networking.k8s.io/v1"];
+/// Both versions have the same fields.
+const ISTIO: &[&str] = &["security.istio.io/v1", "security.istio.io/v1beta1"];
+const GATEWAY: &[&str] = &["gateway.networking.k8s.io/v1"];
+const GATEWAY_OR_ALPHA: &[&str] = &["gateway.networking.k8s.io/v1", "gateway.networking.k8s.io/v1alpha2"];
+/// All releases serve v1beta1.
+const GATEWAY_BETA: &[&str] = &["gateway.networking.k8s.io/v1beta1", "gateway.networking.k8s.io/v1"];
+
+#[derive(PartialEq)]
+enum Scope {
+    Cluster,
+    Namespaced,
+}
+
+/// Syntax: `Variant: "kind", "resource", API versions, scope;`.
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $kind:ident: $name:literal, $plural:literal, $versions:expr, $scope:ident;)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+        pub enum Kind {
+            $($(#[$doc])* #[serde(rename = $name)] $kind,)+
+        }
+
+        impl Kind {
+            const ALL: &[Self] = &[$(Self::$kind),+];
+
+            pub fn as_str(self) -> &'static str {
+                match self { $(Self::$kind => $name,)+ }
+            }
+
+            /// The resource name in URLs.
+            pub fn plural(self) -> &'static str {
+                match self { $(Self::$kind => $plural,)+ }
+            }
+
+            /// The supported versions, the preferred one first. Empty if no API has the kind.
+            pub fn api_versions(self) -> &'static [&'static str] {
+                match self { $(Self::$kind => $versions,)+ }
+            }
+
+            pub fn is_cluster_scoped(self) -> bool {
+                Scope::Cluster == match self { $(Self::$kind => Scope::$scope,)+ }
+            }
+        }
+    };
+}
+
+kinds! {
     /// `istio.security.Authorization`: a policy in the form that ztunnel evaluates.
-    Authorization,
-    AuthorizationPolicy,
-    #[serde(rename = "BackendTLSPolicy")]
-    BackendTlsPolicy,
-    ConfigMap,
-    EndpointSlice,
-    Gateway,
-    GatewayClass,
-    #[serde(rename = "GRPCRoute")]
-    GrpcRoute,
-    #[serde(rename = "HTTPRoute")]
-    HttpRoute,
-    Ingress,
-    IngressClass,
-    ListenerSet,
-    Namespace,
-    PeerAuthentication,
-    Pod,
-    ReferenceGrant,
-    Secret,
-    Service,
-    #[serde(rename = "TCPRoute")]
-    TcpRoute,
-    #[serde(rename = "TLSRoute")]
-    TlsRoute,
-    #[serde(rename = "UDPRoute")]
-    UdpRoute,
+    Authorization: "Authorization", "", &[], Namespaced;
+    AuthorizationPolicy: "AuthorizationPolicy", "authorizationpolicies", ISTIO, Namespaced;
+    BackendTlsPolicy: "BackendTLSPolicy", "backendtlspolicies", GATEWAY, Namespaced;
+    ConfigMap: "ConfigMap", "configmaps", CORE, Namespaced;
+    EndpointSlice: "EndpointSlice", "endpointslices", &["discovery.k8s.io/v1"], Namespaced;
+    Gateway: "Gateway", "gateways", GATEWAY, Namespaced;
+    GatewayClass: "GatewayClass", "gatewayclasses", GATEWAY, Cluster;
+    GrpcRoute: "GRPCRoute", "grpcroutes", GATEWAY, Namespaced;
+    HttpRoute: "HTTPRoute", "httproutes", GATEWAY, Namespaced;
+    Ingress: "Ingress", "ingresses", NETWORKING, Namespaced;
+    IngressClass: "IngressClass", "ingressclasses", NETWORKING, Cluster;
+    ListenerSet: "ListenerSet", "listenersets", GATEWAY, Namespaced;
+    Namespace: "Namespace", "namespaces", CORE, Cluster;
+    PeerAuthentication: "PeerAuthentication", "peerauthentications", ISTIO, Namespaced;
+    Pod: "Pod", "pods", CORE, Namespaced;
+    ReferenceGrant: "ReferenceGrant", "referencegrants", GATEWAY_BETA, Namespaced;
+    Secret: "Secret", "secrets", CORE, Namespaced;
+    Service: "Service", "services", CORE, Namespaced;
+    TcpRoute: "TCPRoute", "tcproutes", GATEWAY_OR_ALPHA, Namespaced;
+    TlsRoute: "TLSRoute", "tlsroutes", GATEWAY, Namespaced;
+    UdpRoute: "UDPRoute", "udproutes", GATEWAY_OR_ALPHA, Namespaced;
 }
 
 impl Kind {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Authorization => "Authorization",
-            Self::AuthorizationPolicy => "AuthorizationPolicy",
-            Self::BackendTlsPolicy => "BackendTLSPolicy",
-            Self::ConfigMap => "ConfigMap",
-            Self::EndpointSlice => "EndpointSlice",
-            Self::Gateway => "Gateway",
-            Self::GatewayClass => "GatewayClass",
-            Self::GrpcRoute => "GRPCRoute",
-            Self::HttpRoute => "HTTPRoute",
-            Self::Ingress => "Ingress",
-            Self::IngressClass => "IngressClass",
-            Self::ListenerSet => "ListenerSet",
-            Self::Namespace => "Namespace",
-            Self::PeerAuthentication => "PeerAuthentication",
-            Self::Pod => "Pod",
-            Self::ReferenceGrant => "ReferenceGrant",
-            Self::Secret => "Secret",
-            Self::Service => "Service",
-            Self::TcpRoute => "TCPRoute",
-            Self::TlsRoute => "TLSRoute",
-            Self::UdpRoute => "UDPRoute",
-        }
-    }
-
-    /// The supported versions, the preferred one first. Empty if no API has the kind.
-    pub fn api_versions(self) -> &'static [&'static str] {
-        match self {
-            Self::Authorization => &[],
-            // Both versions have the same fields.
-            Self::AuthorizationPolicy | Self::PeerAuthentication => {
-                &["security.istio.io/v1", "security.istio.io/v1beta1"]
-            }
-            Self::ConfigMap | Self::Namespace | Self::Pod | Self::Secret | Self::Service => &["v1"],
-            Self::EndpointSlice => &["discovery.k8s.io/v1"],
-            Self::BackendTlsPolicy
-            | Self::Gateway
-            | Self::GatewayClass
-            | Self::GrpcRoute
-            | Self::HttpRoute
-            | Self::ListenerSet
-            | Self::TlsRoute => &["gateway.networking.k8s.io/v1"],
-            Self::Ingress | Self::IngressClass => &["networking.k8s.io/v1"],
-            Self::TcpRoute | Self::UdpRoute => {
-                &["gateway.networking.k8s.io/v1", "gateway.networking.k8s.io/v1alpha2"]
-            }
-            // All releases serve v1beta1.
-            Self::ReferenceGrant => &["gateway.networking.k8s.io/v1beta1", "gateway.networking.k8s.io/v1"],
-        }
-    }
-
-    pub fn is_cluster_scoped(self) -> bool {
-        matches!(self, Self::GatewayClass | Self::IngressClass | Self::Namespace)
+    /// The kinds that an API server can have.
+    pub fn with_api() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().filter(|kind| !kind.api_versions().is_empty())
     }
 }
 

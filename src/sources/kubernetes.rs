@@ -21,7 +21,7 @@ mod tests;
 mod watch;
 
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch::Receiver;
@@ -29,6 +29,7 @@ use tokio::task::JoinSet;
 
 use super::Batch;
 use crate::api_server::{Api, Collection};
+use crate::routes::gateway::ROUTE_KINDS;
 use crate::settings::Settings;
 use crate::store::objects::Kind;
 use aggregator::Aggregator;
@@ -43,8 +44,6 @@ use watch::Watch;
 #[derive(Debug)]
 pub struct Resource {
     pub kind: Kind,
-    /// The resource name in URLs.
-    pub plural: &'static str,
     /// The objects to watch.
     follow: Follow,
     requirement: Requirement,
@@ -54,7 +53,7 @@ pub struct Resource {
     has_status: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 enum Follow {
     All,
     /// Objects that match a field selector. Other referenced objects are watched by name.
@@ -75,60 +74,39 @@ enum Requirement {
     Optional,
 }
 
-/// All watched kinds. `store::objects` describes how to add one.
-const RESOURCES: &[Resource] = &[
-    resource(Kind::IngressClass, "ingressclasses", Follow::All).requirement(Requirement::Optional),
-    resource(Kind::Ingress, "ingresses", Follow::All).with_status(),
-    // The selector excludes Helm releases, which are Secrets of up to a megabyte each.
-    resource(Kind::Secret, "secrets", Follow::Selected("type=kubernetes.io/tls")),
-    resource(Kind::Service, "services", Follow::All),
-    resource(Kind::EndpointSlice, "endpointslices", Follow::All),
-    resource(Kind::Namespace, "namespaces", Follow::All).requirement(Requirement::Optional),
-    resource(Kind::ConfigMap, "configmaps", Follow::Named).requirement(Requirement::Optional),
-    // Optional, because RBAC rules of earlier releases do not include them.
-    resource(Kind::GatewayClass, "gatewayclasses", Follow::All)
-        .requirement(Requirement::Optional)
-        .with_status(),
-    resource(Kind::Gateway, "gateways", Follow::All).requirement(Requirement::Optional).with_status(),
-    resource(Kind::HttpRoute, "httproutes", Follow::All).requirement(Requirement::Optional).with_status(),
-    resource(Kind::GrpcRoute, "grpcroutes", Follow::All).requirement(Requirement::Optional).with_status(),
-    resource(Kind::TlsRoute, "tlsroutes", Follow::All).requirement(Requirement::Optional).with_status(),
-    resource(Kind::TcpRoute, "tcproutes", Follow::All).requirement(Requirement::Optional).with_status(),
-    resource(Kind::UdpRoute, "udproutes", Follow::All).requirement(Requirement::Optional).with_status(),
-    resource(Kind::ListenerSet, "listenersets", Follow::All).requirement(Requirement::Optional).with_status(),
-    resource(Kind::BackendTlsPolicy, "backendtlspolicies", Follow::All)
-        .requirement(Requirement::Optional)
-        .with_status(),
-    resource(Kind::ReferenceGrant, "referencegrants", Follow::All).requirement(Requirement::Optional),
-    // Terminated pods have no address.
-    resource(Kind::Pod, "pods", Follow::Selected("status.phase!=Succeeded,status.phase!=Failed")).of_mesh(),
-    resource(Kind::PeerAuthentication, "peerauthentications", Follow::All)
-        .requirement(Requirement::RequiredIfInstalled)
-        .of_mesh(),
-    resource(Kind::AuthorizationPolicy, "authorizationpolicies", Follow::All)
-        .requirement(Requirement::RequiredIfInstalled)
-        .of_mesh()
-        .with_status(),
-];
-
-const fn resource(kind: Kind, plural: &'static str, follow: Follow) -> Resource {
-    Resource { kind, plural, follow, requirement: Requirement::Required, mesh: false, has_status: false }
-}
+static RESOURCES: LazyLock<Vec<Resource>> = LazyLock::new(|| Kind::with_api().map(Resource::new).collect());
 
 impl Resource {
-    const fn requirement(mut self, requirement: Requirement) -> Self {
-        self.requirement = requirement;
-        self
-    }
-
-    const fn of_mesh(mut self) -> Self {
-        self.mesh = true;
-        self
-    }
-
-    const fn with_status(mut self) -> Self {
-        self.has_status = true;
-        self
+    fn new(kind: Kind) -> Self {
+        // The default, because RBAC rules of earlier releases do not include newer kinds.
+        let optional = Self {
+            kind,
+            follow: Follow::All,
+            requirement: Requirement::Optional,
+            mesh: false,
+            has_status: false,
+        };
+        let required = Self { requirement: Requirement::Required, ..optional };
+        let policy = Self { requirement: Requirement::RequiredIfInstalled, mesh: true, ..optional };
+        match kind {
+            Kind::Service | Kind::EndpointSlice => required,
+            Kind::Ingress => Self { has_status: true, ..required },
+            // The selector excludes Helm releases, which are Secrets of up to a megabyte each.
+            Kind::Secret => Self { follow: Follow::Selected("type=kubernetes.io/tls"), ..required },
+            Kind::ConfigMap => Self { follow: Follow::Named, ..optional },
+            // Terminated pods have no address.
+            Kind::Pod => Self {
+                follow: Follow::Selected("status.phase!=Succeeded,status.phase!=Failed"),
+                mesh: true,
+                ..required
+            },
+            Kind::PeerAuthentication => policy,
+            Kind::AuthorizationPolicy => Self { has_status: true, ..policy },
+            Kind::GatewayClass | Kind::Gateway | Kind::ListenerSet | Kind::BackendTlsPolicy => {
+                Self { has_status: true, ..optional }
+            }
+            _ => Self { has_status: ROUTE_KINDS.contains(&kind), ..optional },
+        }
     }
 
     pub fn of(kind: Kind) -> Option<&'static Self> {
@@ -141,7 +119,7 @@ impl Resource {
     }
 
     fn collection(&self) -> Collection {
-        Collection::new(self.kind.api_versions(), self.plural)
+        Collection::new(self.kind.api_versions(), self.kind.plural())
     }
 
     /// Whether its objects can apply to the whole mesh.

@@ -161,9 +161,9 @@ impl GatewayObjects {
         let name = &object.metadata().name;
         match object {
             Object::GatewayClass(new) => self.classes.get(name) == Some(new),
-            Object::Gateway(new) => self.gateways.get(name).is_some_and(|old| **old == **new),
-            Object::ListenerSet(new) => self.sets.get(name).is_some_and(|old| **old == *new),
-            Object::BackendTlsPolicy(new) => self.tls_policies.get(name).is_some_and(|old| **old == *new),
+            Object::Gateway(new) => self.gateways.holds(name, new),
+            Object::ListenerSet(new) => self.sets.holds(name, new),
+            Object::BackendTlsPolicy(new) => self.tls_policies.holds(name, new),
             Object::ReferenceGrant(new) => self.grants.get(name) == Some(new),
             Object::GatewayRoute(new) => self.route(&new.route.key()).is_some_and(|old| **old == new.route),
             _ => false,

@@ -31,7 +31,8 @@ use index::Index;
 use ingress::translate;
 use objects::{
     AuthorizationPolicy, ConfigMap, EndpointSlice, Ingress, IngressClass, Kind, Namespace, Object,
-    ObjectName, PairFields, PeerAuthentication, Pod, PortProtocol, ReadyPolicy, Secret, Service,
+    ObjectName, PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, Secret,
+    Service,
 };
 pub use policies::LastGood;
 use table::Table;
@@ -93,7 +94,7 @@ pub struct Store {
     endpoint_slices: Table<EndpointSlice>,
     routes: Table<RouteSet>,
     ingress_classes: Table<IngressClass>,
-    namespaces: Table<Namespace>,
+    plain: PlainObjects,
     peer_authentications: LastGood<PeerAuthentication>,
     pods: Table<Pod>,
     ready_policies: LastGood<ReadyPolicy>,
@@ -221,6 +222,10 @@ impl Store {
         self.services_by_address.get(address)
     }
 
+    pub fn plain(&self) -> &PlainObjects {
+        &self.plain
+    }
+
     pub fn gateways(&self) -> &GatewayObjects {
         &self.gateways
     }
@@ -247,7 +252,7 @@ impl Store {
     }
 
     pub fn namespace(&self, name: &str) -> Option<&Arc<Namespace>> {
-        self.namespaces.get(&ObjectName::new("", name))
+        self.plain().namespaces.get(&ObjectName::new("", name))
     }
 
     pub fn secret(&self, name: &ObjectName) -> Option<&Arc<Secret>> {

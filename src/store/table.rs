@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::objects::ObjectName;
+use crate::names::object::ObjectName;
 
-pub(super) struct Table<T>(HashMap<ObjectName, Arc<T>>);
+pub struct Table<T>(HashMap<ObjectName, Arc<T>>);
 
 /// Whether an object is added to or removed from a table and its indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl<T> Table<T> {
 
     /// Adds, replaces or removes an object. Returns the old and the new version, so that callers can update their
     /// indexes.
-    pub fn replace(
+    pub(super) fn replace(
         &mut self,
         name: &ObjectName,
         new: Option<Arc<T>>,
@@ -42,5 +42,17 @@ impl<T> Table<T> {
         };
         let old = old.map(|old| (old, IndexUpdate::Out));
         old.into_iter().chain(new.map(|new| (new, IndexUpdate::In)))
+    }
+}
+
+impl<T: PartialEq> Table<T> {
+    pub(super) fn holds(&self, name: &ObjectName, object: &T) -> bool {
+        self.get(name).is_some_and(|old| **old == *object)
+    }
+
+    /// Like [`replace`](Self::replace), for objects without indexes. Returns whether anything changed.
+    pub(super) fn set(&mut self, name: &ObjectName, new: Option<T>) -> bool {
+        self.get(name).map(Arc::as_ref) != new.as_ref()
+            && self.replace(name, new.map(Arc::new)).next().is_some()
     }
 }

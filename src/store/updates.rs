@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::index::Index;
 use super::objects::{
-    ConfigMap, EndpointSlice, IngressClass, Kind, Namespace, Object, ObjectName, Pod, PortProtocol, Secret,
-    Service,
+    ConfigMap, EndpointSlice, IngressClass, Kind, Object, ObjectName, Pod, PortProtocol, Secret, Service,
 };
 use super::references::{clusters_of, pem_hosts, service_of, staplable_leaf};
 use super::table::{IndexUpdate, Table};
 use super::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store, gateways};
 use crate::names::HostPattern;
+use crate::routes::gateway::ROUTE_KINDS;
 use crate::routes::references::Use;
 use crate::routes::streams::{self, StreamService, StreamServices};
 use crate::routes::{Class, HostRules, Reference, RouteSet};
@@ -46,7 +46,6 @@ impl Store {
             | Object::ReferenceGrant(_) => self.gateways.put(object, &mut self.changes),
             Object::Pod(new) => self.set_pod(&name, Some(new.into())),
             Object::ConfigMap(new) => self.set_config_map(&name, Some(new.into())),
-            Object::Namespace(new) => self.set_namespace(&name, Some(new.into())),
             Object::IngressClass(new) => self.set_ingress_class(&name, Some(new.into())),
             Object::Service(new) => self.set_service(&name, Some(new.into())),
             Object::EndpointSlice(new) => self.set_endpoint_slice(&name, Some(new.into())),
@@ -58,35 +57,21 @@ impl Store {
                     self.set_routes(&name, Some(routes.into()));
                 }
             }
+            plain => self.set_plain(plain.kind(), &name, Some(plain)),
         }
     }
 
-    /// Whether the store has an equal object. `false` for Secrets, which cannot be compared, and for policies and
-    /// Ingresses, which are compared later.
+    /// Whether the store has an equal object. `false` for Secrets, which cannot be compared, and for kinds that
+    /// are compared later.
     fn has(&self, object: &Object) -> bool {
-        fn holds<T: PartialEq>(table: &Table<T>, name: &ObjectName, new: &T) -> bool {
-            table.get(name).is_some_and(|old| **old == *new)
-        }
         let name = &object.metadata().name;
         match object {
-            Object::Pod(new) => holds(&self.pods, name, new),
-            Object::ConfigMap(new) => holds(&self.config_maps, name, new),
-            Object::Namespace(new) => holds(&self.namespaces, name, new),
-            Object::IngressClass(new) => holds(&self.ingress_classes, name, new),
-            Object::Service(new) => holds(&self.services, name, new),
-            Object::EndpointSlice(new) => holds(&self.endpoint_slices, name, new),
-            Object::BackendTlsPolicy(_)
-            | Object::Gateway(_)
-            | Object::GatewayClass(_)
-            | Object::GatewayRoute(_)
-            | Object::ListenerSet(_)
-            | Object::ReferenceGrant(_) => self.gateways.has(object),
-            Object::Ingress(_)
-            | Object::Secret(_)
-            | Object::AuthorizationPolicy(_)
-            | Object::PeerAuthentication(_)
-            | Object::ReadyPolicy(_)
-            | Object::UnreadablePolicy(..) => false,
+            Object::Pod(new) => self.pods.holds(name, new),
+            Object::ConfigMap(new) => self.config_maps.holds(name, new),
+            Object::IngressClass(new) => self.ingress_classes.holds(name, new),
+            Object::Service(new) => self.services.holds(name, new),
+            Object::EndpointSlice(new) => self.endpoint_slices.holds(name, new),
+            _ => self.gateways.has(object),
         }
     }
 
@@ -98,21 +83,17 @@ impl Store {
             Kind::BackendTlsPolicy
             | Kind::Gateway
             | Kind::GatewayClass
-            | Kind::GrpcRoute
-            | Kind::HttpRoute
             | Kind::ListenerSet
-            | Kind::ReferenceGrant
-            | Kind::TcpRoute
-            | Kind::TlsRoute
-            | Kind::UdpRoute => self.gateways.remove(kind, name, &mut self.changes),
+            | Kind::ReferenceGrant => self.gateways.remove(kind, name, &mut self.changes),
             Kind::Pod => self.set_pod(name, None),
             Kind::ConfigMap => self.set_config_map(name, None),
-            Kind::Namespace => self.set_namespace(name, None),
             Kind::IngressClass => self.set_ingress_class(name, None),
             Kind::Service => self.set_service(name, None),
             Kind::EndpointSlice => self.set_endpoint_slice(name, None),
             Kind::Secret => self.set_secret(name, None),
             Kind::Ingress => self.set_routes(name, None),
+            _ if ROUTE_KINDS.contains(&kind) => self.gateways.remove(kind, name, &mut self.changes),
+            _ => self.set_plain(kind, name, None),
         }
     }
 
@@ -162,11 +143,12 @@ impl Store {
         (entry == IndexUpdate::In).then(|| services.into())
     }
 
-    fn set_namespace(&mut self, name: &ObjectName, new: Option<Arc<Namespace>>) {
-        self.changes.namespaces.insert(name.name.clone());
-        // Listeners select routes by the labels of their namespaces.
-        if self.namespaces.replace(name, new).next().is_some() {
-            self.gateways.touch((Kind::Namespace, name.clone()), &mut self.changes);
+    fn set_plain(&mut self, kind: Kind, name: &ObjectName, new: Option<Object>) {
+        if self.plain.set(kind, name, new) {
+            self.touch_references(kind, name);
+            if kind == Kind::Namespace {
+                self.changes.namespaces.insert(name.name.clone());
+            }
         }
     }
 

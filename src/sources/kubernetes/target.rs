@@ -26,7 +26,7 @@ pub(super) struct WatchTarget {
 impl WatchTarget {
     /// All objects of a kind in `namespace`, or in the cluster. `None` for kinds that are only watched by name.
     pub fn all(resource: &'static Resource, namespace: Option<&str>, settings: &Settings) -> Option<Self> {
-        let plural = resource.plural;
+        let plural = resource.kind.plural();
         let mut collection = match resource.follow {
             Follow::All => resource.collection(),
             Follow::Selected(fields) => resource.collection().with_fields(fields),
@@ -67,7 +67,7 @@ impl WatchTarget {
             resource,
             collection: resource.collection().single(name),
             object: Some(name.clone()),
-            name: format!("{}/{name}", resource.plural).into(),
+            name: format!("{}/{name}", resource.kind.plural()).into(),
             partition: named_partition(resource),
             requirement: Requirement::Optional,
             in_selected: false,
@@ -78,5 +78,5 @@ impl WatchTarget {
 
 /// Folder in the on-disk cache for single objects of a kind.
 pub(super) fn named_partition(resource: &Resource) -> String {
-    format!("{}.named", resource.plural)
+    format!("{}.named", resource.kind.plural())
 }

@@ -382,7 +382,7 @@ fn an_unusable_object_keeps_its_last_good_version() {
 
 #[test]
 fn every_resource_matches_its_decoder() {
-    for resource in RESOURCES {
+    for resource in &*RESOURCES {
         let mut diagnostics = crate::store::objects::Diagnostics::new();
         let object = json!({ "metadata": { "name": "a" }, "spec": {} }).to_string();
         let node: crate::store::objects::Node = serde_json::from_str(&object).unwrap();

@@ -6,6 +6,7 @@
 mod authorization_policy;
 pub mod backend_tls_policy;
 mod config_map;
+mod declare;
 pub mod document;
 mod endpoint_slice;
 mod field;
@@ -29,11 +30,12 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use crate::diagnostics::quoted;
+use super::table::Table;
 pub use crate::names::kind::Kind;
 pub use crate::names::object::{ObjectName, PortProtocol, ServicePortRef, is_label, is_subdomain};
 pub use crate::node::Node;
 pub use crate::routes::PathType;
+use crate::routes::gateway::ROUTE_KINDS;
 pub use authorization_policy::{
     AuthorizationPolicy, Clause, ClauseValues, HttpValues, PolicyAction, PolicyRule, Term,
 };
@@ -71,74 +73,36 @@ impl Metadata {
     }
 }
 
-#[derive(Clone, Debug)]
-pub enum Object {
-    AuthorizationPolicy(AuthorizationPolicy),
-    BackendTlsPolicy(BackendTlsPolicy),
-    ConfigMap(ConfigMap),
-    EndpointSlice(EndpointSlice),
-    Gateway(Box<Gateway>),
-    GatewayClass(GatewayClass),
-    /// HTTPRoute, GRPCRoute, TLSRoute, TCPRoute or UDPRoute.
-    GatewayRoute(Box<RouteObject>),
-    Ingress(Ingress),
-    IngressClass(IngressClass),
-    ListenerSet(ListenerSet),
-    Namespace(Namespace),
-    PeerAuthentication(PeerAuthentication),
-    Pod(Pod),
-    ReadyPolicy(ReadyPolicy),
-    ReferenceGrant(ReferenceGrant),
-    Secret(Secret),
-    Service(Service),
-    /// A policy with an invalid selector or scope: the workloads that it applies to are unknown.
-    UnreadablePolicy(Kind, Metadata),
+declare::objects! {
+    // Each has a setter in `store::updates` that maintains its indexes.
+    indexed {
+        AuthorizationPolicy(AuthorizationPolicy),
+        BackendTlsPolicy(BackendTlsPolicy),
+        ConfigMap(ConfigMap),
+        EndpointSlice(EndpointSlice),
+        Gateway(Box<Gateway>),
+        GatewayClass(GatewayClass),
+        Ingress(Ingress),
+        IngressClass(IngressClass),
+        ListenerSet(ListenerSet),
+        PeerAuthentication(PeerAuthentication),
+        Pod(Pod),
+        ReferenceGrant(ReferenceGrant),
+        Secret(Secret),
+        Service(Service),
+    }
+    // Only stored. A change recompiles the routes that refer to the object.
+    plain {
+        namespaces: Namespace(Namespace),
+    }
 }
 
 impl Object {
     pub fn kind(&self) -> Kind {
-        match self {
-            Self::AuthorizationPolicy(_) => Kind::AuthorizationPolicy,
-            Self::BackendTlsPolicy(_) => Kind::BackendTlsPolicy,
-            Self::ConfigMap(_) => Kind::ConfigMap,
-            Self::EndpointSlice(_) => Kind::EndpointSlice,
-            Self::Gateway(_) => Kind::Gateway,
-            Self::GatewayClass(_) => Kind::GatewayClass,
-            Self::GatewayRoute(o) => o.route.owner.kind,
-            Self::Ingress(_) => Kind::Ingress,
-            Self::IngressClass(_) => Kind::IngressClass,
-            Self::ListenerSet(_) => Kind::ListenerSet,
-            Self::Namespace(_) => Kind::Namespace,
-            Self::PeerAuthentication(_) => Kind::PeerAuthentication,
-            Self::Pod(_) => Kind::Pod,
-            Self::ReadyPolicy(_) => Kind::Authorization,
-            Self::ReferenceGrant(_) => Kind::ReferenceGrant,
-            Self::Secret(_) => Kind::Secret,
-            Self::Service(_) => Kind::Service,
-            Self::UnreadablePolicy(kind, _) => *kind,
-        }
+        self.identity().0
     }
 
     pub fn metadata(&self) -> &Metadata {
-        match self {
-            Self::AuthorizationPolicy(o) => &o.metadata,
-            Self::BackendTlsPolicy(o) => &o.metadata,
-            Self::ConfigMap(o) => &o.metadata,
-            Self::EndpointSlice(o) => &o.metadata,
-            Self::Gateway(o) => &o.metadata,
-            Self::GatewayClass(o) => &o.metadata,
-            Self::GatewayRoute(o) => &o.metadata,
-            Self::Ingress(o) => &o.metadata,
-            Self::IngressClass(o) => &o.metadata,
-            Self::ListenerSet(o) => &o.metadata,
-            Self::Namespace(o) => &o.metadata,
-            Self::PeerAuthentication(o) => &o.metadata,
-            Self::Pod(o) => &o.metadata,
-            Self::ReadyPolicy(o) => &o.metadata,
-            Self::ReferenceGrant(o) => &o.metadata,
-            Self::Secret(o) => &o.metadata,
-            Self::Service(o) => &o.metadata,
-            Self::UnreadablePolicy(_, metadata) => metadata,
-        }
+        self.identity().1
     }
 }
