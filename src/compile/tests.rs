@@ -5,6 +5,7 @@ mod backends;
 mod canaries;
 mod certificates;
 mod client_auth;
+mod gateways;
 mod incremental;
 mod mutations;
 mod objects;

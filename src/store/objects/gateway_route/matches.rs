@@ -61,6 +61,8 @@ fn grpc_path(field: &Field<'_>) -> Result<RuleMatch, Unsupported> {
         ("RegularExpression", service, method) => {
             let [service, method] = [service, method]
                 .map(|part| part.unwrap_or(ANY).trim_start_matches('^').trim_end_matches('$'));
+            // Unbalanced parentheses would end the groups below.
+            pattern(service).and(pattern(method))?;
             pattern(&format!("/(?:{service})/(?:{method})"))
         }
         (other, ..) => Err(format!("method matches of type {other} are not supported").into()),
