@@ -1,6 +1,8 @@
 //! Schedule for compiling parts again without a change, for example when a certificate becomes valid. Copies share
 //! structure.
 
+use std::sync::Arc;
+
 use imbl::OrdSet;
 
 use super::report::Subject;
@@ -9,8 +11,9 @@ use crate::snapshot::SharedMap;
 /// In seconds since the Unix epoch.
 #[derive(Clone, Default)]
 pub(super) struct Rechecks {
-    in_order: OrdSet<(i64, Subject)>,
-    by_subject: SharedMap<Subject, i64>,
+    // Subjects are large, and most slots of these collections are empty.
+    in_order: OrdSet<(i64, Arc<Subject>)>,
+    by_subject: SharedMap<Arc<Subject>, i64>,
 }
 
 impl Rechecks {
@@ -19,7 +22,7 @@ impl Rechecks {
     }
 
     pub fn due(&self, now: i64) -> impl Iterator<Item = &Subject> {
-        self.in_order.iter().take_while(move |(time, _)| *time <= now).map(|(_, subject)| subject)
+        self.in_order.iter().take_while(move |(time, _)| *time <= now).map(|(_, subject)| &**subject)
     }
 
     /// `None` removes the time of `subject`.
@@ -27,6 +30,7 @@ impl Rechecks {
         if self.by_subject.get(&subject).copied() == time {
             return;
         }
+        let subject = Arc::new(subject);
         if let Some(old) = self.by_subject.remove(&subject) {
             self.in_order.remove(&(old, subject.clone()));
         }

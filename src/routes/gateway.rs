@@ -110,7 +110,7 @@ pub fn alternative_to(annotation: &str) -> Option<&'static str> {
 }
 
 /// Entry of `spec.parentRefs`, as written: the status repeats it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ParentRef {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<Box<str>>,

@@ -1,5 +1,8 @@
 //! Conditions in the status of objects.
 
+use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
+
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -21,44 +24,53 @@ const TYPES: [&str; 7] = [
 pub(super) struct Condition {
     /// `status`: `True` or `False`; `None` is `Unknown`.
     pub holds: Option<bool>,
-    pub reason: String,
-    pub message: String,
+    pub reason: Cow<'static, str>,
+    pub message: Box<str>,
     /// `metadata.generation` to which the condition applies.
     pub observed_generation: i64,
     /// `lastTransitionTime` as the API server returned it; `None` before it is written.
-    pub since: Option<String>,
+    pub since: Option<Timestamp>,
 }
 
 impl PartialEq for Condition {
     fn eq(&self, other: &Self) -> bool {
-        let Self { holds, reason, message, observed_generation, since: _ } = self;
-        (*holds, reason, message, *observed_generation)
-            == (other.holds, &other.reason, &other.message, other.observed_generation)
+        self.content() == other.content()
+    }
+}
+
+impl Hash for Condition {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.content().hash(state);
     }
 }
 
 impl Condition {
+    fn content(&self) -> (Option<bool>, &str, &str, i64) {
+        (self.holds, &self.reason, &self.message, self.observed_generation)
+    }
+
     /// Returns the condition of type `name`.
-    pub fn find(conditions: &Value, name: &str) -> Option<Self> {
+    pub fn find(conditions: &Value, name: &'static str) -> Option<Self> {
         let found = conditions.as_array()?.iter().find(|condition| condition["type"] == name)?;
-        let text = |key| found[key].as_str().map(str::to_owned);
+        let text = |key| found[key].as_str().unwrap_or_default();
         Some(Self {
             holds: match found["status"].as_str() {
                 Some("True") => Some(true),
                 Some("False") => Some(false),
                 _ => None,
             },
-            reason: text("reason").unwrap_or_default(),
-            message: text("message").unwrap_or_default(),
+            // Most reasons repeat the type.
+            reason: if text("reason") == name { name.into() } else { text("reason").to_owned().into() },
+            message: text("message").into(),
             observed_generation: found["observedGeneration"].as_i64().unwrap_or_default(),
-            since: text("lastTransitionTime"),
+            since: text("lastTransitionTime").parse().ok(),
         })
     }
 
     /// Returns the entry of type `name`. The transition time of `before` is kept if the status is the same.
     pub fn to_json(&self, name: &str, before: Option<&Self>) -> Value {
         let unchanged = before.filter(|before| before.holds == self.holds);
-        let since = unchanged.and_then(|before| before.since.clone());
+        let since = unchanged.and_then(|before| before.since);
         json!({
             "type": name,
             "status": match self.holds {
@@ -69,13 +81,13 @@ impl Condition {
             "reason": self.reason,
             "message": self.message,
             "observedGeneration": self.observed_generation,
-            "lastTransitionTime": since.unwrap_or_else(|| Timestamp::now().to_string()),
+            "lastTransitionTime": since.unwrap_or_else(Timestamp::now).to_string(),
         })
     }
 }
 
 /// The entries of one list that have one of [`TYPES`], in that order.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct Conditions(Box<[(&'static str, Condition)]>);
 
 impl Conditions {
@@ -86,7 +98,7 @@ impl Conditions {
     pub fn new(conditions: &[verdicts::Condition], observed_generation: i64) -> Self {
         let condition = |name| {
             let it = conditions.iter().find(|it| it.name == name)?;
-            let (reason, message) = (it.reason.to_owned(), it.message.clone());
+            let (reason, message) = (it.reason.into(), it.message.as_str().into());
             Some((
                 name,
                 Condition { holds: Some(it.holds), reason, message, observed_generation, since: None },
@@ -111,7 +123,7 @@ mod tests {
     use super::*;
 
     fn condition(holds: Option<bool>, observed_generation: i64) -> Condition {
-        let (reason, message) = ("Accepted".to_owned(), "attached".to_owned());
+        let (reason, message) = ("Accepted".into(), "attached".into());
         Condition { holds, reason, message, observed_generation, since: None }
     }
 

@@ -13,13 +13,13 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Api, DynamicObject, ListParams, ObjectMeta, PostParams};
+use kube::api::{Api, ListParams, ObjectMeta, PostParams};
 use kube::core::Status;
 use kube::{Client, Error};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::api::{MANAGER, REQUEST, api_resource};
+use super::api::{MANAGER, REQUEST, api_resource, objects};
 use super::rights::Missing;
 use crate::clock;
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
@@ -159,12 +159,8 @@ fn lasting(diagnostic: &Diagnostic) -> Duration {
 
 /// Requests the uid of the object, which `kubectl describe` uses to find Events.
 async fn uid_of(client: &Client, about: &ObjectRef) -> Option<String> {
-    let resource = api_resource(about.kind, about.kind.api_versions().first()?)?;
-    let objects: Api<DynamicObject> = if about.kind.is_cluster_scoped() {
-        Api::all_with(client.clone(), &resource)
-    } else {
-        Api::namespaced_with(client.clone(), &about.namespace, &resource)
-    };
+    let resource = api_resource(about.kind, about.kind.api_versions().first()?);
+    let objects = objects(client, &resource, &about.namespace);
     // The gateway may list objects, but not get them.
     let named = ListParams::default().fields(&format!("metadata.name={}", about.name));
     let found = timeout(REQUEST, objects.list_metadata(&named)).await.ok()?.ok()?;

@@ -11,7 +11,7 @@ use super::services::Services;
 use crate::compile::gateways::verdicts::{self, ListenerVerdict, PROGRAMMED, Verdicts};
 use crate::routes::gateway::GROUP;
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct ClassStatus {
     conditions: Conditions,
     features: Vec<String>,
@@ -52,7 +52,7 @@ impl ClassStatus {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct GatewayStatus {
     conditions: Conditions,
     addresses: Vec<Address>,
@@ -69,9 +69,9 @@ fn sorted(mut listeners: Listeners) -> Listeners {
     listeners
 }
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 struct ListenerStatus {
-    kinds: Vec<String>,
+    kinds: Box<[String]>,
     attached: usize,
     conditions: Conditions,
 }
@@ -133,7 +133,7 @@ impl Status for GatewayStatus {
 }
 
 /// Status of a ListenerSet: that of a Gateway without addresses.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct SetStatus(GatewayStatus);
 
 impl Status for SetStatus {
@@ -215,7 +215,7 @@ mod tests {
     fn the_status_of_a_gateway_is_read_as_it_is_written() {
         let accepted = [verdicts::Condition::holds("Accepted")];
         let listener = ListenerStatus {
-            kinds: vec!["HTTPRoute".into()],
+            kinds: ["HTTPRoute".into()].into(),
             attached: 2,
             conditions: Conditions::new(&accepted, 3),
         };

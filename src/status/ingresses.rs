@@ -6,7 +6,7 @@ use super::addresses::Address;
 use super::records::Status;
 
 /// `status.loadBalancer.ingress`, sorted.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct LoadBalancer(pub Vec<Address>);
 
 impl Status for LoadBalancer {

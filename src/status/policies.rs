@@ -14,7 +14,7 @@ use crate::store::objects::ObjectName;
 /// The type that istiod uses, which existing tools expect.
 const ACCEPTED: &str = "ZtunnelAccepted";
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Acceptance(Option<Condition>);
 
 impl Status for Acceptance {
@@ -65,7 +65,7 @@ impl Verdicts {
             } else {
                 (acceptance.accepted, acceptance.reason, acceptance.message.clone())
             };
-            let (holds, reason) = (Some(holds), reason.to_owned());
+            let (holds, reason, message) = (Some(holds), reason.into(), message.into());
             Condition { holds, reason, message, observed_generation: policy.generation, since: None }
         });
         Some(Cow::Owned(Acceptance(condition)))

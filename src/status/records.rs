@@ -6,19 +6,21 @@
 
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use imbl::OrdMap;
-use kube::api::{Api, DynamicObject, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use kube::{Client, Error};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::api::{MANAGER, REQUEST, api_resource};
+use super::api::{MANAGER, REQUEST, api_resource, objects};
 use super::rights::{Missing, general, pause};
 use crate::diagnostics::Diagnostic;
 use crate::sources::ObjectStatus;
@@ -34,7 +36,7 @@ const FORGET: Duration = Duration::from_secs(600);
 const CONTESTED: u32 = 4;
 
 /// Our part of the status of one kind of object.
-pub(super) trait Status: Clone + PartialEq + 'static {
+pub(super) trait Status: Clone + PartialEq + Hash + 'static {
     /// Whether to take over fields that another field manager owns.
     const FORCE: bool;
     /// Reason of the diagnostic about a missing permission.
@@ -75,14 +77,19 @@ pub(super) type Records<S> = OrdMap<ObjectName, Arc<Record<S>>>;
 
 /// Writes the status of one kind of object, and tracks the outcomes.
 pub(super) struct StatusWriter<S> {
-    attempts: HashMap<ObjectName, Attempt<S>>,
+    attempts: HashMap<ObjectName, Attempt>,
     missing: Missing,
+    status: PhantomData<S>,
 }
 
-struct Attempt<S> {
-    /// The observed state before the write.
-    before: Arc<Record<S>>,
-    wanted: S,
+/// Holds no status, because a new leader may write those of all objects.
+struct Attempt {
+    kind: Kind,
+    uid: Arc<str>,
+    /// The `resourceVersion` before the write.
+    version: Box<str>,
+    /// Hash of the desired status.
+    wanted: u64,
     outcome: WriteOutcome,
     at: Instant,
     /// Number of consecutive attempts.
@@ -108,7 +115,7 @@ impl WriteOutcome {
 
 impl<S> Default for StatusWriter<S> {
     fn default() -> Self {
-        Self { attempts: HashMap::new(), missing: Missing::default() }
+        Self { attempts: HashMap::new(), missing: Missing::default(), status: PhantomData }
     }
 }
 
@@ -121,50 +128,52 @@ impl<S: Status> StatusWriter<S> {
         wanted: impl Fn(&Record<S>) -> Option<Cow<'w, S>>,
         leader: &watch::Receiver<bool>,
     ) {
-        let differs = |(name, record)| {
-            let record: &Arc<Record<S>> = record;
-            let wanted = wanted(record).filter(|wanted| **wanted != record.status)?;
-            Some((name, (record, wanted)))
-        };
-        let open: BTreeMap<&ObjectName, _> = records.iter().filter_map(differs).collect();
+        let now = Instant::now();
+        let (mut open, mut due) = (Vec::new(), Vec::new());
+        for record in records.values() {
+            if let Some(wanted) = wanted(record).filter(|wanted| **wanted != record.status) {
+                open.push(&record.name);
+                due.extend(self.is_due(record, &wanted, now).then_some(record));
+            }
+        }
         self.attempts.retain(|name, attempt| {
             let is_ours = || records.get(name).is_some_and(|record| wanted(record).is_some());
-            open.contains_key(name)
+            open.binary_search(&name).is_ok()
                 || attempt.outcome == WriteOutcome::Written && attempt.at.elapsed() < FORGET && is_ours()
         });
-        self.missing.only(&open.keys().map(|name| name.namespace.clone()).collect());
+        self.missing.only(&open.iter().map(|name| name.namespace.clone()).collect());
 
-        let now = Instant::now();
-        let due = open.into_values().filter(|(record, wanted)| self.is_due(record, wanted, now));
-        let due: Vec<_> = due.collect();
         // After a 403, further writes would probably fail too. Other namespaces follow in the next pass.
         let forbidden = &Cell::new(false);
-        let writes = futures_util::stream::iter(due).map(|(record, wanted)| async move {
+        let wanted = &wanted;
+        let writes = futures_util::stream::iter(due).map(|record| async move {
             if forbidden.get() || !*leader.borrow() {
                 return None;
             }
+            // Built again, so that only the statuses of in-flight requests take memory.
+            let wanted = wanted(record)?;
             let outcome = apply(client, record, &*wanted, Some(&record.version)).await;
             forbidden.set(forbidden.get() || matches!(outcome, WriteOutcome::Forbidden(_)));
-            Some((record, wanted, outcome))
+            Some((record, hash_of(&*wanted), outcome))
         });
         let outcomes: Vec<_> = writes.buffer_unordered(CONCURRENT).collect().await;
         let now = Instant::now();
         for (record, wanted, outcome) in outcomes.into_iter().flatten() {
-            self.note(record, wanted.into_owned(), outcome, now);
+            self.note(record, wanted, outcome, now);
         }
     }
 
-    fn is_due(&self, record: &Arc<Record<S>>, wanted: &S, now: Instant) -> bool {
+    fn is_due(&self, record: &Record<S>, wanted: &S, now: Instant) -> bool {
         if self.missing.holds(&record.name.namespace, now) {
             return false;
         }
         // An object that was deleted and created again has the same name.
-        let last = self.attempts.get(&record.name).filter(|last| last.before.uid == record.uid);
+        let last = self.attempts.get(&record.name).filter(|last| last.uid == record.uid);
         let Some(last) = last else { return true };
-        if last.outcome.is_final() && last.wanted != *wanted {
+        if last.outcome.is_final() && last.wanted != hash_of(wanted) {
             return true;
         }
-        let is_observed = !Arc::ptr_eq(&last.before, record);
+        let is_observed = last.version != record.version;
         let wait = match last.outcome {
             WriteOutcome::Conflict if !is_observed => return false,
             // The first conflict is usually a concurrent change of the object.
@@ -175,7 +184,7 @@ impl<S: Status> StatusWriter<S> {
         now >= last.at + wait
     }
 
-    fn note(&mut self, before: &Arc<Record<S>>, wanted: S, outcome: WriteOutcome, now: Instant) {
+    fn note(&mut self, before: &Record<S>, wanted: u64, outcome: WriteOutcome, now: Instant) {
         let name = &before.name;
         if let WriteOutcome::Forbidden(message) = outcome {
             self.missing.refused(&name.namespace, message, now);
@@ -185,15 +194,15 @@ impl<S: Status> StatusWriter<S> {
         let last = self.attempts.get(name).filter(|last| now < last.at + FORGET);
         let again = last.filter(|last| !last.outcome.is_final() || last.wanted == wanted);
         let count = again.map_or(1, |last| last.count.saturating_add(1));
-        self.attempts
-            .insert(name.clone(), Attempt { before: before.clone(), wanted, outcome, at: now, count });
+        let (kind, uid, version) = (before.kind, before.uid.clone(), before.version.clone());
+        self.attempts.insert(name.clone(), Attempt { kind, uid, version, wanted, outcome, at: now, count });
     }
 
     /// Returns one diagnostic for each cause of an outdated status.
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
         let missing = self.missing.diagnostic(S::FORBIDDEN, S::WHAT);
         let mut diagnostics: Vec<_> = missing.into_iter().collect();
-        let first = |is: fn(&Attempt<S>) -> bool| {
+        let first = |is: fn(&Attempt) -> bool| {
             self.attempts.iter().filter(|(_, attempt)| is(attempt)).min_by_key(|(name, _)| *name)
         };
         let contested = first(|attempt| {
@@ -209,12 +218,18 @@ impl<S: Status> StatusWriter<S> {
             diagnostics.push(general("StatusContested", message));
         }
         let refused = first(|attempt| matches!(attempt.outcome, WriteOutcome::Refused(_)));
-        if let Some((name, Attempt { outcome: WriteOutcome::Refused(message), before, .. })) = refused {
-            let message = format!("The API server rejects the status of {} {name}: {message}.", before.kind);
+        if let Some((name, Attempt { outcome: WriteOutcome::Refused(message), kind, .. })) = refused {
+            let message = format!("The API server rejects the status of {kind} {name}: {message}.");
             diagnostics.push(general("StatusRefused", message));
         }
         diagnostics
     }
+}
+
+pub(super) fn hash_of(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// Applies `wanted` to the status of an object, with `version` as a precondition.
@@ -224,31 +239,39 @@ async fn apply<S: Status>(
     wanted: &S,
     version: Option<&str>,
 ) -> WriteOutcome {
-    let (kind, name) = (record.kind, &record.name);
-    let Some(resource) = api_resource(kind, record.api_version) else { return WriteOutcome::Failed };
-    let mut document = json!({
-        "apiVersion": record.api_version,
-        "kind": kind.as_str(),
-        "metadata": { "name": *name.name },
-    });
-    let objects: Api<DynamicObject> = if kind.is_cluster_scoped() {
-        Api::all_with(client.clone(), &resource)
-    } else {
+    let status = wanted.to_apply(&record.status);
+    match patch(client, record.kind, record.api_version, &record.name, version, status, S::FORCE).await {
+        // Fields that remain after they were omitted belong to another field manager.
+        Ok(written) if S::read(&written["status"]) != *wanted => WriteOutcome::Conflict,
+        Ok(_) => WriteOutcome::Written,
+        Err(outcome) => outcome,
+    }
+}
+
+/// Returns the object after the write. Not generic, so that it is compiled once.
+async fn patch(
+    client: &Client,
+    kind: Kind,
+    api_version: &str,
+    name: &ObjectName,
+    version: Option<&str>,
+    status: Value,
+    force: bool,
+) -> Result<Value, WriteOutcome> {
+    let objects = objects(client, &api_resource(kind, api_version), &name.namespace);
+    let mut document = json!({ "apiVersion": api_version, "kind": kind, "metadata": { "name": *name.name } });
+    if !kind.is_cluster_scoped() {
         document["metadata"]["namespace"] = (*name.namespace).into();
-        Api::namespaced_with(client.clone(), &name.namespace, &resource)
-    };
+    }
     if let Some(version) = version {
         document["metadata"]["resourceVersion"] = version.into();
     }
-    let status = wanted.to_apply(&record.status);
     if !status.is_null() {
         document["status"] = status;
     }
-    let params = PatchParams { force: S::FORCE, ..PatchParams::apply(MANAGER) };
-    match timeout(REQUEST, objects.patch_status(&name.name, &params, &Patch::Apply(document))).await {
-        // Fields that remain after they were omitted belong to another field manager.
-        Ok(Ok(written)) if S::read(&written.data["status"]) != *wanted => WriteOutcome::Conflict,
-        Ok(Ok(_)) => WriteOutcome::Written,
+    let params = PatchParams { force, ..PatchParams::apply(MANAGER) };
+    Err(match timeout(REQUEST, objects.patch_status(&name.name, &params, &Patch::Apply(document))).await {
+        Ok(Ok(written)) => return Ok(written.data),
         Ok(Err(Error::Api(status))) => match status.code {
             404 | 409 => {
                 tracing::info!(%kind, object = %name, message = status.message, "status left as it is");
@@ -274,7 +297,7 @@ async fn apply<S: Status>(
             tracing::warn!(%kind, object = %name, "status not written: the API server did not answer in time");
             WriteOutcome::Failed
         }
-    }
+    })
 }
 
 /// Applies `wanted` to all `records` that have another status, regardless of their version. Returns their number.

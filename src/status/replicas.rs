@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::api::{Api, ListParams};
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Client, Error};
+use serde_json::Value;
 
+use super::api::objects;
+use super::conditions::items;
 use crate::store::objects::ObjectName;
 
 /// Labels that differ between pods or versions of a workload.
@@ -31,7 +34,7 @@ impl Replicas {
     pub async fn others(&self, client: &Client) -> Result<usize, Error> {
         let Some(own) = &self.own else { return Ok(0) };
         let pods = self.pods(client).await?;
-        let is_other = |pod: &&Pod| {
+        let is_other = |pod: &&DynamicObject| {
             pod.metadata.name.as_deref() != Some(&*own.name) && pod.metadata.deletion_timestamp.is_none()
         };
         Ok(pods.iter().filter(is_other).count())
@@ -40,19 +43,20 @@ impl Replicas {
     /// Returns one address for each node with a pod.
     pub async fn node_addresses(&self, client: &Client, internal: bool) -> Result<BTreeSet<String>, Error> {
         let pods = self.pods(client).await?;
-        let names: BTreeSet<_> = pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.clone()).collect();
-        let nodes: Api<Node> = Api::all(client.clone());
+        let names: BTreeSet<_> =
+            pods.iter().filter_map(|pod| pod.data["spec"]["nodeName"].as_str()).collect();
+        let nodes = objects(client, &ApiResource::erase::<Node>(&()), "");
         let mut addresses = BTreeSet::new();
         for name in names {
-            addresses.extend(address_of(&nodes.get(&name).await?, internal));
+            addresses.extend(address_of(&nodes.get(name).await?.data, internal));
         }
         Ok(addresses)
     }
 
     /// Returns the running pods, or none outside a cluster.
-    async fn pods(&self, client: &Client) -> Result<Vec<Pod>, Error> {
+    async fn pods(&self, client: &Client) -> Result<Vec<DynamicObject>, Error> {
         let Some(own) = &self.own else { return Ok(Vec::new()) };
-        let pods: Api<Pod> = Api::namespaced(client.clone(), &own.namespace);
+        let pods = objects(client, &ApiResource::erase::<Pod>(&()), &own.namespace);
         let by_name = ListParams::default().fields(&format!("metadata.name={}", own.name));
         let Some(pod) = pods.list(&by_name).await?.items.into_iter().next() else { return Ok(Vec::new()) };
         let selector = selector(&pod.metadata.labels.clone().unwrap_or_default());
@@ -60,7 +64,7 @@ impl Replicas {
             return Ok(vec![pod]);
         }
         let mut found = pods.list(&ListParams::default().labels(&selector)).await?.items;
-        found.retain(|pod| pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running"));
+        found.retain(|pod| pod.data["status"]["phase"] == "Running");
         Ok(found)
     }
 }
@@ -72,12 +76,10 @@ fn selector(labels: &BTreeMap<String, String>) -> String {
 }
 
 /// Returns the external address. Returns the internal one if there is no other or `internal` is set.
-fn address_of(node: &Node, internal: bool) -> Option<String> {
-    let addresses = node.status.as_ref()?.addresses.as_deref().unwrap_or_default();
+fn address_of(node: &Value, internal: bool) -> Option<String> {
     let of = |kind: &str| {
-        let mut found =
-            addresses.iter().filter(|address| address.type_ == kind && !address.address.is_empty());
-        found.next().map(|address| address.address.clone())
+        let entries = items(&node["status"]["addresses"]).iter().filter(|entry| entry["type"] == kind);
+        entries.filter_map(|entry| entry["address"].as_str()).find(|it| !it.is_empty()).map(str::to_owned)
     };
     of("ExternalIP").filter(|_| !internal).or_else(|| of("InternalIP"))
 }
@@ -88,9 +90,8 @@ mod tests {
 
     use super::*;
 
-    fn address(addresses: serde_json::Value, internal: bool) -> Option<String> {
-        let node: Node = serde_json::from_value(json!({"status": {"addresses": addresses}})).unwrap();
-        address_of(&node, internal)
+    fn address(addresses: Value, internal: bool) -> Option<String> {
+        address_of(&json!({"status": {"addresses": addresses}}), internal)
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! `status.parents` of routes and `status.ancestors` of BackendTLSPolicies. Entries of other controllers are preserved.
 
 use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::conditions::{Conditions, items};
-use super::records::{Record, Status};
+use super::records::{Record, Status, hash_of};
 use crate::compile::gateways::verdicts::Verdicts;
 use crate::routes::gateway::{GROUP, ParentRef};
 use crate::store::objects::{Kind, ObjectName};
@@ -25,8 +26,30 @@ struct Entry {
     controller: Box<str>,
     parent: ParentRef,
     conditions: Conditions,
-    /// JSON from the API server, as text to save memory. Empty for a new entry.
+    /// JSON from the API server. Empty if the other fields reproduce it, as they do for our own entries.
     written: Box<str>,
+}
+
+impl Entry {
+    fn read(json: &Value, reference: &str) -> Self {
+        let mut entry = Self {
+            controller: json["controllerName"].as_str().unwrap_or_default().into(),
+            parent: ParentRef::deserialize(&json[reference]).unwrap_or_default(),
+            conditions: Conditions::read(&json["conditions"]),
+            written: Box::default(),
+        };
+        if entry.to_json(reference, &entry) != *json {
+            entry.written = json.to_string().into();
+        }
+        entry
+    }
+
+    fn to_json(&self, reference: &str, before: &Self) -> Value {
+        serde_json::from_str(&self.written).unwrap_or_else(|_| {
+            let conditions = self.conditions.to_json(&before.conditions);
+            json!({ "controllerName": self.controller, reference: self.parent, "conditions": conditions })
+        })
+    }
 }
 
 /// Ignores the order, so that controllers do not reorder the list in turns.
@@ -35,6 +58,13 @@ impl PartialEq for RouteStatus {
         let is_in_other =
             |entry: &Entry| other.find(entry).is_some_and(|it| it.conditions == entry.conditions);
         self.entries.len() == other.entries.len() && self.entries.iter().all(is_in_other)
+    }
+}
+
+impl Hash for RouteStatus {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let hashes = self.entries.iter().map(|it| hash_of(&(&it.controller, &it.parent, &it.conditions)));
+        state.write_u64(hashes.fold(0, u64::wrapping_add));
     }
 }
 
@@ -47,24 +77,13 @@ impl Status for RouteStatus {
     fn read(status: &Value) -> Self {
         let is_policy = status.get("ancestors").is_some();
         let (list, reference) = keys(is_policy);
-        let entry = |entry: &Value| Entry {
-            controller: entry["controllerName"].as_str().unwrap_or_default().into(),
-            parent: ParentRef::deserialize(&entry[reference]).unwrap_or_default(),
-            conditions: Conditions::read(&entry["conditions"]),
-            written: entry.to_string().into(),
-        };
+        let entry = |entry| Entry::read(entry, reference);
         Self { is_policy, entries: items(&status[list]).iter().map(entry).collect() }
     }
 
     fn to_apply(&self, before: &Self) -> Value {
         let (list, reference) = keys(self.is_policy);
-        let new = |entry: &Entry| {
-            let before = before.find(entry).map(|it| it.conditions.clone()).unwrap_or_default();
-            let conditions = entry.conditions.to_json(&before);
-            json!({ "controllerName": entry.controller, reference: entry.parent, "conditions": conditions })
-        };
-        let entries =
-            self.entries.iter().map(|it| serde_json::from_str(&it.written).unwrap_or_else(|_| new(it)));
+        let entries = self.entries.iter().map(|it| it.to_json(reference, before.find(it).unwrap_or(it)));
         json!({ list: entries.collect::<Value>() })
     }
 }
@@ -134,5 +153,21 @@ mod tests {
         assert_eq!(written["parents"][0], foreign);
         written["parents"].as_array_mut().unwrap().reverse();
         assert_eq!(RouteStatus::read(&written), wanted);
+        assert_eq!(hash_of(&RouteStatus::read(&written)), hash_of(&wanted));
+    }
+
+    #[test]
+    fn the_text_of_an_entry_is_only_kept_if_it_cannot_be_reproduced() {
+        for (time, is_kept) in [("2026-01-02T03:04:05Z", false), ("2026-01-02T03:04:05+01:00", true)] {
+            let conditions = json!([{
+                "type": "Accepted", "status": "True", "reason": "Accepted", "message": "",
+                "observedGeneration": 1, "lastTransitionTime": time,
+            }]);
+            let entry =
+                json!({ "controllerName": "a", "parentRef": { "name": "b" }, "conditions": conditions });
+            let status = RouteStatus::read(&json!({ "parents": [entry] }));
+            assert_eq!(!status.entries[0].written.is_empty(), is_kept, "{time}");
+            assert_eq!(status.to_apply(&status)["parents"][0], entry);
+        }
     }
 }

@@ -32,7 +32,7 @@ impl fmt::Display for ListenerId {
 #[derive(Clone, PartialEq)]
 pub(super) struct CheckedListener {
     pub id: Arc<ListenerId>,
-    pub spec: Listener,
+    pub spec: Arc<Listener>,
     pub protocol: Option<Protocol>,
     /// Empty if the listener is not served.
     pub sites: Vec<SiteKey>,
@@ -40,7 +40,7 @@ pub(super) struct CheckedListener {
     /// Kinds of routes that it accepts.
     pub kinds: Vec<Kind>,
     pub certificates: Certificates,
-    pub clients: Option<Clients>,
+    pub clients: Option<Arc<Clients>>,
     /// Its hostname overlaps with that of another HTTPS listener on the port.
     pub overlaps: bool,
     /// The outcome of opening its ports; `None` until it is known.
@@ -48,7 +48,6 @@ pub(super) struct CheckedListener {
 }
 
 /// Client certificate validation of a port.
-#[derive(Clone)]
 pub(super) struct Clients {
     pub auth: Arc<ClientAuth>,
     pub accepted: ConditionResult,
@@ -60,7 +59,7 @@ impl CheckedListener {
         store: &Store,
         settings: &Settings,
         parent: &ObjectKey,
-        spec: &Listener,
+        spec: &Arc<Listener>,
         placement: Option<&Placement>,
     ) -> Self {
         let protocol = protocol(spec);

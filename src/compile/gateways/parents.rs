@@ -145,7 +145,7 @@ impl Checker<'_> {
             ),
         });
         let mut clients = BTreeMap::new();
-        let mut parent = |key: ObjectKey, generation, accepted, listeners: &[Listener]| {
+        let mut parent = |key: ObjectKey, generation, accepted, listeners: &[Arc<Listener>]| {
             let listeners =
                 listeners.iter().map(|it| self.listener(&key, it, &gateway, &mut clients)).collect();
             (key, Parent { generation, gateway: gateway.clone(), accepted, listeners })
@@ -177,9 +177,9 @@ impl Checker<'_> {
     fn listener(
         &self,
         parent: &ObjectKey,
-        spec: &Listener,
+        spec: &Arc<Listener>,
         gateway: &CheckedGateway,
-        clients: &mut BTreeMap<u16, Clients>,
+        clients: &mut BTreeMap<u16, Arc<Clients>>,
     ) -> CheckedListener {
         let Self { store, snapshot, previous, inherited } = self;
         let placement = gateway.placement.as_ref().ok();
@@ -189,7 +189,7 @@ impl Checker<'_> {
             (listener.protocol, gateway.spec.frontend.of_port(spec.port))
         {
             let owner = (Kind::Gateway, gateway.spec.metadata.name.clone());
-            let new = || Clients::new(store, &snapshot.tls, &owner, validation);
+            let new = || Clients::new(store, &snapshot.tls, &owner, validation).into();
             listener.clients = Some(clients.entry(spec.port).or_insert_with(new).clone());
         }
         listener

@@ -19,7 +19,8 @@ pub(super) type Reference = (Kind, ObjectName);
 #[derive(Default)]
 pub(super) struct References {
     by_settings: BTreeSet<Reference>,
-    by_object: HashMap<Reference, BTreeSet<Reference>>,
+    /// Sorted. A set would take ten times the memory for the usual single reference.
+    by_object: HashMap<Reference, Box<[Reference]>>,
     /// For reading annotations of Ingresses.
     annotations_prefix: String,
     /// Number of references to each object.
@@ -91,10 +92,10 @@ impl References {
         let old = if named.is_empty() {
             self.by_object.remove(&referrer)
         } else {
-            self.by_object.insert(referrer, named.clone())
+            self.by_object.insert(referrer, named.iter().cloned().collect())
         };
         let old = old.unwrap_or_default();
-        if old == named {
+        if old.iter().eq(&named) {
             return false;
         }
         named.into_iter().for_each(|reference| self.add(reference));

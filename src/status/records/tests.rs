@@ -14,13 +14,17 @@ fn ip(address: &str) -> LoadBalancer {
 }
 
 fn seen(name: &str, status: LoadBalancer) -> Arc<Record<LoadBalancer>> {
+    seen_at(7, name, status)
+}
+
+fn seen_at(version: u32, name: &str, status: LoadBalancer) -> Arc<Record<LoadBalancer>> {
     let (name, uid, api_version) = (ObjectName::new("shop", name), "u".into(), "networking.k8s.io/v1");
     Arc::new(Record {
         kind: Kind::Ingress,
         name,
         uid,
         api_version,
-        version: "7".into(),
+        version: version.to_string().into(),
         generation: 1,
         status,
     })
@@ -127,7 +131,7 @@ fn a_conflict_is_retried_when_the_new_version_is_observed() {
         };
         let now = Instant::now();
         assert!(!due(&writer, &records, now + FORGET));
-        records = all([seen("web", ip("198.51.100.1"))]);
+        records = all([seen_at(8, "web", ip("198.51.100.1"))]);
         assert!(due(&writer, &records, now));
         assert_eq!(count.get(), 1);
     };
@@ -146,16 +150,16 @@ fn a_contested_status_is_reported_and_written_with_backoff() {
     let end = now + Duration::from_secs(3600);
     let mut writes = 0;
     while now < end {
-        let record = seen("web", ip("203.0.113.99"));
+        let record = seen_at(writes, "web", ip("203.0.113.99"));
         if writer.is_due(&record, &ours, now) {
-            writer.note(&record, ours.clone(), WriteOutcome::Written, now);
+            writer.note(&record, hash_of(&ours), WriteOutcome::Written, now);
             writes += 1;
         }
         now += Duration::from_millis(500);
     }
     assert!((12..30).contains(&writes), "{writes} writes in an hour");
     assert_eq!(writer.diagnostics()[0].reason, "StatusContested");
-    let record = seen("web", ip("203.0.113.99"));
+    let record = seen_at(writes, "web", ip("203.0.113.99"));
     assert!(writer.is_due(&record, &ip("203.0.113.8"), now), "another address is written at once");
 }
 
@@ -165,7 +169,7 @@ fn an_unobserved_write_is_not_repeated_immediately() {
     let mut writer = StatusWriter::default();
     let now = Instant::now();
     assert!(writer.is_due(&record, &wanted, now));
-    writer.note(&record, wanted.clone(), WriteOutcome::Written, now);
+    writer.note(&record, hash_of(&wanted), WriteOutcome::Written, now);
     assert!(!writer.is_due(&record, &wanted, now + pause(1)));
     assert!(writer.is_due(&record, &wanted, now + RETRY));
     assert!(writer.diagnostics().is_empty());
@@ -182,7 +186,7 @@ fn a_missing_permission_applies_to_the_namespace() {
         for at in 0..300 {
             let record = seen(&format!("i{at}"), none.clone());
             if writer.is_due(&record, &wanted, now) {
-                writer.note(&record, wanted.clone(), WriteOutcome::Forbidden("no".into()), now);
+                writer.note(&record, hash_of(&wanted), WriteOutcome::Forbidden("no".into()), now);
                 writes += 1;
             }
         }
@@ -190,7 +194,7 @@ fn a_missing_permission_applies_to_the_namespace() {
     assert!(writes < 30, "{writes} writes in an hour");
     let reasons: Vec<_> = writer.diagnostics().iter().map(|it| it.reason).collect();
     assert_eq!(reasons, ["StatusForbidden"]);
-    writer.note(&seen("i0", none), wanted, WriteOutcome::Written, start);
+    writer.note(&seen("i0", none), hash_of(&wanted), WriteOutcome::Written, start);
     assert!(writer.diagnostics().is_empty(), "after the permission is granted");
 }
 

@@ -2,6 +2,7 @@
 //! when it removes the object.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::routes::gateway::{GatewayRoute, ObjectKey};
 use crate::snapshot::clusters::ClusterKey;
@@ -41,8 +42,8 @@ fn with_grants(owner: &ObjectName, targets: impl Iterator<Item = ObjectKey>) -> 
     targets.flat_map(|target| grants(&target.1).into_iter().chain([target])).collect()
 }
 
-fn secrets_of(listeners: &[Listener]) -> impl Iterator<Item = ObjectKey> {
-    listeners.iter().flat_map(Listener::certificates).map(|secret| (Kind::Secret, secret.name.clone()))
+fn secrets_of(listeners: &[Arc<Listener>]) -> impl Iterator<Item = ObjectKey> {
+    listeners.iter().flat_map(|it| it.certificates()).map(|secret| (Kind::Secret, secret.name.clone()))
 }
 
 impl Dependent for Gateway {

@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use super::label_selector::LabelSelector;
 use super::metadata::decode_map;
@@ -24,7 +25,7 @@ pub struct Gateway {
     pub metadata: Metadata,
     pub generation: i64,
     pub class: String,
-    pub listeners: Box<[Listener]>,
+    pub listeners: Box<[Arc<Listener>]>,
     pub requested: Vec<RequestedAddress>,
     /// `status.addresses`.
     pub assigned: Vec<IpAddr>,
@@ -62,7 +63,7 @@ pub struct ListenerSet {
     pub generation: i64,
     /// The Gateway.
     pub parent: Referent,
-    pub listeners: Box<[Listener]>,
+    pub listeners: Box<[Arc<Listener>]>,
 }
 
 /// Entry of `spec.addresses`.
@@ -222,7 +223,11 @@ impl Listener {
     }
 }
 
-fn decode_listeners(spec: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Box<[Listener]> {
+fn decode_listeners(
+    spec: &Field<'_>,
+    namespace: &str,
+    diagnostics: &mut Diagnostics,
+) -> Box<[Arc<Listener>]> {
     let Some(list) = spec.get("listeners") else { return Box::default() };
     let mut names = BTreeSet::new();
     list.items(diagnostics)
@@ -236,7 +241,7 @@ fn decode_listeners(spec: &Field<'_>, namespace: &str, diagnostics: &mut Diagnos
                 );
                 return None;
             }
-            Some(listener)
+            Some(Arc::new(listener))
         })
         .collect()
 }

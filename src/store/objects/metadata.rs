@@ -6,6 +6,9 @@ use time::format_description::well_known::Rfc3339;
 use super::field::quoted;
 use super::{Diagnostics, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
 
+/// A copy of the whole object, which only `kubectl apply` reads.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
 impl Metadata {
     /// `None` without a valid name. `default_namespace` is used for objects without a namespace.
     pub(super) fn decode(
@@ -28,7 +31,10 @@ impl Metadata {
             // private key.
             annotations: match kind {
                 Kind::Secret => BTreeMap::new(),
-                _ => decode_map(&metadata, "annotations", diagnostics),
+                _ => {
+                    let all = decode_map(&metadata, "annotations", diagnostics).into_iter();
+                    all.filter(|(key, _)| key != LAST_APPLIED).collect()
+                }
             },
         })
     }
