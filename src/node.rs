@@ -4,6 +4,8 @@
 //! [`Field`](crate::store::objects::Field). Strings are borrowed from the text if possible. No `Debug`, because the
 //! document may be a Secret.
 
+pub mod documents;
+
 use std::borrow::Cow;
 use std::fmt;
 

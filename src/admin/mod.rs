@@ -13,7 +13,7 @@ pub(crate) mod explain;
 #[cfg(test)]
 mod fixtures;
 mod host;
-mod metrics;
+pub(crate) mod metrics;
 mod overview;
 mod page;
 mod policies;

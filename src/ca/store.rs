@@ -11,11 +11,9 @@ pub mod kubernetes;
 pub mod memory;
 
 use std::collections::BTreeMap;
-use std::fmt;
-
-use zeroize::Zeroizing;
 
 use crate::names::object::ObjectName;
+pub use crate::store::objects::raw::{Account, ConfigMap, ResourceVersion, Secret, SecretBytes};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -35,107 +33,9 @@ pub enum StoreError {
     Malformed { object: String, reason: String },
 }
 
-/// Zeroized on drop; `Debug` prints only the length.
-#[derive(Clone, PartialEq, Eq)]
-pub struct SecretBytes(Zeroizing<Vec<u8>>);
-
-impl SecretBytes {
-    pub fn as_slice(&self) -> &[u8] {
-        &self.0
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
-impl From<&[u8]> for SecretBytes {
-    fn from(bytes: &[u8]) -> Self {
-        Self(Zeroizing::new(bytes.to_vec()))
-    }
-}
-
-impl From<&str> for SecretBytes {
-    fn from(text: &str) -> Self {
-        text.as_bytes().into()
-    }
-}
-
-impl From<String> for SecretBytes {
-    fn from(text: String) -> Self {
-        Self(Zeroizing::new(text.into_bytes()))
-    }
-}
-
-impl From<Vec<u8>> for SecretBytes {
-    fn from(bytes: Vec<u8>) -> Self {
-        Self(Zeroizing::new(bytes))
-    }
-}
-
-impl fmt::Debug for SecretBytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} secret bytes", self.0.len())
-    }
-}
-
-/// Opaque, like `resourceVersion` in Kubernetes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResourceVersion(pub String);
-
 /// Changes with every object of the store that the CA reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revision(pub String);
-
-/// The parts of a Secret that a write must preserve.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Secret {
-    pub name: ObjectName,
-    /// `type`.
-    pub kind: String,
-    pub labels: BTreeMap<String, String>,
-    pub annotations: BTreeMap<String, String>,
-    pub data: BTreeMap<String, SecretBytes>,
-    /// The owner reference, for garbage collection by the API server.
-    pub owner: Option<Account>,
-    /// `None` if the Secret does not exist yet.
-    pub version: Option<ResourceVersion>,
-}
-
-impl Secret {
-    pub fn new(name: ObjectName, kind: &str) -> Self {
-        Self {
-            name,
-            kind: kind.to_owned(),
-            labels: BTreeMap::new(),
-            annotations: BTreeMap::new(),
-            data: BTreeMap::new(),
-            owner: None,
-            version: None,
-        }
-    }
-
-    /// Empty if the key is missing.
-    pub fn bytes(&self, key: &str) -> &[u8] {
-        self.data.get(key).map_or(&[], SecretBytes::as_slice)
-    }
-}
-
-/// The parts of a ConfigMap that a write must preserve.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigMap {
-    pub name: ObjectName,
-    pub labels: BTreeMap<String, String>,
-    pub data: BTreeMap<String, String>,
-    pub version: Option<ResourceVersion>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Account {
-    pub name: ObjectName,
-    /// Empty if the store has no UIDs.
-    pub uid: String,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accounts {

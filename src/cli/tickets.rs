@@ -122,7 +122,9 @@ impl RotateArgs {
         let failed = |source| TicketsError::File { file: file.to_owned(), source };
         let before = match std::fs::read_to_string(file) {
             Ok(text) => {
-                let secret: Option<Secret> = serde_saphyr::from_str(&text).ok();
+                // By way of JSON: a YAML decoder for this type takes long to compile.
+                let json: serde_json::Value = serde_saphyr::from_str(&text).unwrap_or_default();
+                let secret: Option<Secret> = serde_json::from_str(&json.to_string()).ok();
                 let named = secret.filter(|secret| {
                     let namespace = secret.metadata.namespace.as_deref().unwrap_or("default");
                     secret.metadata.name.as_deref() == Some(&*self.secret.name)
@@ -270,7 +272,7 @@ mod tests {
             kubeconfig: None,
         };
         let first = args("tickets").rotate_file(&file).unwrap();
-        let read = || serde_saphyr::from_str::<Secret>(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        let read = || serde_json::from_str::<Secret>(&std::fs::read_to_string(&file).unwrap()).unwrap();
         assert_eq!(read(), first);
         assert!(matches!(args("other").rotate_file(&file), Err(TicketsError::Manifest(_))));
         assert_eq!(read(), first);

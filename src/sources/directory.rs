@@ -7,7 +7,6 @@
 mod claims;
 pub(crate) mod content;
 mod diagnostics;
-pub(crate) mod documents;
 mod endpoints;
 mod folders;
 mod halves;
@@ -30,6 +29,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, sleep_until};
 
 use super::{Batch, LastGood};
+use crate::node::Node;
+use crate::node::documents::documents;
 use tree::Tree;
 use unit::Unit;
 use watch::{Inbox, Touch, Touched, Watcher};
@@ -52,6 +53,21 @@ impl Directory {
         let mut tree = Tree::new(self.roots, &self.pem_namespace);
         tree.scan(Instant::now());
         tree.take_batch().unwrap_or_default()
+    }
+
+    /// Passes the objects of all manifests to `visit`, also those of unknown kinds. Skips what [`read`](Self::read)
+    /// reports as invalid.
+    pub fn visit(roots: Vec<PathBuf>, visit: &mut dyn FnMut(&Node<'_>)) {
+        let mut places = Tree::new(roots, "").list();
+        places.sort();
+        for place in places.iter().filter(|place| place.unit.key.is_none()) {
+            let Ok((content, _)) = read::read_file(&place.unit.path) else { continue };
+            let Ok(text) = str::from_utf8(&content) else { continue };
+            for mut document in documents(text).into_iter().filter_map(|document| document.content.ok()) {
+                document.items_at(["items"]).iter().chain([&document]).for_each(&mut *visit);
+                document.wipe();
+            }
+        }
     }
 
     /// Sends all objects, then their changes, until the receiver is dropped. The objects of `outdated` files stay in

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::api::{MANAGER, REQUEST, api_resource, objects};
+use super::records::hash_of;
 use super::rights::Missing;
 use crate::clock;
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
@@ -136,12 +137,6 @@ impl Writer {
     pub fn diagnostics(&self) -> Option<Diagnostic> {
         self.missing.diagnostic("EventsForbidden", "Events")
     }
-}
-
-fn hash_of(diagnostic: &Diagnostic) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    diagnostic.hash(&mut hasher);
-    hasher.finish()
 }
 
 /// Returns the number of the period. Periods of different diagnostics start at different times, to spread the Events.

@@ -44,10 +44,7 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
         "src/api_server",
         &["app", "admin", "admission", "ca", "cli", "compile", "proxy", "sources", "status", "store"],
     ),
-    (
-        "src/ca",
-        &["app", "admin", "admission", "cli", "compile", "proxy", "sources", "status", "store", "supervisor"],
-    ),
+    ("src/ca", &["app", "admin", "admission", "cli", "compile", "proxy", "sources", "status", "supervisor"]),
     ("src/sources", &["app", "admin", "admission", "cli", "compile", "proxy", "status", "supervisor"]),
 ];
 const CONTROL_PLANE: &[&str] = &[
@@ -112,6 +109,14 @@ fn only_modules_that_start_the_workload_ca_name_it() {
         })
         .collect();
     assert!(found.is_empty(), "{found:?}");
+}
+
+#[test]
+fn the_workload_ca_shares_only_object_types_with_the_store() {
+    for file in sources("src/ca") {
+        let text = fs::read_to_string(&file).unwrap().replace("crate::store::objects", "");
+        assert!(!text.lines().any(|line| names(line, "store")), "{}", file.display());
+    }
 }
 
 fn names(line: &str, module: &str) -> bool {

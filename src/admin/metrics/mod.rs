@@ -18,6 +18,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use self::exposition::Exposition;
 use self::families as family;
+pub use self::process::process_metrics;
 use super::AdminState;
 use super::certificates::{Ocsp, Served, algorithm_name, served};
 use super::policies::{count_rejected, dangling, decisions, dry_run_results};

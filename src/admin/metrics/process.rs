@@ -7,6 +7,14 @@ use rustix::process::{Resource, getrlimit};
 use super::exposition::Exposition;
 use super::families as family;
 
+/// For processes without a gateway. `started` is in Unix seconds.
+pub fn process_metrics(started: i64) -> String {
+    // Shorter than one piece, so nothing is sent.
+    let mut out = Exposition::new(&[], |_| true);
+    process(&mut out, started);
+    out.into_text()
+}
+
 pub(super) fn process(out: &mut Exposition, started: i64) {
     if let Some(stat) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(Stat::parse) {
         #[allow(clippy::cast_precision_loss)]

@@ -422,13 +422,11 @@ fn read(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
 }
 
 fn parse_secret(content: &[u8], name: ObjectName) -> Result<Secret, String> {
-    let secret = documents::secret(&documents::parse(content, "Secret")?.document, version_of(content))?;
-    Ok(Secret { name, ..secret })
+    Secret::decode(name, &documents::parse(content, "Secret")?.document, version_of(content))
 }
 
 fn parse_config_map(content: &[u8], name: ObjectName) -> Result<ConfigMap, String> {
-    let map = documents::config_map(&documents::parse(content, "ConfigMap")?.document, version_of(content))?;
-    Ok(ConfigMap { name, ..map })
+    Ok(ConfigMap::decode(name, &documents::parse(content, "ConfigMap")?.document, version_of(content)))
 }
 
 fn version_of(content: &[u8]) -> ResourceVersion {

@@ -6,19 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use zeroize::Zeroizing;
 
-use super::{
-    Account, CertificateRequest, ConfigMap, IngressHosts, Namespace, ResourceVersion, Secret, SecretBytes,
-};
+use super::{Account, CertificateRequest, ConfigMap, IngressHosts, Namespace, Secret, SecretBytes};
 use crate::annotations::requests_certificate;
 use crate::api_server::ApiObject;
 use crate::names::object::ObjectName;
 use crate::node::Node;
+use crate::node::documents::documents;
+use crate::store::objects::raw::metadata_map;
 
 pub fn encode_secret(secret: &Secret) -> Zeroizing<String> {
     let mut metadata = metadata(&secret.name, &secret.labels, &secret.annotations);
@@ -40,44 +39,9 @@ pub fn owner_reference(owner: &Account) -> Value {
     json!({ "apiVersion": "v1", "kind": "ServiceAccount", "name": &*owner.name.name, "uid": owner.uid })
 }
 
-pub fn secret(document: &Node<'_>, version: ResourceVersion) -> Result<Secret, String> {
-    let mut data = BTreeMap::new();
-    for (key, value) in document.entries_at(["data"]) {
-        // Go writes an empty value as null.
-        let text = if matches!(value, Node::Null) { Some("") } else { value.text_at([]) };
-        let decoded = text.and_then(|text| STANDARD.decode(text).ok());
-        let decoded = decoded.ok_or_else(|| format!("data.{key} is not base64"))?;
-        data.insert(key.to_string(), SecretBytes::from(decoded));
-    }
-    let name = name(document)?;
-    let owners = document.items_at(["metadata", "ownerReferences"]).iter();
-    let owner = owners.filter(|owner| owner.get_str("kind") == Some("ServiceAccount")).find_map(|owner| {
-        let uid = owner.get_str("uid").unwrap_or_default().to_owned();
-        Some(Account { name: ObjectName::new(name.namespace.clone(), owner.get_str("name")?), uid })
-    });
-    Ok(Secret {
-        name,
-        kind: document.get_str("type").unwrap_or("Opaque").to_owned(),
-        labels: texts(document, ["metadata", "labels"]),
-        annotations: texts(document, ["metadata", "annotations"]),
-        data,
-        owner,
-        version: Some(version),
-    })
-}
-
 pub fn encode_config_map(map: &ConfigMap) -> Zeroizing<String> {
     let metadata = metadata(&map.name, &map.labels, &BTreeMap::new());
     encode(&json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": map.data }))
-}
-
-pub fn config_map(document: &Node<'_>, version: ResourceVersion) -> Result<ConfigMap, String> {
-    Ok(ConfigMap {
-        name: name(document)?,
-        labels: texts(document, ["metadata", "labels"]),
-        data: texts(document, ["data"]),
-        version: Some(version),
-    })
 }
 
 pub fn account(document: &Node<'_>) -> Result<Account, String> {
@@ -88,7 +52,7 @@ pub fn account(document: &Node<'_>) -> Result<Account, String> {
 pub fn namespace(document: &Node<'_>) -> Result<Namespace, String> {
     Ok(Namespace {
         name: document.text_at(["metadata", "name"]).ok_or("metadata.name is missing")?.to_owned(),
-        labels: texts(document, ["metadata", "labels"]),
+        labels: metadata_map(document, "labels"),
         terminating: document.text_at(["status", "phase"]) == Some("Terminating"),
     })
 }
@@ -108,7 +72,7 @@ pub fn ingress(document: &Node<'_>) -> Result<IngressHosts, String> {
             hosts: if hosts.is_empty() { of_rules.clone() } else { hosts },
         })
     };
-    let requests = if requests_certificate(&texts(document, ["metadata", "annotations"])) {
+    let requests = if requests_certificate(&metadata_map(document, "annotations")) {
         document.items_at(["spec", "tls"]).iter().filter_map(request).collect()
     } else {
         Vec::new()
@@ -136,21 +100,8 @@ pub struct Documents {
 impl Documents {
     pub fn add(&mut self, content: &[u8]) -> Result<(), String> {
         let text = std::str::from_utf8(content).map_err(|_| "not UTF-8".to_owned())?;
-        // The default budget would reject a file with a few thousand accounts. The file size limits the work.
-        let options = serde_saphyr::options! {
-            budget: serde_saphyr::budget! { max_documents: 100_000, max_nodes: 1_000_000, max_events: 4_000_000 },
-        };
-        let documents: Vec<Value> =
-            serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
-                match error.location() {
-                    Some(place) => {
-                        format!("invalid YAML (line {}, column {})", place.line(), place.column())
-                    }
-                    None => "invalid YAML".to_owned(),
-                }
-            })?;
-        for document in &documents {
-            let document = Node::deserialize(document).map_err(|error| error.to_string())?;
+        for document in documents(text) {
+            let document = document.content.map_err(|error| error.to_string())?;
             match document.get_str("kind") {
                 Some("List") => document.items_at(["items"]).iter().for_each(|item| self.add_object(item)),
                 _ => self.add_object(&document),
@@ -190,11 +141,6 @@ pub fn parse<'a>(content: &'a [u8], kind: &str) -> Result<ApiObject<'a>, String>
 fn name(document: &Node<'_>) -> Result<ObjectName, String> {
     let name = document.text_at(["metadata", "name"]).ok_or("metadata.name is missing")?;
     Ok(ObjectName::new(document.text_at(["metadata", "namespace"]).unwrap_or("default"), name))
-}
-
-fn texts<const N: usize>(document: &Node<'_>, keys: [&str; N]) -> BTreeMap<String, String> {
-    let entries = document.entries_at(keys).iter();
-    entries.filter_map(|(key, value)| Some((key.to_string(), value.text_at([])?.to_owned()))).collect()
 }
 
 fn metadata(

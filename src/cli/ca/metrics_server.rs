@@ -14,10 +14,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::registry::Registry;
-use rustix::param::{clock_ticks_per_second, page_size};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
+use crate::admin::metrics::{self, process_metrics};
 use crate::net::limited::LimitedListener;
 
 const CONNECTIONS: usize = 16;
@@ -27,6 +27,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn serve(listener: TcpListener, registry: Registry) {
     let registry = Arc::new(registry);
+    let started = time::OffsetDateTime::now_utc().unix_timestamp();
     let listener = LimitedListener::new(listener, CONNECTIONS, "admin");
     loop {
         let (stream, place) = listener.accept().await;
@@ -34,7 +35,7 @@ pub async fn serve(listener: TcpListener, registry: Registry) {
         tokio::spawn(async move {
             let _place = place;
             let answer = service_fn(move |request| {
-                let answer = answer(&request, &registry);
+                let answer = answer(&request, &registry, started);
                 async move { Ok::<_, Infallible>(answer) }
             });
             let connection = http1::Builder::new()
@@ -47,25 +48,11 @@ pub async fn serve(listener: TcpListener, registry: Registry) {
     }
 }
 
-/// The series of Citadel's dashboard. `None` without `/proc`.
-fn process_metrics() -> Option<String> {
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // Numbered as in proc_pid_stat(5); the second field is the program name in parentheses.
-    let fields: Vec<_> = stat.rsplit_once(')')?.1.split_ascii_whitespace().collect();
-    let field = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
-    let series = [
-        ("process_cpu_seconds_total", "counter", (field(14)? + field(15)?) / clock_ticks_per_second() as f64),
-        ("process_virtual_memory_bytes", "gauge", field(23)?),
-        ("process_resident_memory_bytes", "gauge", field(24)? * page_size() as f64),
-    ];
-    Some(series.map(|(name, kind, value)| format!("# TYPE {name} {kind}\n{name} {value}\n")).concat())
-}
-
-fn answer(request: &Request<Incoming>, registry: &Registry) -> Response<Full<Bytes>> {
+fn answer(request: &Request<Incoming>, registry: &Registry, started: i64) -> Response<Full<Bytes>> {
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET | &Method::HEAD, "/healthz") => (StatusCode::OK, "ok\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/metrics") => {
-            let mut text = process_metrics().unwrap_or_default();
+            let mut text = process_metrics(started);
             // Writing to a string cannot fail.
             let _ = prometheus_text::encode(&mut text, registry);
             (StatusCode::OK, text)
@@ -77,7 +64,7 @@ fn answer(request: &Request<Incoming>, registry: &Registry) -> Response<Full<Byt
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
-    let text = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    let text = HeaderValue::from_static(metrics::CONTENT_TYPE);
     response.headers_mut().insert(CONTENT_TYPE, text);
     if status == StatusCode::METHOD_NOT_ALLOWED {
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));

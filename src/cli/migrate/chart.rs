@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::controller::{Controller, difference, string, strings};
 use crate::diagnostics::Diagnostic;
+use crate::node::documents::documents;
 use crate::settings::Settings;
 use crate::settings::load::text;
-use crate::sources::directory::documents::documents;
 
 /// Values without an effect, each with its alternative. The chart prints the same after the installation.
 const WITHOUT_EFFECT: &str = include_str!("../../../config/helm/portcullis/files/ingress-nginx.yaml");

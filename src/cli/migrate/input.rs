@@ -1,8 +1,7 @@
 //! Reads the objects of a migration from folders or from a cluster. Nothing is written to the cluster.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,18 +13,13 @@ use tokio::time::timeout;
 use super::controller::{Controller, strings};
 use crate::api_server::{Api, Collection, List};
 use crate::names::object::ObjectName;
-use crate::node::Node;
 use crate::settings::Settings;
-use crate::settings::load::text;
 use crate::sources::Batch;
 use crate::sources::directory::Directory;
-use crate::sources::directory::documents::documents;
 use crate::sources::kubernetes::{Kubernetes, read_config_map};
 
 /// Time after which a failing list ends the command. The gateway itself would retry forever.
 const RETRY_TIME: Duration = Duration::from_secs(15);
-/// In bytes. Larger files are not searched for the controller.
-const MAX_FILE_SIZE: u64 = 64 << 20;
 
 pub(super) enum Input {
     Folders {
@@ -39,7 +33,11 @@ pub(super) enum Input {
 impl Input {
     pub fn folders(paths: Vec<PathBuf>) -> Self {
         let mut installation = Vec::new();
-        paths.iter().for_each(|path| search(path, &mut installation));
+        Directory::visit(paths.clone(), &mut |object| {
+            if matches!(object.get_str("kind"), Some("Deployment" | "DaemonSet" | "ConfigMap")) {
+                installation.extend(serde_json::to_value(object));
+            }
+        });
         Self::Folders { paths, installation }
     }
 
@@ -76,30 +74,6 @@ impl Input {
                 Ok(Directory { roots: paths, pem_namespace: settings.pem_namespace.clone() }.read())
             }
             Self::Cluster(api) => list_once(api, settings).await,
-        }
-    }
-}
-
-/// Skips unreadable files, which the directory source reports.
-fn search(path: &Path, found: &mut Vec<Value>) {
-    if let Ok(entries) = fs::read_dir(path) {
-        let is_visible = |entry: &fs::DirEntry| !entry.file_name().as_encoded_bytes().starts_with(b".");
-        let mut paths: Vec<_> = entries.flatten().filter(is_visible).map(|entry| entry.path()).collect();
-        // A link to a folder can form a cycle.
-        paths.retain(|path| !(path.is_symlink() && path.is_dir()));
-        paths.sort();
-        return paths.iter().for_each(|path| search(path, found));
-    }
-    let extension = path.extension().unwrap_or_default();
-    if ["yaml", "yml", "json"].iter().any(|known| extension.eq_ignore_ascii_case(known))
-        && fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() <= MAX_FILE_SIZE)
-        && let Ok(text) = text::read(path)
-    {
-        let is_wanted =
-            |it: &&Node<'_>| matches!(it.get_str("kind"), Some("Deployment" | "DaemonSet" | "ConfigMap"));
-        for document in documents(&text).into_iter().filter_map(|document| document.content.ok()) {
-            let objects = document.items_at(["items"]).iter().chain([&document]);
-            found.extend(objects.filter(is_wanted).filter_map(|object| serde_json::to_value(object).ok()));
         }
     }
 }

@@ -94,6 +94,14 @@ fn an_invalid_grpc_expression_closes_its_rule() {
 }
 
 #[test]
+fn a_header_expression_cannot_escape_its_anchors() {
+    for (value, expected) in [("a|b", 404), ("", 404), ("a)|(b", 500)] {
+        let matched = json!({ "headers": [{ "type": "RegularExpression", "name": "x", "value": value }] });
+        assert_eq!(status(&with_route(Kind::HttpRoute, &[&matched]), "/"), expected, "{value}");
+    }
+}
+
+#[test]
 fn only_a_route_with_valid_and_invalid_rules_is_partially_invalid() {
     let valid = json!({ "path": { "value": "/" } });
     let invalid = json!({ "path": { "type": "Glob", "value": "/admin" } });

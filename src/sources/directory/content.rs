@@ -5,11 +5,11 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
-use super::documents::documents;
 use super::endpoints;
 use super::read::{Contents, ReadError};
 use super::unit::Unit;
 use crate::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
+use crate::node::documents::documents;
 use crate::store::objects::{
     Decoded, Diagnostics, Kind, Metadata, Node, Object, ObjectName, PairFields, ReadyPolicy, Secret, Unknown,
 };

@@ -149,15 +149,18 @@ impl Tree {
     pub fn scan_in_pieces(&mut self, now: Instant, mut piece: impl FnMut(&mut Self)) {
         self.folders.retry_watches();
         // All roots are listed first, because a folder of one may be read through a link in another.
-        let places: Vec<_> =
-            (0..self.roots.paths().len()).flat_map(|root| self.list_root(root, false)).collect();
-        for places in places.chunks(PIECE) {
+        for places in self.list().chunks(PIECE) {
             self.check_all(places, Check::IfChanged, now);
             piece(self);
         }
         self.synced = true;
         self.follow_freed(now);
         self.plan_relist(now);
+    }
+
+    /// The units of all roots, without reading them.
+    pub fn list(&mut self) -> Vec<Arc<Place>> {
+        (0..self.roots.paths().len()).flat_map(|root| self.list_root(root, false)).collect()
     }
 
     /// Current and previous units of a root. Empty for an unreadable root, which keeps its objects.

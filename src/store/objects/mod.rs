@@ -20,6 +20,7 @@ mod metadata;
 mod namespace;
 mod peer_authentication;
 mod pod;
+pub mod raw;
 mod ready_policy;
 pub mod reference_grant;
 mod secret;

@@ -125,8 +125,7 @@ impl Secret {
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        let kind =
-            object.get("type").and_then(|field| field.text(diagnostics)).unwrap_or("Opaque").to_owned();
+        let kind = decode_type(object, diagnostics);
         let mut value = |key| decode_value(object, key, diagnostics);
         let tls = (value(TLS_CERTIFICATE.key), value(TLS_KEY.key));
         let workload = (value(WORKLOAD_CERTIFICATE.key), value(WORKLOAD_KEY.key));
@@ -221,10 +220,7 @@ fn fields(certificate: &Entry, key: &Entry, object: &Field<'_>) -> PairFields {
 /// Parses all values as ticket keys, in descending order of their names: names that start with a date sort the newest
 /// first. Invalid values are reported and ignored.
 fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> SharedKeys {
-    let mut names = BTreeSet::new();
-    for map in ["data", "stringData"].into_iter().filter_map(|map| object.get(map)) {
-        names.extend(map.entries(diagnostics).map(|(name, _)| name.to_owned()));
-    }
+    let names = decode_keys(object, diagnostics);
     if names.len() > MAX_TICKET_KEYS {
         let message = format!("too many keys: only the {MAX_TICKET_KEYS} whose names sort last are used");
         diagnostics.warning(object, "TooManyTicketKeys", message);
@@ -251,16 +247,25 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
 /// Collects values that are password hashes. Others are ignored, because most Secrets have another purpose.
 fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
     let file = decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
-    let mut names = BTreeSet::new();
-    for map in ["data", "stringData"].into_iter().filter_map(|map| object.get(map)) {
-        names.extend(map.entries(diagnostics).map(|(name, _)| name.to_owned()));
-    }
+    let names = decode_keys(object, diagnostics);
     let mut users = Users::default();
     for name in names {
         let hash = decode_value(object, &name, diagnostics).unwrap_or_default();
         users.add(name.as_bytes(), &hash);
     }
     UserLists { file, map: Some(Arc::new(users)) }
+}
+
+pub(super) fn decode_type(object: &Field<'_>, diagnostics: &mut Diagnostics) -> String {
+    object.get("type").and_then(|field| field.text(diagnostics)).unwrap_or("Opaque").to_owned()
+}
+
+pub(super) fn decode_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeSet<String> {
+    let mut keys = BTreeSet::new();
+    for map in ["data", "stringData"].into_iter().filter_map(|map| object.get(map)) {
+        keys.extend(map.entries(diagnostics).map(|(key, _)| key.to_owned()));
+    }
+    keys
 }
 
 type Bytes = Zeroizing<Vec<u8>>;
@@ -274,7 +279,7 @@ fn decode_pair(
 }
 
 /// An invalid value counts as empty, so that the certificate is reported as invalid, not as missing.
-fn decode_value(object: &Field<'_>, key: &str, diagnostics: &mut Diagnostics) -> Option<Bytes> {
+pub(super) fn decode_value(object: &Field<'_>, key: &str, diagnostics: &mut Diagnostics) -> Option<Bytes> {
     if let Some(map) = object.get("stringData")
         && let Some(field) = map.get(key)
     {

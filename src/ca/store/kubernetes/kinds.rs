@@ -79,11 +79,15 @@ pub fn config_maps() -> Collection {
 }
 
 pub fn secret(object: &ApiObject<'_>) -> Option<Secret> {
-    documents::secret(&object.document, ResourceVersion(object.version().to_owned())).ok()
+    Secret::decode(object.name.clone(), &object.document, ResourceVersion(object.version().to_owned())).ok()
 }
 
 pub fn config_map(object: &ApiObject<'_>) -> Option<ConfigMap> {
-    documents::config_map(&object.document, ResourceVersion(object.version().to_owned())).ok()
+    Some(ConfigMap::decode(
+        object.name.clone(),
+        &object.document,
+        ResourceVersion(object.version().to_owned()),
+    ))
 }
 
 fn core(plural: &'static str) -> Collection {

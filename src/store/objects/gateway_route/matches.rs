@@ -114,7 +114,9 @@ fn decode_value(item: &Field<'_>) -> Result<ValueMatch, Unsupported> {
     let value = text(item, "value").unwrap_or_default();
     match text(item, "type").unwrap_or("Exact") {
         "Exact" => Ok(ValueMatch::Exact(value.into())),
-        "RegularExpression" => SearchPattern::new(&format!("^(?:{value})$"), BOUNDS)
+        // Alone first, because unbalanced parentheses would end the group.
+        "RegularExpression" => SearchPattern::new(value, BOUNDS)
+            .and_then(|_| SearchPattern::new(&format!("^(?:{value})$"), BOUNDS))
             .map(ValueMatch::Pattern)
             .map_err(|_| format!("{} is not a valid regular expression", quoted(value)).into()),
         other => Err(format!("matches of type {other} are not supported").into()),

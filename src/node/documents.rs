@@ -4,7 +4,7 @@
 
 use serde_saphyr::{Error, Options};
 
-use crate::store::objects::Node;
+use super::Node;
 
 /// A document with its first line, starting at 1.
 pub struct Document<'a> {
