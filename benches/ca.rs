@@ -10,8 +10,8 @@ use portcullis::ca::identity::WorkloadNames;
 use portcullis::ca::key::{KeyAlgorithm, PrivateKey};
 use portcullis::ca::roots::{RootOptions, load_or_create};
 use portcullis::ca::store::Account;
-use portcullis::ca::store::directory::Directory;
-use portcullis::ca::store::memory::Memory;
+use portcullis::ca::store::directory::DirectoryStore;
+use portcullis::ca::store::memory::MemoryStore;
 use portcullis::store::objects::ObjectName;
 use portcullis::tls::spiffe::SpiffeId;
 use time::OffsetDateTime;
@@ -21,7 +21,7 @@ fn sign(criterion: &mut Criterion) {
     group.throughput(Throughput::Elements(1));
     for algorithm in [KeyAlgorithm::EcdsaP256, KeyAlgorithm::Rsa2048] {
         let folder = tempfile::tempdir().unwrap();
-        let store = Directory::new(folder.path(), Vec::new());
+        let store = DirectoryStore::new(folder.path(), Vec::new());
         let options = RootOptions { key: algorithm, ..RootOptions::default() };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let now = OffsetDateTime::now_utc();
@@ -41,7 +41,7 @@ fn sign(criterion: &mut Criterion) {
 
 /// Creates the Secrets of 10,000 ServiceAccounts, then checks them without changes.
 fn accounts(criterion: &mut Criterion) {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     store.contents().accounts = (0..10_000)
         .map(|number| Account { name: ObjectName::new("shop", format!("a{number}")), uid: String::new() })
         .collect();

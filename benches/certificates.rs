@@ -7,7 +7,8 @@ use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use portcullis::compile::{Compiled, compile};
 use portcullis::settings::Settings;
 use portcullis::store::objects::{
-    Ingress, IngressRule, IngressTls, Metadata, Object, ObjectName, Secret, SecretOrigin, TlsHost, TlsSecret,
+    Ingress, IngressRule, IngressTls, Metadata, Object, ObjectName, Secret, SecretOrigin, TlsHost,
+    TlsSecretName,
 };
 use portcullis::store::{Event, Store};
 use portcullis::tls::keys::KeyPair;
@@ -121,7 +122,7 @@ fn ingress(number: usize) -> Object {
         tls: vec![IngressTls {
             index: 0,
             hosts: vec![TlsHost { index: 0, host: name(number) }],
-            secret: TlsSecret::Named(format!("web-{number}")),
+            secret: TlsSecretName::Named(format!("web-{number}")),
         }],
         rules: vec![IngressRule { index: 0, host: Some(name(number)), paths: Vec::new() }],
     })

@@ -10,8 +10,8 @@ use portcullis::snapshot::paths::patterns::PathPattern;
 use portcullis::snapshot::paths::{PathMap, PathMatch, canonical_path};
 use portcullis::snapshot::rewrites::PathTarget;
 use portcullis::store::objects::{
-    Endpoint, EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressPath, IngressRule, Metadata,
-    Object, ObjectName, PathType, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef,
+    EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressPath, IngressRule, Metadata, Object,
+    ObjectName, PathType, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef, SliceEndpoint,
 };
 use portcullis::store::{Event, Store};
 use portcullis::tls::tickets::Tickets;
@@ -166,7 +166,7 @@ fn slice(number: usize, last_octet: u8) -> Object {
             protocol: PortProtocol::Tcp,
             app_protocol: None,
         }],
-        endpoints: vec![Endpoint {
+        endpoints: vec![SliceEndpoint {
             addresses: vec![address],
             ready: true,
             serving: true,

@@ -14,7 +14,8 @@ use portcullis::settings::Settings;
 use portcullis::snapshot::Snapshot;
 use portcullis::snapshot::gateways::SiteKey;
 use portcullis::store::objects::{
-    Ingress, IngressRule, IngressTls, Metadata, Object, ObjectName, Secret, SecretOrigin, TlsHost, TlsSecret,
+    Ingress, IngressRule, IngressTls, Metadata, Object, ObjectName, Secret, SecretOrigin, TlsHost,
+    TlsSecretName,
 };
 use portcullis::store::{Event, Store};
 use portcullis::tls::accept::{AcceptOutcome, Hello, HelloAction as HelloAnswer, TlsPort, accept};
@@ -135,7 +136,7 @@ fn snapshot(ca: &Ca, leaf: &Issued, stapled: bool) -> Snapshot {
         tls: vec![IngressTls {
             index: 0,
             hosts: vec![TlsHost { index: 0, host: HOST.into() }],
-            secret: TlsSecret::Named("web".into()),
+            secret: TlsSecretName::Named("web".into()),
         }],
         rules: vec![IngressRule { index: 0, host: Some(HOST.into()), paths: Vec::new() }],
     })));

@@ -78,7 +78,7 @@ pub struct HostRules {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rule {
-    pub field: Field,
+    pub field: RuleField,
     /// As written; `/` if empty.
     pub path: Box<str>,
     pub path_type: PathType,
@@ -96,7 +96,7 @@ pub enum PathType {
 
 /// Position of a rule in its object. Formatted only when it is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Field {
+pub enum RuleField {
     Path { rule: usize, path: usize },
     DefaultBackend,
 }
@@ -180,7 +180,7 @@ impl Owner {
     }
 }
 
-impl std::fmt::Display for Field {
+impl std::fmt::Display for RuleField {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Path { rule, path } => write!(f, "spec.rules[{rule}].http.paths[{path}]"),

@@ -86,7 +86,7 @@ pub const ROWS: &[Annotation] = annotations! {
 
 /// Values of the annotations above.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Canary {
+pub struct StatedCanary {
     pub is_enabled: bool,
     is_unreadable: bool,
     is_legacy: bool,
@@ -99,7 +99,7 @@ pub struct Canary {
     total: u32,
 }
 
-impl Canary {
+impl StatedCanary {
     pub fn finish(self) -> Role {
         if self.is_unreadable {
             return Role::Unreadable;

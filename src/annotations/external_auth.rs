@@ -5,7 +5,9 @@ use std::time::Duration;
 use http::{HeaderName, Method, StatusCode};
 
 use super::readers::{SWITCH, entries, location, token};
-use super::row::{Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, Value, annotations};
+use super::row::{
+    Annotation, AnnotationValue, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
+};
 use super::snippets;
 use super::stated::Stated;
 use crate::names::kind::Kind;
@@ -209,7 +211,7 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
     for row in ROWS.iter().chain(snippets::ROWS) {
         let given = values.iter().find(|(name, _)| *name == row.name).and_then(|(_, value)| value.as_ref());
         if let Some(text) = given {
-            let applied = (row.apply)(&mut Value::new(text.trim(), &owner), &mut stated);
+            let applied = (row.apply)(&mut AnnotationValue::new(text.trim(), &owner), &mut stated);
             applied.map_err(|_| (format!("global-{}", row.name), row.expects))?;
         }
     }

@@ -13,7 +13,7 @@ const TARGET: Reader<(Location, LoginServer)> = Reader {
     expects: AUTH_URL.expects,
     read: |value| {
         let text = value.text.replace("/$request_uri", "$request_uri");
-        let mut changed = super::row::Value::new(&text, value.owner);
+        let mut changed = super::row::AnnotationValue::new(&text, value.owner);
         (AUTH_URL.read)(&mut changed)
     },
 };

@@ -41,7 +41,7 @@ use crate::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use crate::names::object::ObjectName;
 use crate::routes::Reference;
 use crate::settings;
-use row::{Invalid, OnInvalid, Value};
+use row::{AnnotationValue, Invalid, OnInvalid};
 
 /// Prefix of Portcullis. Annotations of ingress-nginx are supported under it too.
 pub const OWN_PREFIX: &str = "portcullis.dev";
@@ -95,7 +95,7 @@ static KNOWN: LazyLock<HashMap<&'static str, Known>> = LazyLock::new(|| {
 });
 
 #[derive(Default)]
-pub struct Read {
+pub struct ReadAnnotations {
     pub stated: Stated,
     /// Objects that the annotations refer to.
     pub references: Vec<Reference>,
@@ -105,8 +105,8 @@ pub struct Read {
 }
 
 /// Reads the annotations under `prefix` and [`OWN_PREFIX`]. The latter take precedence.
-pub fn read(object: &ObjectRef, annotations: &BTreeMap<String, String>, prefix: &str) -> Read {
-    let mut read = Read::default();
+pub fn read(object: &ObjectRef, annotations: &BTreeMap<String, String>, prefix: &str) -> ReadAnnotations {
+    let mut read = ReadAnnotations::default();
     let mut given: Vec<_> =
         annotations.iter().filter_map(|(key, text)| Given::new(key, text, prefix)).collect();
     if given.is_empty() {
@@ -119,7 +119,7 @@ pub fn read(object: &ObjectRef, annotations: &BTreeMap<String, String>, prefix: 
     for given in &given {
         // An annotation that is overridden is validated too.
         let is_shadowed = previous.replace(given.name) == Some(given.name);
-        let mut value = Value::new(given.text, &owner);
+        let mut value = AnnotationValue::new(given.text, &owner);
         if let Some(snippet) = &read.stated.host.snippet {
             value.variables.clone_from(&snippet.variables);
         }
@@ -189,7 +189,7 @@ impl<'a> Given<'a> {
         }
     }
 
-    fn apply(&self, value: &mut Value<'_>, stated: &mut Stated) -> Option<Problem> {
+    fn apply(&self, value: &mut AnnotationValue<'_>, stated: &mut Stated) -> Option<Problem> {
         match self.known {
             Some(Known::Row(_, row)) => match (row.apply)(value, stated) {
                 Ok(()) if value.without_effect.is_empty() => None,

@@ -19,7 +19,7 @@ pub struct Annotation {
     pub example: &'static str,
     pub on_invalid: OnInvalid,
     /// Applies a value. Changes nothing if it returns an error.
-    pub apply: fn(&mut Value<'_>, &mut Stated) -> Result<(), Invalid>,
+    pub apply: fn(&mut AnnotationValue<'_>, &mut Stated) -> Result<(), Invalid>,
 }
 
 /// Syntax: documentation, `"name": READER => effect, on_invalid, default, example;`.
@@ -69,7 +69,7 @@ pub enum Invalid {
     Snippet(#[from] SnippetError),
 }
 
-pub struct Value<'a> {
+pub struct AnnotationValue<'a> {
     /// Trimmed.
     pub text: &'a str,
     pub owner: &'a ObjectName,
@@ -81,7 +81,7 @@ pub struct Value<'a> {
     pub variables: Vec<Box<str>>,
 }
 
-impl<'a> Value<'a> {
+impl<'a> AnnotationValue<'a> {
     pub fn new(text: &'a str, owner: &'a ObjectName) -> Self {
         Self { text, owner, references: Vec::new(), without_effect: Vec::new(), variables: Vec::new() }
     }
@@ -90,14 +90,14 @@ impl<'a> Value<'a> {
 pub struct Reader<T: 'static> {
     /// Valid values, as continuation of "must be".
     pub expects: &'static str,
-    pub read: fn(&mut Value<'_>) -> Result<T, Invalid>,
+    pub read: fn(&mut AnnotationValue<'_>) -> Result<T, Invalid>,
 }
 
 impl<T> Reader<T> {
     /// Parses `value` and passes the result to `effect`.
     pub fn apply(
         &self,
-        value: &mut Value<'_>,
+        value: &mut AnnotationValue<'_>,
         stated: &mut Stated,
         effect: fn(&mut Stated, T),
     ) -> Result<(), Invalid> {

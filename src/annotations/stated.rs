@@ -1,7 +1,7 @@
 //! Values of all annotations of an object, before they are converted to effects on routes and hosts.
 
 use super::access::Auth;
-use super::canary::Canary;
+use super::canary::StatedCanary;
 use super::cors::StatedCors;
 use super::external_auth::StatedLogin;
 use super::mirror::Mirroring;
@@ -10,7 +10,7 @@ use super::replacements::StatedReplacements;
 use super::sessions::Sessions;
 use crate::names::HostPattern;
 use crate::routes::Role;
-use crate::routes::effects::{Effects, HostEffects, Passthrough};
+use crate::routes::effects::{Effects, HostEffects, StatedPassthrough};
 use crate::snapshot::limits::{Limits, StatedLimits};
 use crate::tls::policy::CipherPreference;
 
@@ -27,10 +27,10 @@ pub struct Stated {
     pub cors: StatedCors,
     pub ciphers: CipherPreference,
     pub is_passed_through: bool,
-    pub passthrough: Passthrough,
+    pub passthrough: StatedPassthrough,
     pub sessions: Sessions,
     pub mirror: Mirroring,
-    pub canary: Canary,
+    pub canary: StatedCanary,
 }
 
 impl Stated {

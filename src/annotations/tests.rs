@@ -32,7 +32,7 @@ fn all_nginx(all: &[(&str, &str)]) -> Annotations {
     annotations(all.iter().map(|(name, value)| (format!("{NGINX_PREFIX}/{name}"), *value)))
 }
 
-fn read_under(prefix: &str, annotations: &Annotations) -> Read {
+fn read_under(prefix: &str, annotations: &Annotations) -> ReadAnnotations {
     read(&ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web")), annotations, prefix)
 }
 
@@ -541,7 +541,7 @@ fn examples_are_valid_and_names_are_unique() {
     let mut names: Vec<_> = WITHOUT_EFFECT.iter().map(|(name, _)| *name).collect();
     assert!(names.is_sorted());
     for row in rows() {
-        let applied = (row.apply)(&mut Value::new(row.example, &owner), &mut Stated::default());
+        let applied = (row.apply)(&mut AnnotationValue::new(row.example, &owner), &mut Stated::default());
         assert_eq!(applied, Ok(()), "{}", row.name);
         names.push(row.name);
     }
@@ -567,7 +567,7 @@ proptest! {
         let owner = ObjectName::new("shop", "web");
         for row in rows() {
             let mut stated = Stated::default();
-            if (row.apply)(&mut Value::new(&value, &owner), &mut stated).is_err() {
+            if (row.apply)(&mut AnnotationValue::new(&value, &owner), &mut stated).is_err() {
                 prop_assert_eq!(stated, Stated::default());
             }
         }

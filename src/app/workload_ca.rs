@@ -28,8 +28,8 @@ use crate::ca::renewal::GracePeriod;
 use crate::ca::roots::RootOptions;
 use crate::ca::signing_ca::CaSource;
 use crate::ca::store::any::AnyStore;
-use crate::ca::store::directory::Directory;
-use crate::ca::store::kubernetes::Kubernetes;
+use crate::ca::store::directory::DirectoryStore;
+use crate::ca::store::kubernetes::KubernetesStore;
 use crate::clock::now;
 use crate::diagnostics::{Diagnostic, Severity};
 use crate::net::listen;
@@ -90,7 +90,7 @@ impl WorkloadCa {
     pub fn source_folders(&self) -> Vec<PathBuf> {
         match (self.shared.settings.source, &self.shared.settings.state_dir) {
             (Source::Directory, Some(state)) => {
-                Directory::new(state, Vec::new()).create_state_directories().into()
+                DirectoryStore::new(state, Vec::new()).create_state_directories().into()
             }
             _ => Vec::new(),
         }
@@ -205,12 +205,12 @@ fn diagnostic(reason: &'static str, state: &str) -> Diagnostic {
 
 async fn store(settings: &Settings) -> anyhow::Result<AnyStore> {
     Ok(match settings.source {
-        Source::Kubernetes => {
-            AnyStore::Kubernetes(Kubernetes::new(api_server::connect(settings.kubeconfig.as_deref()).await?))
-        }
+        Source::Kubernetes => AnyStore::Kubernetes(KubernetesStore::new(
+            api_server::connect(settings.kubeconfig.as_deref()).await?,
+        )),
         Source::Directory => {
             let state = settings.state_dir.clone().context("no state directory")?;
-            AnyStore::Directory(Directory::new(state, settings.manifests.clone()))
+            AnyStore::Directory(DirectoryStore::new(state, settings.manifests.clone()))
         }
     })
 }

@@ -17,7 +17,7 @@ use super::hosts::{self, HostOptions};
 use super::metrics::Metrics;
 use super::roots::RootOptions;
 use super::signing_ca::{CaSource, SigningCa, SigningCaError};
-use super::store::{Revision, Store, StoreError};
+use super::store::{CaStore, Revision, StoreError};
 
 const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
 const EXPIRY_WARNING_INTERVAL: time::Duration = time::Duration::hours(1);
@@ -60,7 +60,7 @@ struct SteadyState {
     until: Option<OffsetDateTime>,
 }
 
-impl<S: Store> Controller<S> {
+impl<S: CaStore> Controller<S> {
     pub async fn start(
         store: S,
         options: ControllerOptions,

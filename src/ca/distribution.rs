@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::authority::Authority;
 use super::bundle::RootBundle;
-use super::store::{ConfigMap, Namespace, Store, StoreError};
+use super::store::{CaStore, NamespaceState, RawConfigMap, StoreError};
 use crate::names::object::ObjectName;
 
 /// In every namespace; PEM under `root-cert.pem`.
@@ -42,7 +42,7 @@ impl Default for RootConfigMaps {
 
 /// The expected ConfigMaps with root certificates.
 pub fn root_map_names(
-    namespaces: &[Namespace],
+    namespaces: &[NamespaceState],
     storage_namespace: &str,
     maps: &RootConfigMaps,
 ) -> Vec<ObjectName> {
@@ -62,7 +62,7 @@ pub fn root_map_names(
 }
 
 /// Parses a ConfigMap with root certificates of either format.
-pub fn parse_bundle(map: &ConfigMap) -> Option<RootBundle> {
+pub fn parse_bundle(map: &RawConfigMap) -> Option<RootBundle> {
     let text = match &*map.name.name {
         LEGACY_MAP => STANDARD.decode(map.data.get(LEGACY_KEY)?.trim()).ok()?,
         _ => map.data.get(ROOT_KEY)?.clone().into_bytes(),
@@ -73,11 +73,11 @@ pub fn parse_bundle(map: &ConfigMap) -> Option<RootBundle> {
 /// The ConfigMaps to create (without version) or update (with the version that was read).
 pub fn missing_writes(
     authority: &Authority,
-    namespaces: &[Namespace],
-    existing: &BTreeMap<ObjectName, ConfigMap>,
+    namespaces: &[NamespaceState],
+    existing: &BTreeMap<ObjectName, RawConfigMap>,
     storage_namespace: &str,
     maps: &RootConfigMaps,
-) -> Vec<ConfigMap> {
+) -> Vec<RawConfigMap> {
     let roots = authority.roots().to_pem();
     let mut entries: Vec<(ObjectName, &str, String)> = root_map_names(namespaces, storage_namespace, maps)
         .into_iter()
@@ -106,7 +106,7 @@ pub struct DistributionSummary {
 }
 
 /// Updates all ConfigMaps. Namespaces that are deleted meanwhile are not an error.
-pub async fn distribute<S: Store>(
+pub async fn distribute<S: CaStore>(
     store: &S,
     authority: &Authority,
     storage_namespace: &str,
@@ -130,10 +130,10 @@ pub async fn distribute<S: Store>(
     Ok(done)
 }
 
-pub async fn read_maps<S: Store>(
+pub async fn read_maps<S: CaStore>(
     store: &S,
     maps: &RootConfigMaps,
-) -> Result<BTreeMap<ObjectName, ConfigMap>, StoreError> {
+) -> Result<BTreeMap<ObjectName, RawConfigMap>, StoreError> {
     let mut existing = BTreeMap::new();
     let names = [(ROOT_MAP, maps.all_namespaces), (LEGACY_MAP, maps.legacy), (CRL_MAP, maps.all_namespaces)];
     for (name, _) in names.into_iter().filter(|(_, wanted)| *wanted) {
@@ -142,7 +142,7 @@ pub async fn read_maps<S: Store>(
     Ok(existing)
 }
 
-fn workload_namespaces(namespaces: &[Namespace]) -> impl Iterator<Item = &Namespace> {
+fn workload_namespaces(namespaces: &[NamespaceState]) -> impl Iterator<Item = &NamespaceState> {
     namespaces
         .iter()
         .filter(|namespace| !namespace.terminating && !IGNORED.contains(&namespace.name.as_str()))
@@ -150,15 +150,15 @@ fn workload_namespaces(namespaces: &[Namespace]) -> impl Iterator<Item = &Namesp
 
 /// Returns `None` if `key` has this value already.
 fn needed_write(
-    existing: Option<&ConfigMap>,
+    existing: Option<&RawConfigMap>,
     name: ObjectName,
     key: &str,
     value: String,
-) -> Option<ConfigMap> {
+) -> Option<RawConfigMap> {
     let mut map = match existing {
         Some(map) if map.data.get(key) == Some(&value) => return None,
         Some(map) => map.clone(),
-        None => ConfigMap {
+        None => RawConfigMap {
             name,
             labels: BTreeMap::from([("istio.io/config".to_owned(), "true".to_owned())]),
             data: BTreeMap::new(),

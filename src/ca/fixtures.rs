@@ -21,8 +21,8 @@ use super::csr::PublicKey;
 use super::identity::WorkloadNames;
 use super::key::{KeyAlgorithm, PrivateKey};
 use super::roots::{RootOptions, SelfSignedRoot, load_or_create};
-use super::store::memory::Memory;
-use super::store::{Account, Namespace, Store};
+use super::store::memory::MemoryStore;
+use super::store::{Account, CaStore, NamespaceState};
 use crate::names::object::ObjectName;
 use crate::tls::spiffe::SpiffeId;
 
@@ -39,16 +39,16 @@ pub fn web() -> WorkloadNames {
     WorkloadNames::of(SpiffeId::new("cluster.local", "shop", "web").unwrap())
 }
 
-pub async fn self_signed(store: &Memory) -> SelfSignedRoot {
+pub async fn self_signed(store: &MemoryStore) -> SelfSignedRoot {
     load_or_create(store, &RootOptions::default(), NOW).await.unwrap()
 }
 
 pub async fn authority() -> Arc<Authority> {
-    self_signed(&Memory::default()).await.authority
+    self_signed(&MemoryStore::default()).await.authority
 }
 
 /// Starts 20 CAs concurrently and returns the serial numbers of their roots.
-pub fn start_twenty(store: &impl Store) -> BTreeSet<String> {
+pub fn start_twenty(store: &impl CaStore) -> BTreeSet<String> {
     let start = || {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let root = runtime.block_on(load_or_create(store, &RootOptions::default(), NOW)).unwrap();
@@ -70,9 +70,9 @@ pub fn account(namespace: &str, name: &str) -> Account {
     Account { name: ObjectName::new(namespace, name), uid: format!("uid-of-{name}") }
 }
 
-pub fn namespace(name: &str, labels: &[(&str, &str)]) -> Namespace {
+pub fn namespace(name: &str, labels: &[(&str, &str)]) -> NamespaceState {
     let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    Namespace { name: name.to_owned(), labels, terminating: false }
+    NamespaceState { name: name.to_owned(), labels, terminating: false }
 }
 
 /// Valid parameters of a CA certificate, for tests to modify.

@@ -17,7 +17,7 @@ use super::identity::is_dns_name;
 use super::key::{KeyAlgorithm, PrivateKey};
 use super::profile::SubjectName;
 use super::renewal::{self, GracePeriod, IssueReason, RenewalAction};
-use super::store::{IngressHosts, Secret, Store, StoreError};
+use super::store::{CaStore, IngressHosts, RawSecret, StoreError};
 use crate::names::object::ObjectName;
 
 pub const SECRET_TYPE: &str = "kubernetes.io/tls";
@@ -143,7 +143,7 @@ impl<'a> Claims<'a> {
 pub fn plan(
     name: &ObjectName,
     hosts: Option<&BTreeSet<String>>,
-    existing: Option<&Secret>,
+    existing: Option<&RawSecret>,
     authority: &Authority,
     options: &HostOptions,
     now: OffsetDateTime,
@@ -165,7 +165,7 @@ pub fn plan(
 }
 
 /// Creates, renews and deletes the Secrets of all hosts. Also returns the rejected hosts by Ingress.
-pub async fn reconcile<S: Store>(
+pub async fn reconcile<S: CaStore>(
     store: &S,
     authority: &Authority,
     options: &HostOptions,
@@ -175,7 +175,7 @@ pub async fn reconcile<S: Store>(
     let of_ingresses = ingresses.iter().map(|it| &*it.ingress.namespace);
     let namespaces = namespaces.iter().map(|it| it.name.as_str()).chain(of_ingresses).collect();
     let RequestedHosts { hosts, refused } = collect_requests(&ingresses, &namespaces, options);
-    let ours: BTreeMap<ObjectName, Secret> =
+    let ours: BTreeMap<ObjectName, RawSecret> =
         store.issued_secrets().await?.into_iter().map(|secret| (secret.name.clone(), secret)).collect();
     let names: BTreeSet<ObjectName> = hosts.keys().chain(ours.keys()).cloned().collect();
     let one = async |name: ObjectName| {
@@ -194,11 +194,11 @@ pub async fn reconcile<S: Store>(
 }
 
 #[allow(clippy::too_many_arguments, reason = "the inputs of `plan`")]
-async fn apply_action<S: Store>(
+async fn apply_action<S: CaStore>(
     store: &S,
     name: &ObjectName,
     hosts: Option<&BTreeSet<String>>,
-    existing: Option<&Secret>,
+    existing: Option<&RawSecret>,
     action: RenewalAction,
     authority: &Authority,
     options: &HostOptions,
@@ -220,22 +220,22 @@ async fn apply_action<S: Store>(
     outcome(store, done, is_managed).await
 }
 
-pub fn is_managed(secret: &Secret) -> bool {
+pub fn is_managed(secret: &RawSecret) -> bool {
     secret.labels.get(LABEL.0).is_some_and(|value| value == LABEL.1)
 }
 
 fn issue(
     name: &ObjectName,
     hosts: &BTreeSet<String>,
-    existing: Option<&Secret>,
+    existing: Option<&RawSecret>,
     authority: &Authority,
     options: &HostOptions,
     now: OffsetDateTime,
-) -> Result<Secret, SecretError> {
+) -> Result<RawSecret, SecretError> {
     let names: Vec<_> = hosts.iter().cloned().map(SubjectName::Dns).collect();
     let key = PrivateKey::generate(options.key)?;
     let issued = authority.issue_server(&PublicKey::from_own_key(&key), &names, options.lifetime, now)?;
-    let mut secret = existing.cloned().unwrap_or_else(|| Secret::new(name.clone(), SECRET_TYPE));
+    let mut secret = existing.cloned().unwrap_or_else(|| RawSecret::new(name.clone(), SECRET_TYPE));
     secret.labels.insert(LABEL.0.to_owned(), LABEL.1.to_owned());
     secret.data.insert(CERTIFICATE.to_owned(), authority.chain_pem(&issued.leaf).into());
     secret.data.insert(KEY.to_owned(), key.to_pem().as_bytes().into());

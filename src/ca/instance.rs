@@ -27,11 +27,11 @@ use super::listener;
 use super::metrics::Metrics;
 use super::own_certificate::OwnCertificate;
 use super::server_certificate::{ServerCertificate, ServerCertificateError, csr_tls};
-use super::service::{CertificateService, Limits};
+use super::service::{CertificateService, SigningLimits};
 use super::signing_ca::{CaSource, SigningCaError};
 use super::store::any::AnyStore;
-use super::store::kubernetes::{Kubernetes, WatchOptions};
-use super::store::{Revision, Store};
+use super::store::kubernetes::{KubernetesStore, WatchOptions};
+use super::store::{CaStore, Revision};
 use crate::names::object::ObjectName;
 use crate::pod::PodIdentity;
 use crate::tls::own_identity::OwnIdentity;
@@ -135,8 +135,14 @@ impl Instance {
         let own = own.transpose()?;
         let authenticators =
             AuthenticatorFactory::new(&store, &setup, &issuers).authenticators(issuers.current());
-        let service =
-            CertificateService::new(authority, authenticators, setup.ttl, Limits::default(), metrics, now);
+        let service = CertificateService::new(
+            authority,
+            authenticators,
+            setup.ttl,
+            SigningLimits::default(),
+            metrics,
+            now,
+        );
         let trusted = setup.trusted.clone();
         service.set_impersonation(Impersonation { trusted, clusters: BTreeMap::new() });
         Ok(Self { store, setup, controller, service: Arc::new(service), server_certificate, own, issuers })
@@ -285,7 +291,7 @@ fn problem(controller: &Controller<AnyStore>, leadership: &Leadership) -> Option
     root.or_else(|| leadership.error.borrow().clone().map(election))
 }
 
-async fn follow_pods(store: Kubernetes, setup: InstanceOptions, service: Arc<CertificateService>) {
+async fn follow_pods(store: KubernetesStore, setup: InstanceOptions, service: Arc<CertificateService>) {
     let mut seen: Option<Revision> = None;
     loop {
         if let Some(seen) = &seen {

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::store::any::AnyStore;
-use super::store::directory::Directory;
+use super::store::directory::DirectoryStore;
 use crate::api_server::lease::Election;
 use crate::pod::PodIdentity;
 
@@ -64,7 +64,7 @@ impl Leadership {
 }
 
 async fn hold_lock(
-    store: Directory,
+    store: DirectoryStore,
     is_leader: watch::Sender<bool>,
     error: watch::Sender<Option<String>>,
     mut stop: watch::Receiver<bool>,

@@ -16,7 +16,7 @@ use super::authority::{Authority, CaMaterialError};
 use super::bundle::RootBundle;
 use super::certificate::Certificate;
 use super::key::PrivateKey;
-use super::store::{Secret, SecretBytes, Store, StoreError};
+use super::store::{CaStore, RawSecret, SecretBytes, StoreError};
 use crate::names::object::ObjectName;
 
 /// In the storage namespace.
@@ -133,7 +133,7 @@ impl CaFiles {
         Err(PluggedInCaError::Unstable(previous.location))
     }
 
-    pub fn from_secret(secret: &Secret) -> Self {
+    pub fn from_secret(secret: &RawSecret) -> Self {
         Self { location: format!("Secret {}", secret.name), contents: secret.data.clone() }
     }
 
@@ -230,7 +230,7 @@ impl PluggedInCa {
     }
 
     /// Reads the Secret `cacerts`. Returns `None` if it does not exist or contains no plugged-in CA.
-    pub async fn load_secret<S: Store>(
+    pub async fn load_secret<S: CaStore>(
         store: &S,
         namespace: &str,
         now: OffsetDateTime,
@@ -254,7 +254,7 @@ impl PluggedInCa {
 
     /// Returns the new authority if the CA changed. After an error the current authority stays valid; each error is
     /// returned once.
-    pub async fn reload<S: Store>(
+    pub async fn reload<S: CaStore>(
         &mut self,
         store: &S,
         current: &Authority,

@@ -18,7 +18,7 @@ use super::certificate::Certificate;
 use super::key::{KeyAlgorithm, KeyError, PrivateKey};
 use super::plugged_in::{self, GENERATED_MARKER};
 use super::profile::{self, ProfileError, RootProfile};
-use super::store::{Secret, Store, StoreError};
+use super::store::{CaStore, RawSecret, StoreError};
 use crate::names::object::ObjectName;
 
 pub const SECRET_NAME: &str = "istio-ca-secret";
@@ -110,7 +110,7 @@ pub enum RootCheck {
 
 /// The options for the root of an existing mesh: without `istio-ca-secret`, it can be in a Secret `cacerts` that
 /// istiod generated.
-pub async fn locate<S: Store>(store: &S, options: &RootOptions) -> Result<RootOptions, StoreError> {
+pub async fn locate<S: CaStore>(store: &S, options: &RootOptions) -> Result<RootOptions, StoreError> {
     let generated = RootOptions { secret: plugged_in::SECRET_NAME.to_owned(), ..options.clone() };
     let is_generated = store.secret(&options.secret_name()).await?.is_none()
         && store
@@ -121,8 +121,8 @@ pub async fn locate<S: Store>(store: &S, options: &RootOptions) -> Result<RootOp
 }
 
 /// Re-creates the deleted Secret of `root`.
-pub async fn restore<S: Store>(store: &S, root: &SelfSignedRoot) -> Result<(), RootError> {
-    let secret = Secret { version: None, owner: None, ..root.material.secret.clone() };
+pub async fn restore<S: CaStore>(store: &S, root: &SelfSignedRoot) -> Result<(), RootError> {
+    let secret = RawSecret { version: None, owner: None, ..root.material.secret.clone() };
     match store.write_secret(&secret).await {
         Ok(()) | Err(StoreError::AlreadyExists(_)) => Ok(()),
         Err(reason) => Err(RootError::Deleted { secret: secret.name, reason }),
@@ -131,7 +131,7 @@ pub async fn restore<S: Store>(store: &S, root: &SelfSignedRoot) -> Result<(), R
 
 /// Creates a root only if the Secret certainly does not exist. Concurrent callers all get the root that was created
 /// first.
-pub async fn load_or_create<S: Store>(
+pub async fn load_or_create<S: CaStore>(
     store: &S,
     options: &RootOptions,
     now: OffsetDateTime,
@@ -147,7 +147,7 @@ pub async fn load_or_create<S: Store>(
 }
 
 /// Renews an expired root first, because it cannot sign.
-pub async fn load<S: Store>(
+pub async fn load<S: CaStore>(
     store: &S,
     options: &RootOptions,
     now: OffsetDateTime,
@@ -161,7 +161,7 @@ pub async fn load<S: Store>(
 }
 
 /// Reloads the root if the Secret changed. Renews it if that is due and `may_renew` is set.
-pub async fn check<S: Store>(
+pub async fn check<S: CaStore>(
     store: &S,
     options: &RootOptions,
     current: &SelfSignedRoot,
@@ -185,7 +185,7 @@ pub async fn check<S: Store>(
 }
 
 /// Renews the root with the same key and subject, due or not. The old root stays in the bundle until it expires.
-pub async fn rotate<S: Store>(
+pub async fn rotate<S: CaStore>(
     store: &S,
     options: &RootOptions,
     now: OffsetDateTime,
@@ -205,7 +205,7 @@ pub fn due_at(root: &Certificate, grace_percent: u32) -> OffsetDateTime {
     root.not_after - time::Duration::saturating_seconds_f64(grace)
 }
 
-async fn read<S: Store>(store: &S, options: &RootOptions) -> Result<RootMaterial, RootError> {
+async fn read<S: CaStore>(store: &S, options: &RootOptions) -> Result<RootMaterial, RootError> {
     let name = options.secret_name();
     let secret = store.secret(&name).await?.ok_or_else(|| RootError::Missing(name.clone()))?;
     if options.secret == plugged_in::SECRET_NAME && !secret.data.contains_key(GENERATED_MARKER) {
@@ -214,7 +214,7 @@ async fn read<S: Store>(store: &S, options: &RootOptions) -> Result<RootMaterial
     RootMaterial::from_secret(secret).map_err(|reason| RootError::Refused { secret: name, reason })
 }
 
-async fn renew<S: Store>(
+async fn renew<S: CaStore>(
     store: &S,
     options: &RootOptions,
     mut material: RootMaterial,
@@ -229,11 +229,11 @@ async fn renew<S: Store>(
 }
 
 /// Has the same five keys as the Secret of `istio_ca`; two of them stay empty.
-fn create(options: &RootOptions, now: OffsetDateTime) -> Result<Secret, RootError> {
+fn create(options: &RootOptions, now: OffsetDateTime) -> Result<RawSecret, RootError> {
     let key = PrivateKey::generate(options.key)?;
     let name = profile::organization_name(&options.trust_domain)?;
     let root = self_sign(&key, &name, None, options, now)?;
-    let mut secret = Secret::new(options.secret_name(), SECRET_TYPE);
+    let mut secret = RawSecret::new(options.secret_name(), SECRET_TYPE);
     for (data_key, value) in [
         (material::CA_CERT, root.to_pem()),
         (material::CA_KEY, key.to_pem().to_string()),

@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use time::OffsetDateTime;
 use tonic::{Code, Request, Response, Status};
 
-pub use self::limits::Limits;
+pub use self::limits::SigningLimits;
 use self::limits::{CallLimiter, RateExceeded};
 use super::authn::impersonation::{self, Impersonation};
 use super::authn::{Authenticators, Caller, Credentials};
@@ -45,7 +45,7 @@ impl CertificateService {
         authority: Arc<ArcSwap<Authority>>,
         authenticators: Authenticators,
         ttl: TtlPolicy,
-        limits: Limits,
+        limits: SigningLimits,
         metrics: Metrics,
         clock: fn() -> OffsetDateTime,
     ) -> Self {

@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 use super::authority::{Authority, TtlPolicy};
 use super::plugged_in::{CaPaths, PluggedInCa, PluggedInCaError};
 use super::roots::{self, RootCheck, RootError, RootOptions, SelfSignedRoot};
-use super::store::{Store, StoreError};
+use super::store::{CaStore, StoreError};
 
 /// Limit for retries at startup.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(20 * 60);
@@ -43,7 +43,7 @@ pub enum SigningCa {
 
 impl SigningCa {
     /// Retries while the store is unavailable: creating a root then could replace an existing one.
-    pub async fn load<S: Store>(
+    pub async fn load<S: CaStore>(
         store: &S,
         source: &CaSource,
         options: &RootOptions,
@@ -69,7 +69,7 @@ impl SigningCa {
         }
     }
 
-    async fn load_once<S: Store>(
+    async fn load_once<S: CaStore>(
         store: &S,
         source: &CaSource,
         options: &RootOptions,
@@ -104,7 +104,7 @@ impl SigningCa {
     }
 
     /// Returns the new authority if it changed.
-    pub async fn update<S: Store>(
+    pub async fn update<S: CaStore>(
         &mut self,
         store: &S,
         current: &Authority,
@@ -134,7 +134,7 @@ impl SigningCa {
 }
 
 /// `None` if the CA is self-signed.
-pub async fn plugged_in<S: Store>(
+pub async fn plugged_in<S: CaStore>(
     store: &S,
     source: &CaSource,
     options: &RootOptions,

@@ -1,7 +1,7 @@
 //! Storage of the CA: Secrets and ConfigMaps, and the ServiceAccounts, Namespaces and Ingresses it reads.
 //!
 //! Writes use optimistic concurrency: each write names the version that it replaces, or none to create the object.
-//! Implementations are [`directory::Directory`], [`kubernetes::Kubernetes`] and [`any::AnyStore`].
+//! Implementations are [`directory::DirectoryStore`], [`kubernetes::KubernetesStore`] and [`any::AnyStore`].
 
 pub mod any;
 pub mod directory;
@@ -13,7 +13,7 @@ pub mod memory;
 use std::collections::BTreeMap;
 
 use crate::names::object::ObjectName;
-pub use crate::store::objects::raw::{Account, ConfigMap, ResourceVersion, Secret, SecretBytes};
+pub use crate::store::objects::raw::{Account, RawConfigMap, RawSecret, ResourceVersion, SecretBytes};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -45,7 +45,7 @@ pub struct Accounts {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Namespace {
+pub struct NamespaceState {
     pub name: String,
     pub labels: BTreeMap<String, String>,
     /// Objects cannot be created in a terminating namespace.
@@ -71,7 +71,7 @@ pub struct IngressHosts {
     pub requests: Vec<CertificateRequest>,
 }
 
-pub trait Store: Send + Sync {
+pub trait CaStore: Send + Sync {
     /// Must be much cheaper than reading the objects: called in every reconciliation.
     fn revision(&self) -> impl Future<Output = Result<Revision, StoreError>> + Send;
 
@@ -79,22 +79,23 @@ pub trait Store: Send + Sync {
     fn changed(&self, since: &Revision) -> impl Future<Output = ()> + Send;
 
     /// `None` only if the Secret certainly does not exist.
-    fn secret(&self, name: &ObjectName) -> impl Future<Output = Result<Option<Secret>, StoreError>> + Send;
+    fn secret(&self, name: &ObjectName)
+    -> impl Future<Output = Result<Option<RawSecret>, StoreError>> + Send;
 
     /// In all namespaces.
-    fn secrets(&self, kind: &str) -> impl Future<Output = Result<Vec<Secret>, StoreError>> + Send;
+    fn secrets(&self, kind: &str) -> impl Future<Output = Result<Vec<RawSecret>, StoreError>> + Send;
 
     /// Creates the Secret (`version` is `None`) or replaces exactly that version.
-    fn write_secret(&self, secret: &Secret) -> impl Future<Output = Result<(), StoreError>> + Send;
+    fn write_secret(&self, secret: &RawSecret) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     /// Deletes exactly the version that was read. A missing Secret is not an error.
-    fn delete_secret(&self, secret: &Secret) -> impl Future<Output = Result<(), StoreError>> + Send;
+    fn delete_secret(&self, secret: &RawSecret) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     /// In all namespaces.
-    fn config_maps(&self, name: &str) -> impl Future<Output = Result<Vec<ConfigMap>, StoreError>> + Send;
+    fn config_maps(&self, name: &str) -> impl Future<Output = Result<Vec<RawConfigMap>, StoreError>> + Send;
 
     /// Creates the ConfigMap (`version` is `None`) or replaces exactly that version.
-    fn write_config_map(&self, map: &ConfigMap) -> impl Future<Output = Result<(), StoreError>> + Send;
+    fn write_config_map(&self, map: &RawConfigMap) -> impl Future<Output = Result<(), StoreError>> + Send;
 
     fn accounts(&self) -> impl Future<Output = Result<Accounts, StoreError>> + Send;
 
@@ -102,7 +103,7 @@ pub trait Store: Send + Sync {
     fn ingresses(&self) -> impl Future<Output = Result<Vec<IngressHosts>, StoreError>> + Send;
 
     /// The Secrets managed by [`hosts`](super::hosts).
-    fn issued_secrets(&self) -> impl Future<Output = Result<Vec<Secret>, StoreError>> + Send;
+    fn issued_secrets(&self) -> impl Future<Output = Result<Vec<RawSecret>, StoreError>> + Send;
 
-    fn namespaces(&self) -> impl Future<Output = Result<Vec<Namespace>, StoreError>> + Send;
+    fn namespaces(&self) -> impl Future<Output = Result<Vec<NamespaceState>, StoreError>> + Send;
 }

@@ -21,7 +21,7 @@ use super::authority::Authority;
 use super::roots::{self, RootCheck, RootError, RootOptions, SelfSignedRoot};
 use super::server_certificate::{ServerCertificate, ServerCertificateError};
 use super::store::any::AnyStore;
-use super::store::kubernetes::Kubernetes;
+use super::store::kubernetes::KubernetesStore;
 use crate::api_server;
 use crate::settings::Settings;
 use crate::tls::services::{ChainAndKey, Protocol, ServiceTls, ServiceTlsError};
@@ -157,7 +157,7 @@ impl WebhookIdentity {
 
     /// The leader also creates and renews it.
     async fn follow_root(&mut self, leads: bool, now: OffsetDateTime) -> Result<(), IdentityError> {
-        let store = AnyStore::Kubernetes(Kubernetes::new(self.api.clone()));
+        let store = AnyStore::Kubernetes(KubernetesStore::new(self.api.clone()));
         self.root = Some(match self.root.take() {
             None if leads => roots::load_or_create(&store, &self.options, now).await?,
             None => roots::load(&store, &self.options, now).await?,

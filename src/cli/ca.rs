@@ -32,8 +32,8 @@ use crate::ca::key::KeyAlgorithm;
 use crate::ca::roots::{self, RootOptions, SelfSignedRoot};
 use crate::ca::signing_ca::{self, CaSource};
 use crate::ca::store::any::AnyStore;
-use crate::ca::store::directory::Directory;
-use crate::ca::store::kubernetes::Kubernetes;
+use crate::ca::store::directory::DirectoryStore;
+use crate::ca::store::kubernetes::KubernetesStore;
 use crate::settings::value::parse_duration_up_to;
 
 #[derive(Args)]
@@ -193,8 +193,8 @@ impl Context {
             ..RootOptions::default()
         };
         let store = match common.source {
-            Source::Directory => AnyStore::Directory(Directory::new(common.state_dir, common.manifests)),
-            Source::Kubernetes => AnyStore::Kubernetes(Kubernetes::new(
+            Source::Directory => AnyStore::Directory(DirectoryStore::new(common.state_dir, common.manifests)),
+            Source::Kubernetes => AnyStore::Kubernetes(KubernetesStore::new(
                 api_server::connect(common.kubeconfig.as_deref()).await?,
             )),
         };

@@ -14,7 +14,7 @@ use super::external_names;
 use crate::annotations;
 use crate::diagnostics::{Diagnostic, Severity, quoted};
 use crate::routes::streams::{StreamService, StreamServices};
-use crate::routes::{Field, RouteSet, Rule, RuleAction};
+use crate::routes::{RouteSet, Rule, RuleAction, RuleField};
 use crate::settings::Settings;
 use crate::snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use crate::snapshot::endpoint_health::HealthCheck;
@@ -375,8 +375,8 @@ fn problem_of(
         Mention::Login => {
             annotations::field_of("auth-url", &set.own_annotations, &settings.annotations_prefix)
         }
-        Mention::Rule(field @ Field::Path { .. }) => format!("{field}.backend.service"),
-        Mention::Rule(field @ Field::DefaultBackend) => format!("{field}.service"),
+        Mention::Rule(field @ RuleField::Path { .. }) => format!("{field}.backend.service"),
+        Mention::Rule(field @ RuleField::DefaultBackend) => format!("{field}.service"),
     };
     Some(Diagnostic::new(problem.severity, set.object(), field, problem.reason, problem.message.clone()))
 }
@@ -384,7 +384,7 @@ fn problem_of(
 enum Mention {
     Fallback,
     Login,
-    Rule(Field),
+    Rule(RuleField),
 }
 
 /// The first reference of a route set to this backend.

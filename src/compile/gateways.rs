@@ -38,7 +38,7 @@ use super::{Compiled, Scope};
 use crate::names::kind::Kind;
 use crate::store::{Changes, Store};
 use state::Dirty;
-pub(super) use state::State;
+pub(super) use state::GatewayState;
 
 impl Compiled {
     /// Must be called after clusters and the hosts of Ingresses are compiled.

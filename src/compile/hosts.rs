@@ -31,16 +31,16 @@ use crate::snapshot::paths::{PathMap, PathMatch};
 use crate::snapshot::redirects::{Location, Redirect};
 use crate::store::Store;
 use crate::tls::policy::TlsPolicy;
-use claims::{Claim, Claimed, Claims, serving};
+use claims::{Claimed, PathClaim, PathClaims, serving};
 use paths::Patterns;
-use policies::Policies;
+use policies::RoutePolicies;
 
 /// Compiles the hosts of one store. Shared parts are compiled once.
 pub(super) struct Hosts<'a> {
     store: &'a Store,
     classes: &'a Classes<'a>,
     settings: &'a Settings,
-    policies: Policies<'a>,
+    policies: RoutePolicies<'a>,
     patterns: Patterns,
     tls: Arc<TlsPolicy>,
     now: i64,
@@ -63,7 +63,7 @@ impl<'a> Hosts<'a> {
         tls: Arc<TlsPolicy>,
         now: i64,
     ) -> Self {
-        let policies = Policies::new(store, settings);
+        let policies = RoutePolicies::new(store, settings);
         Self { store, classes, settings, policies, patterns: Patterns::default(), tls, now }
     }
 
@@ -155,26 +155,26 @@ impl<'a> Hosts<'a> {
     }
 
     /// Applies `app-root` of the set that serves `/`.
-    fn redirect_root(&self, claims: &mut Claims<'a>) {
+    fn redirect_root(&self, claims: &mut PathClaims<'a>) {
         if claims.values().all(|claim| claim.set.host_effects.app_root.is_none()) {
             return;
         }
-        let Some(Claim { set, .. }) = serving(claims, &self.patterns).find("/").copied() else { return };
+        let Some(PathClaim { set, .. }) = serving(claims, &self.patterns).find("/").copied() else { return };
         if let Some(redirect) = &set.host_effects.app_root {
-            let claim = Claim { set, claimed: Claimed::Redirect(redirect.clone()) };
+            let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.clone()) };
             claims.insert((PathMatch::Exact, "/".into()), claim);
         }
     }
 
     /// Redirects requests that no rule of the host `pattern` matches to the host with or without `www.`, if a set
     /// requests it (`from-to-www-redirect`). Returns that set.
-    fn redirect_www(&self, pattern: &HostPattern, claims: &mut Claims<'a>) -> Option<&'a Arc<RouteSet>> {
+    fn redirect_www(&self, pattern: &HostPattern, claims: &mut PathClaims<'a>) -> Option<&'a Arc<RouteSet>> {
         let HostPattern::Exact(name) = pattern else { return None };
         let mut redirecting = self.store.routes_redirecting(pattern).into_iter();
         let set = redirecting.find(|set| self.classes.serves_as_main(set))?;
         let location = Location::of_host(name.with_or_without_www()?.as_str());
         let redirect = Redirect { status: Redirect::status(self.settings.http_redirect_code), location };
-        let claim = Claim { set, claimed: Claimed::Redirect(redirect.into()) };
+        let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.into()) };
         claims.entry((PathMatch::Prefix, "/".into())).or_insert(claim);
         Some(set)
     }

@@ -86,8 +86,8 @@ pub struct Compiled {
     closed_backends: closed_hosts::ClosedBackends,
     waypoints: waypoints::Waypoints,
     verdicts: waypoints::AllVerdicts,
-    policies: workloads::Table,
-    gateways: gateways::State,
+    policies: workloads::WorkloadTable,
+    gateways: gateways::GatewayState,
     /// The last usable mesh certificate of the gateway.
     own: Option<Arc<KeyPair>>,
 }
@@ -110,7 +110,7 @@ impl Compiled {
         let default = certificates::compile_default_certificate(&store, None, &generated, None, waits, now);
         let tls = Arc::new(TlsPolicy::new(settings, tickets)?);
         let snapshot = Snapshot::empty(settings.clone(), tls, default.certificates);
-        let policies = workloads::Table::new(settings);
+        let policies = workloads::WorkloadTable::new(settings);
         Ok(Self {
             snapshot,
             report: Report::default(),
@@ -126,7 +126,7 @@ impl Compiled {
             waypoints: waypoints::Waypoints::default(),
             verdicts: waypoints::AllVerdicts::default(),
             policies,
-            gateways: gateways::State::default(),
+            gateways: gateways::GatewayState::default(),
             own: None,
         })
     }

@@ -15,7 +15,7 @@ use crate::settings::Settings;
 use crate::settings::choices::Source;
 use crate::snapshot::mesh_services::Waypoint;
 use crate::snapshot::policies::WorkloadPolicies;
-use crate::store::objects::gateway::{AllowedNamespaces, Listener};
+use crate::store::objects::gateway::{AllowedNamespaces, ListenerSpec};
 use crate::store::objects::{Gateway, GatewayClass, Kind, Metadata, ObjectName};
 use crate::store::{Changes, Store};
 pub(super) use status::AllVerdicts;
@@ -161,7 +161,7 @@ fn classes<'a>(store: &'a Store, settings: &Settings) -> impl Iterator<Item = &'
     store.gateways().classes().filter(|class| class.controller == settings.waypoint_controller)
 }
 
-fn is_hbone(listener: &Listener) -> bool {
+fn is_hbone(listener: &ListenerSpec) -> bool {
     listener.protocol == "HBONE" && listener.port == PORT
 }
 

@@ -22,14 +22,14 @@ pub const LAST_GOOD_STAYS: &str = "LastGoodStays";
 
 /// Compiled policies, shared between workloads. Copies share structure.
 #[derive(Clone)]
-pub(super) struct Table {
+pub(super) struct WorkloadTable {
     mesh: Arc<Mesh>,
     policies: Arc<Policies>,
     /// By namespace and references.
     resolved: SharedMap<(Arc<str>, Vec<ObjectName>), Arc<WorkloadPolicies>>,
 }
 
-impl Table {
+impl WorkloadTable {
     pub fn new(settings: &Settings) -> Self {
         let mesh = mesh_of(settings);
         let policies = Arc::new(compile_policies(&mesh, &[], &[]));

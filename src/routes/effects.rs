@@ -193,7 +193,7 @@ pub struct HostEffects {
     pub client_certificates: ClientCertificates,
     pub ciphers: Option<CipherPreference>,
     /// TLS passthrough to the backend of `/`, if the object serves that path.
-    pub passthrough: Option<Passthrough>,
+    pub passthrough: Option<StatedPassthrough>,
     /// Redirects requests for `/`, if the object serves that path.
     pub app_root: Option<Arc<Redirect>>,
     pub paths: PathSyntax,
@@ -206,7 +206,7 @@ pub struct HostEffects {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Passthrough {
+pub struct StatedPassthrough {
     /// PROXY protocol header that is sent to the backend.
     pub proxy_header: Option<ProxyVersion>,
 }

@@ -84,7 +84,7 @@ pub enum ListenerMode {
 
 /// The routes of one host that may match a request, and the one that does.
 #[derive(Clone, Copy)]
-pub struct Matched<'a> {
+pub struct ListenerMatch<'a> {
     pub host: &'a Arc<Host>,
     pub route: Option<&'a Arc<Route>>,
 }
@@ -132,13 +132,13 @@ impl Site {
 impl Listener {
     /// The route for a request; `path` is canonical. If the routes of the most specific hostname do not match, those of
     /// wider ones may.
-    pub fn find<B>(&self, host: Option<&str>, path: &str, request: &Request<B>) -> Option<Matched<'_>> {
+    pub fn find<B>(&self, host: Option<&str>, path: &str, request: &Request<B>) -> Option<ListenerMatch<'_>> {
         let mut first = None;
         for host in self.hosts.covering(host) {
             if let Some(route) = host.routes.find_map(path, |route| Route::for_request(route, request)) {
-                return Some(Matched { host, route: Some(route) });
+                return Some(ListenerMatch { host, route: Some(route) });
             }
-            first.get_or_insert(Matched { host, route: None });
+            first.get_or_insert(ListenerMatch { host, route: None });
         }
         first
     }

@@ -1,6 +1,6 @@
 //! The Kubernetes source, based on list and watch.
 //!
-//! Each kind in [`RESOURCES`] has one [`watch::Watch`] task on the control runtime. All report to one
+//! Each kind in [`RESOURCES`] has one [`watch::TargetWatch`] task on the control runtime. All report to one
 //! [`aggregator::Aggregator`], which tracks the initial sync and the referenced objects that no watch covers. While
 //! the API server is unavailable, the last known objects stay in use; the on-disk cache preserves them across
 //! restarts.
@@ -38,7 +38,7 @@ use cache_handle::CacheHandle;
 pub use cache_handle::CacheOptions;
 pub use config_map::{cached_config_map, read_config_map};
 use target::WatchTarget;
-use watch::Watch;
+use watch::TargetWatch;
 
 /// The API resource of a kind.
 #[derive(Debug)]
@@ -150,7 +150,7 @@ impl Kubernetes {
         let targets = targets(&self.settings.borrow());
         for target in targets {
             watches.spawn_local(
-                Watch::new(self.api.clone(), target, aggregator.clone(), cache_handle.as_ref()).run(),
+                TargetWatch::new(self.api.clone(), target, aggregator.clone(), cache_handle.as_ref()).run(),
             );
         }
         tokio::select! {

@@ -21,7 +21,7 @@ const TYPES: [&str; 7] = [
 
 /// Comparison ignores the time of the last transition.
 #[derive(Clone, Debug)]
-pub(super) struct Condition {
+pub(super) struct StatusCondition {
     /// `status`: `True` or `False`; `None` is `Unknown`.
     pub holds: Option<bool>,
     pub reason: Cow<'static, str>,
@@ -32,19 +32,19 @@ pub(super) struct Condition {
     pub since: Option<Timestamp>,
 }
 
-impl PartialEq for Condition {
+impl PartialEq for StatusCondition {
     fn eq(&self, other: &Self) -> bool {
         self.content() == other.content()
     }
 }
 
-impl Hash for Condition {
+impl Hash for StatusCondition {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.content().hash(state);
     }
 }
 
-impl Condition {
+impl StatusCondition {
     fn content(&self) -> (Option<bool>, &str, &str, i64) {
         (self.holds, &self.reason, &self.message, self.observed_generation)
     }
@@ -88,11 +88,11 @@ impl Condition {
 
 /// The entries of one list that have one of [`TYPES`], in that order.
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
-pub(super) struct Conditions(Box<[(&'static str, Condition)]>);
+pub(super) struct StatusConditions(Box<[(&'static str, StatusCondition)]>);
 
-impl Conditions {
+impl StatusConditions {
     pub fn read(list: &Value) -> Self {
-        Self(TYPES.into_iter().filter_map(|name| Some((name, Condition::find(list, name)?))).collect())
+        Self(TYPES.into_iter().filter_map(|name| Some((name, StatusCondition::find(list, name)?))).collect())
     }
 
     pub fn new(conditions: &[verdicts::Condition], observed_generation: i64) -> Self {
@@ -101,7 +101,7 @@ impl Conditions {
             let (reason, message) = (it.reason.into(), it.message.as_str().into());
             Some((
                 name,
-                Condition { holds: Some(it.holds), reason, message, observed_generation, since: None },
+                StatusCondition { holds: Some(it.holds), reason, message, observed_generation, since: None },
             ))
         };
         Self(TYPES.into_iter().filter_map(condition).collect())
@@ -122,16 +122,16 @@ pub(super) fn items(list: &Value) -> &[Value] {
 mod tests {
     use super::*;
 
-    fn condition(holds: Option<bool>, observed_generation: i64) -> Condition {
+    fn condition(holds: Option<bool>, observed_generation: i64) -> StatusCondition {
         let (reason, message) = ("Accepted".into(), "attached".into());
-        Condition { holds, reason, message, observed_generation, since: None }
+        StatusCondition { holds, reason, message, observed_generation, since: None }
     }
 
     #[test]
     fn the_transition_time_changes_only_with_the_status() {
         let mut written = condition(Some(true), 1).to_json("Accepted", None);
         written["lastTransitionTime"] = "2026-01-02T03:04:05Z".into();
-        let before = Condition::find(&json!([{ "type": "Other" }, written]), "Accepted").unwrap();
+        let before = StatusCondition::find(&json!([{ "type": "Other" }, written]), "Accepted").unwrap();
         assert_eq!(before, condition(Some(true), 1));
         let newer = condition(Some(true), 2);
         assert_ne!(before, newer, "another version of the spec");

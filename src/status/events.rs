@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 
 use super::api::{MANAGER, REQUEST, api_resource, objects};
 use super::records::hash_of;
-use super::rights::Missing;
+use super::rights::MissingPermissions;
 use crate::clock;
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
 use crate::sources::kubernetes::Resource;
@@ -38,12 +38,12 @@ const REFILL: Duration = Duration::from_secs(2);
 const MAX_NOTE_LENGTH: usize = 1024;
 const MAX_INSTANCE_LENGTH: usize = 128;
 
-pub(super) struct Writer {
+pub(super) struct EventWriter {
     /// Name of the reporting pod.
     instance: String,
     diagnostics: HashMap<Diagnostic, Tracked>,
     bucket: Bucket,
-    missing: Missing,
+    missing: MissingPermissions,
 }
 
 struct Tracked {
@@ -66,13 +66,13 @@ enum Outcome {
     Failed,
 }
 
-impl Writer {
+impl EventWriter {
     pub fn new(instance: String) -> Self {
         Self {
             instance,
             diagnostics: HashMap::new(),
             bucket: Bucket::new(Instant::now()),
-            missing: Missing::default(),
+            missing: MissingPermissions::default(),
         }
     }
 
@@ -355,7 +355,7 @@ mod tests {
 
     #[test]
     fn reports_a_diagnostic_again_only_after_it_was_resolved() {
-        let mut writer = Writer::new("pod-1".into());
+        let mut writer = EventWriter::new("pod-1".into());
         let diagnostic = problem("SecretNotFound", Severity::Error);
         writer.observe(std::slice::from_ref(&diagnostic));
         let announced = Some(Announced { period: 7, of: None });

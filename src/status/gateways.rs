@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 
 use super::addresses::Address;
-use super::conditions::{Conditions, items};
+use super::conditions::{StatusConditions, items};
 use super::records::{Record, Status};
 use super::services::Services;
 use crate::compile::gateways::verdicts::{self, ListenerVerdict, PROGRAMMED, Verdicts};
@@ -13,7 +13,7 @@ use crate::routes::gateway::GROUP;
 
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct ClassStatus {
-    conditions: Conditions,
+    conditions: StatusConditions,
     features: Vec<String>,
 }
 
@@ -26,7 +26,7 @@ impl Status for ClassStatus {
         let features =
             items(&status["supportedFeatures"]).iter().filter_map(|feature| feature["name"].as_str());
         Self {
-            conditions: Conditions::read(&status["conditions"]),
+            conditions: StatusConditions::read(&status["conditions"]),
             features: features.map(str::to_owned).collect(),
         }
     }
@@ -44,7 +44,7 @@ impl Status for ClassStatus {
 impl ClassStatus {
     pub fn wanted(verdicts: &Verdicts, record: &Record<Self>) -> Option<Cow<'static, Self>> {
         let verdict = verdicts.classes.get(&record.name)?;
-        let conditions = Conditions::new(&verdict.conditions, verdict.generation);
+        let conditions = StatusConditions::new(&verdict.conditions, verdict.generation);
         Some(Cow::Owned(Self {
             conditions,
             features: verdict.features.iter().map(ToString::to_string).collect(),
@@ -54,7 +54,7 @@ impl ClassStatus {
 
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct GatewayStatus {
-    conditions: Conditions,
+    conditions: StatusConditions,
     addresses: Vec<Address>,
     listeners: Listeners,
     /// `attachedListenerSets`.
@@ -73,7 +73,7 @@ fn sorted(mut listeners: Listeners) -> Listeners {
 struct ListenerStatus {
     kinds: Box<[String]>,
     attached: usize,
-    conditions: Conditions,
+    conditions: StatusConditions,
 }
 
 impl Status for GatewayStatus {
@@ -91,12 +91,12 @@ impl Status for GatewayStatus {
             let status = ListenerStatus {
                 kinds: kinds.map(str::to_owned).collect(),
                 attached: count(&listener["attachedRoutes"]),
-                conditions: Conditions::read(&listener["conditions"]),
+                conditions: StatusConditions::read(&listener["conditions"]),
             };
             Some((listener["name"].as_str()?.to_owned(), status))
         };
         Self {
-            conditions: Conditions::read(&status["conditions"]),
+            conditions: StatusConditions::read(&status["conditions"]),
             addresses: items(&status["addresses"]).iter().filter_map(address).collect(),
             listeners: sorted(items(&status["listeners"]).iter().filter_map(listener).collect()),
             sets: count(&status["attachedListenerSets"]),
@@ -155,7 +155,7 @@ impl SetStatus {
     pub fn wanted(verdicts: &Verdicts, record: &Record<Self>) -> Option<Cow<'static, Self>> {
         let verdict = verdicts.sets.get(&record.name).filter(|verdict| verdict.is_final)?;
         Some(Cow::Owned(Self(GatewayStatus {
-            conditions: Conditions::new(&verdict.conditions, verdict.generation),
+            conditions: StatusConditions::new(&verdict.conditions, verdict.generation),
             listeners: listeners(&verdict.listeners, verdict.generation),
             ..GatewayStatus::default()
         })))
@@ -167,7 +167,7 @@ fn listeners(verdicts: &[ListenerVerdict], generation: i64) -> Listeners {
         let status = ListenerStatus {
             kinds: listener.kinds.iter().map(ToString::to_string).collect(),
             attached: listener.attached,
-            conditions: Conditions::new(&listener.conditions, generation),
+            conditions: StatusConditions::new(&listener.conditions, generation),
         };
         (listener.name.clone(), status)
     };
@@ -195,7 +195,7 @@ impl GatewayStatus {
             }),
         };
         Some(Cow::Owned(Self {
-            conditions: Conditions::new(&conditions, generation),
+            conditions: StatusConditions::new(&conditions, generation),
             addresses,
             listeners: listeners(&verdict.listeners, generation),
             sets: verdict.sets,
@@ -217,10 +217,10 @@ mod tests {
         let listener = ListenerStatus {
             kinds: ["HTTPRoute".into()].into(),
             attached: 2,
-            conditions: Conditions::new(&accepted, 3),
+            conditions: StatusConditions::new(&accepted, 3),
         };
         let status = GatewayStatus {
-            conditions: Conditions::new(&accepted, 3),
+            conditions: StatusConditions::new(&accepted, 3),
             addresses: vec![Address::Ip("192.0.2.1".into()), Address::Hostname("lb.example".into())],
             listeners: [("web".into(), listener)].into(),
             sets: 2,

@@ -85,7 +85,7 @@ impl Outbox {
         let writer = Writer {
             client: client.clone(),
             addresses: Addresses::new(replicas.clone()),
-            events: events::Writer::new(pod.instance().to_owned()),
+            events: events::EventWriter::new(pod.instance().to_owned()),
             wanted: wanted.subscribe(),
             leader: leader.clone(),
             flush: flush.subscribe(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdSet;
 use serde_json::{Value, json};
 
-use super::conditions::Condition;
+use super::conditions::StatusCondition;
 use super::records::{Record, Status};
 use crate::compile::policies::Policies;
 use crate::store::objects::ObjectName;
@@ -15,16 +15,16 @@ use crate::store::objects::ObjectName;
 const ACCEPTED: &str = "ZtunnelAccepted";
 
 #[derive(Clone, Debug, PartialEq, Hash)]
-pub(super) struct Acceptance(Option<Condition>);
+pub(super) struct PolicyStatus(Option<StatusCondition>);
 
-impl Status for Acceptance {
+impl Status for PolicyStatus {
     /// If another controller such as istiod owns the conditions, they are not changed.
     const FORCE: bool = false;
     const FORBIDDEN: &'static str = "ConditionsForbidden";
     const WHAT: &'static str = "the conditions of AuthorizationPolicies";
 
     fn read(status: &Value) -> Self {
-        Self(Condition::find(&status["conditions"], ACCEPTED))
+        Self(StatusCondition::find(&status["conditions"], ACCEPTED))
     }
 
     fn to_apply(&self, before: &Self) -> Value {
@@ -35,14 +35,14 @@ impl Status for Acceptance {
 
 /// Results of compiling all AuthorizationPolicies. Clones share the data.
 #[derive(Clone, Default)]
-pub(super) struct Verdicts {
+pub(super) struct PolicyVerdicts {
     /// `None` before the first compile.
     policies: Option<Arc<Policies>>,
     /// Invalid policies whose last valid version stays in use.
     outdated: OrdSet<ObjectName>,
 }
 
-impl Verdicts {
+impl PolicyVerdicts {
     /// Returns whether the results may have changed.
     pub fn update(
         &mut self,
@@ -56,7 +56,7 @@ impl Verdicts {
         true
     }
 
-    pub fn wanted(&self, policy: &Record<Acceptance>) -> Option<Cow<'static, Acceptance>> {
+    pub fn wanted(&self, policy: &Record<PolicyStatus>) -> Option<Cow<'static, PolicyStatus>> {
         let acceptance = self.policies.as_ref()?.acceptances.get(&policy.name);
         let condition = acceptance.map(|acceptance| {
             let (holds, reason, message) = if self.outdated.contains(&policy.name) {
@@ -66,8 +66,8 @@ impl Verdicts {
                 (acceptance.accepted, acceptance.reason, acceptance.message.clone())
             };
             let (holds, reason, message) = (Some(holds), reason.into(), message.into());
-            Condition { holds, reason, message, observed_generation: policy.generation, since: None }
+            StatusCondition { holds, reason, message, observed_generation: policy.generation, since: None }
         });
-        Some(Cow::Owned(Acceptance(condition)))
+        Some(Cow::Owned(PolicyStatus(condition)))
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::api::{MANAGER, REQUEST, api_resource, objects};
-use super::rights::{Missing, general, pause};
+use super::rights::{MissingPermissions, general, pause};
 use crate::diagnostics::Diagnostic;
 use crate::sources::ObjectStatus;
 use crate::store::objects::{Kind, ObjectName};
@@ -78,7 +78,7 @@ pub(super) type Records<S> = OrdMap<ObjectName, Arc<Record<S>>>;
 /// Writes the status of one kind of object, and tracks the outcomes.
 pub(super) struct StatusWriter<S> {
     attempts: HashMap<ObjectName, Attempt>,
-    missing: Missing,
+    missing: MissingPermissions,
     status: PhantomData<S>,
 }
 
@@ -115,7 +115,7 @@ impl WriteOutcome {
 
 impl<S> Default for StatusWriter<S> {
     fn default() -> Self {
-        Self { attempts: HashMap::new(), missing: Missing::default(), status: PhantomData }
+        Self { attempts: HashMap::new(), missing: MissingPermissions::default(), status: PhantomData }
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) fn pause(count: u32) -> Duration {
 }
 
 #[derive(Default)]
-pub(super) struct Missing(BTreeMap<Arc<str>, Refusal>);
+pub(super) struct MissingPermissions(BTreeMap<Arc<str>, Refusal>);
 
 struct Refusal {
     message: String,
@@ -26,7 +26,7 @@ struct Refusal {
     count: u32,
 }
 
-impl Missing {
+impl MissingPermissions {
     /// Whether the next attempt is not due yet.
     pub fn holds(&self, namespace: &str, now: Instant) -> bool {
         self.0.get(namespace).is_some_and(|it| now < it.at + pause(it.count))

@@ -6,7 +6,7 @@ use std::hash::{Hash, Hasher};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::conditions::{Conditions, items};
+use super::conditions::{StatusConditions, items};
 use super::records::{Record, Status, hash_of};
 use crate::compile::gateways::verdicts::Verdicts;
 use crate::routes::gateway::{GROUP, ParentRef};
@@ -25,7 +25,7 @@ pub(super) struct RouteStatus {
 struct Entry {
     controller: Box<str>,
     parent: ParentRef,
-    conditions: Conditions,
+    conditions: StatusConditions,
     /// JSON from the API server. Empty if the other fields reproduce it, as they do for our own entries.
     written: Box<str>,
 }
@@ -35,7 +35,7 @@ impl Entry {
         let mut entry = Self {
             controller: json["controllerName"].as_str().unwrap_or_default().into(),
             parent: ParentRef::deserialize(&json[reference]).unwrap_or_default(),
-            conditions: Conditions::read(&json["conditions"]),
+            conditions: StatusConditions::read(&json["conditions"]),
             written: Box::default(),
         };
         if entry.to_json(reference, &entry) != *json {
@@ -97,7 +97,7 @@ impl RouteStatus {
     ) -> Option<Cow<'static, Self>> {
         let others = record.status.entries.iter().filter(|entry| *entry.controller != *controller).cloned();
         let entry = |parent, conditions: &[_], generation| {
-            let conditions = Conditions::new(conditions, generation);
+            let conditions = StatusConditions::new(conditions, generation);
             Entry { controller: controller.into(), parent, conditions, written: Box::default() }
         };
         let is_policy = kind == Kind::BackendTlsPolicy;

@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet};
 
 use super::gateways::{ClassStatus, GatewayStatus, SetStatus};
 use super::ingresses::LoadBalancer;
-use super::policies::{Acceptance, Verdicts};
+use super::policies::{PolicyStatus, PolicyVerdicts};
 use super::records::{Record, Records};
 use super::routes::RouteStatus;
 use crate::compile::gateways::verdicts;
@@ -26,8 +26,8 @@ pub(super) struct DesiredStatus {
     pub ingresses: Records<LoadBalancer>,
     /// Names of the served Ingresses.
     pub served: OrdSet<ObjectName>,
-    pub policies: Records<Acceptance>,
-    pub verdicts: Verdicts,
+    pub policies: Records<PolicyStatus>,
+    pub verdicts: PolicyVerdicts,
     pub classes: Records<ClassStatus>,
     pub gateways: Records<GatewayStatus>,
     /// Routes and BackendTLSPolicies.
@@ -44,7 +44,7 @@ impl DesiredStatus {
             ingresses: Records::new(),
             served: OrdSet::new(),
             policies: Records::new(),
-            verdicts: Verdicts::default(),
+            verdicts: PolicyVerdicts::default(),
             classes: Records::new(),
             gateways: Records::new(),
             routes: OrdMap::new(),

@@ -12,7 +12,7 @@ use super::addresses::{Address, Addresses};
 use super::events;
 use super::gateways::{ClassStatus, GatewayStatus, SetStatus};
 use super::ingresses::LoadBalancer;
-use super::policies::Acceptance;
+use super::policies::PolicyStatus;
 use super::records::{Record, StatusWriter};
 use super::routes::RouteStatus;
 use super::services::Services;
@@ -70,7 +70,7 @@ impl GatewayWriters {
 pub(super) struct Writer {
     pub client: Client,
     pub addresses: Addresses,
-    pub events: events::Writer,
+    pub events: events::EventWriter,
     pub wanted: watch::Receiver<DesiredStatus>,
     pub leader: watch::Receiver<bool>,
     /// Signals the task to write pending Events and exit.
@@ -83,7 +83,7 @@ impl Writer {
     /// Runs until `flush` is set or the outbox is dropped.
     pub async fn run(mut self) {
         let mut ingresses = StatusWriter::<LoadBalancer>::default();
-        let mut policies = StatusWriter::<Acceptance>::default();
+        let mut policies = StatusWriter::<PolicyStatus>::default();
         let mut gateways = GatewayWriters::default();
         let mut left = false;
         loop {
@@ -111,7 +111,7 @@ impl Writer {
                 is_ours.then_some(Cow::Borrowed(&addresses))
             };
             ingresses.write(&self.client, &wanted.ingresses, published, &self.leader).await;
-            let accepted = |policy: &Record<Acceptance>| wanted.verdicts.wanted(policy);
+            let accepted = |policy: &Record<PolicyStatus>| wanted.verdicts.wanted(policy);
             policies.write(&self.client, &wanted.policies, accepted, &self.leader).await;
             gateways.write(&self.client, &wanted, &addresses.0, &self.leader).await;
             left = self.write_events(&wanted).await;

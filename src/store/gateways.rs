@@ -23,7 +23,7 @@ use dependencies::{Dependent, clusters_of, grants_beside};
 pub const SERVICE_LABEL: &str = "portcullis.dev/gateway-of";
 
 /// A port that is opened for a Gateway.
-pub type Socket = (PortProtocol, SocketAddr);
+pub type GatewayPort = (PortProtocol, SocketAddr);
 
 #[derive(Default)]
 pub struct GatewayObjects {
@@ -37,7 +37,7 @@ pub struct GatewayObjects {
     dependents: Index<(ObjectKey, Kind)>,
     /// Backends of routes, with the number of routes.
     clusters: BTreeMap<ClusterKey, usize>,
-    listening: HashMap<Socket, Result<(), Arc<str>>>,
+    listening: HashMap<GatewayPort, Result<(), Arc<str>>>,
 }
 
 impl GatewayObjects {
@@ -171,7 +171,11 @@ impl GatewayObjects {
     }
 
     /// Returns whether the outcome changed.
-    pub(super) fn set_listening(&mut self, socket: Socket, outcome: Option<Result<(), Arc<str>>>) -> bool {
+    pub(super) fn set_listening(
+        &mut self,
+        socket: GatewayPort,
+        outcome: Option<Result<(), Arc<str>>>,
+    ) -> bool {
         let before = match outcome.clone() {
             Some(outcome) => self.listening.insert(socket, outcome),
             None => self.listening.remove(&socket),
@@ -226,7 +230,7 @@ impl GatewayObjects {
     }
 
     /// The outcome of opening a port; `None` until it is known.
-    pub fn listening(&self, socket: &Socket) -> Option<&Result<(), Arc<str>>> {
+    pub fn listening(&self, socket: &GatewayPort) -> Option<&Result<(), Arc<str>>> {
         self.listening.get(socket)
     }
 

@@ -12,7 +12,7 @@ use crate::names::object::ObjectName;
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, Use};
 use crate::routes::{
-    Class, Field, HostRules, Owner, RouteSet, Rule, RuleAction, ServiceBackend, TlsBinding, TlsSecret,
+    Class, HostRules, Owner, RouteSet, Rule, RuleAction, RuleField, ServiceBackend, TlsBinding, TlsSecret,
 };
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
@@ -27,7 +27,7 @@ type Paths<'a> = Vec<(usize, &'a IngressPath)>;
 pub fn translate(ingress: &Ingress, prefix: &str) -> RouteSet {
     let metadata = &ingress.metadata;
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
-    let annotations::Read { stated, mut references, mut diagnostics, own } =
+    let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
         annotations::read(&object, &metadata.annotations, prefix);
 
     let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
@@ -52,7 +52,7 @@ pub fn translate(ingress: &Ingress, prefix: &str) -> RouteSet {
 
     let answer = |backend: &objects::IngressBackend| answer(backend, &metadata.name);
     let rule = |(rule, path): &(usize, &IngressPath)| Rule {
-        field: Field::Path { rule: *rule, path: path.index },
+        field: RuleField::Path { rule: *rule, path: path.index },
         path: if path.path.is_empty() { "/".into() } else { path.path.as_str().into() },
         path_type: path.kind,
         answer: answer(&path.backend),
@@ -64,7 +64,7 @@ pub fn translate(ingress: &Ingress, prefix: &str) -> RouteSet {
         rules: paths.iter().map(rule).collect(),
     });
     let default = ingress.default_backend.as_ref().map(|backend| Rule {
-        field: Field::DefaultBackend,
+        field: RuleField::DefaultBackend,
         path: "/".into(),
         path_type: PathType::Prefix,
         answer: answer(backend),
@@ -130,11 +130,11 @@ fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
         index: entry.index,
         hosts: entry.hosts.iter().filter_map(|written| HostPattern::parse(&written.host).ok()).collect(),
         secret: match &entry.secret {
-            objects::TlsSecret::Default => TlsSecret::Default,
-            objects::TlsSecret::Named(name) => {
+            objects::TlsSecretName::Default => TlsSecret::Default,
+            objects::TlsSecretName::Named(name) => {
                 TlsSecret::Named(ObjectName::new(owner.namespace.clone(), name.as_str()))
             }
-            objects::TlsSecret::Unusable => TlsSecret::Invalid,
+            objects::TlsSecretName::Unusable => TlsSecret::Invalid,
         },
     }
 }
@@ -154,8 +154,8 @@ fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     }
     for rule in set.rules().filter(|rule| rule.answer == RuleAction::NotFound) {
         let field = match rule.field {
-            Field::Path { .. } => format!("{}.backend.resource", rule.field),
-            Field::DefaultBackend => format!("{}.resource", rule.field),
+            RuleField::Path { .. } => format!("{}.backend.resource", rule.field),
+            RuleField::DefaultBackend => format!("{}.resource", rule.field),
         };
         warn(
             field,

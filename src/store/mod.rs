@@ -34,7 +34,7 @@ use objects::{
     ObjectName, PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, Secret,
     Service,
 };
-pub use policies::LastGood;
+pub use policies::PolicyTable;
 use table::Table;
 
 /// ConfigMap key with the root certificates of a mesh, as istiod writes it.
@@ -53,7 +53,7 @@ pub enum Event {
     /// The OCSP source no longer tracks the leaf certificate with this fingerprint.
     StapleGone([u8; 32]),
     /// The result of opening a port of a Gateway. `None` if it was closed.
-    Listening(gateways::Socket, Option<Result<(), Arc<str>>>),
+    Listening(gateways::GatewayPort, Option<Result<(), Arc<str>>>),
 }
 
 /// Annotation prefix that is read in addition to the one of Portcullis.
@@ -89,15 +89,15 @@ pub struct Store {
     header_maps: [Option<ObjectName>; 2],
     streams: Streams,
     gateways: GatewayObjects,
-    authorization_policies: LastGood<AuthorizationPolicy>,
+    authorization_policies: PolicyTable<AuthorizationPolicy>,
     config_maps: Table<ConfigMap>,
     endpoint_slices: Table<EndpointSlice>,
     routes: Table<RouteSet>,
     ingress_classes: Table<IngressClass>,
     plain: PlainObjects,
-    peer_authentications: LastGood<PeerAuthentication>,
+    peer_authentications: PolicyTable<PeerAuthentication>,
     pods: Table<Pod>,
-    ready_policies: LastGood<ReadyPolicy>,
+    ready_policies: PolicyTable<ReadyPolicy>,
     secrets: Table<Secret>,
     services: Table<Service>,
     staples: HashMap<[u8; 32], Arc<OcspStatus>>,
@@ -191,15 +191,15 @@ impl Store {
         std::mem::take(&mut self.changes)
     }
 
-    pub fn authorization_policies(&self) -> &LastGood<AuthorizationPolicy> {
+    pub fn authorization_policies(&self) -> &PolicyTable<AuthorizationPolicy> {
         &self.authorization_policies
     }
 
-    pub fn peer_authentications(&self) -> &LastGood<PeerAuthentication> {
+    pub fn peer_authentications(&self) -> &PolicyTable<PeerAuthentication> {
         &self.peer_authentications
     }
 
-    pub fn ready_policies(&self) -> &LastGood<ReadyPolicy> {
+    pub fn ready_policies(&self) -> &PolicyTable<ReadyPolicy> {
         &self.ready_policies
     }
 

@@ -13,7 +13,7 @@ pub trait Policy: PartialEq {
 
 /// Sorted by name.
 #[derive(Debug)]
-pub struct LastGood<T> {
+pub struct PolicyTable<T> {
     active: BTreeMap<ObjectName, T>,
     /// Policies whose newest version is invalid.
     outdated: BTreeSet<ObjectName>,
@@ -21,13 +21,13 @@ pub struct LastGood<T> {
     unreadable: BTreeSet<ObjectName>,
 }
 
-impl<T> Default for LastGood<T> {
+impl<T> Default for PolicyTable<T> {
     fn default() -> Self {
         Self { active: BTreeMap::new(), outdated: BTreeSet::new(), unreadable: BTreeSet::new() }
     }
 }
 
-impl<T: Policy> LastGood<T> {
+impl<T: Policy> PolicyTable<T> {
     /// Active versions.
     pub fn active(&self) -> impl Iterator<Item = &T> {
         self.active.values()
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn an_invalid_version_keeps_the_last_good_one_active() {
-        let mut policies = LastGood::default();
+        let mut policies = PolicyTable::default();
         let good = policy("PERMISSIVE");
         assert!(policies.put(good.clone()));
         assert!(!policies.put(good.clone()));
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_policy_without_a_good_version_denies() {
-        let mut policies = LastGood::default();
+        let mut policies = PolicyTable::default();
         assert!(policies.put(policy("STRIKT")));
         assert!(policies.active().all(Policy::refused));
         assert!(policies.put(policy("DISABLE")));
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_policy_with_an_invalid_selector_is_known_but_not_active() {
-        let mut policies = LastGood::<PeerAuthentication>::default();
+        let mut policies = PolicyTable::<PeerAuthentication>::default();
         let name = ObjectName::new("app", "p");
         assert!(policies.put_unreadable(name.clone()));
         assert_eq!(policies.active().count(), 0);

@@ -3,7 +3,7 @@ use std::collections::HashSet;
 use super::*;
 use crate::store::objects::{
     IngressBackend, IngressPath, IngressRule, IngressTls, Metadata, PathType, SecretOrigin, ServicePortRef,
-    TlsHost, TlsSecret,
+    TlsHost, TlsSecretName,
 };
 
 fn metadata(namespace: &str, name: &str) -> Metadata {
@@ -24,7 +24,7 @@ fn ingress(name: &str, host: &str, secret: &str, service: &str) -> Object {
         tls: vec![IngressTls {
             index: 0,
             hosts: vec![TlsHost { index: 0, host: host.into() }],
-            secret: TlsSecret::Named(secret.into()),
+            secret: TlsSecretName::Named(secret.into()),
         }],
         rules: vec![IngressRule {
             index: 0,

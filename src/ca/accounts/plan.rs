@@ -7,7 +7,7 @@ use crate::ca::authority::Authority;
 use crate::ca::bundle::RootBundle;
 use crate::ca::certificate::Certificate;
 use crate::ca::renewal::{self, IssueReason, RenewalAction};
-use crate::ca::store::{Account, Namespace, Secret};
+use crate::ca::store::{Account, NamespaceState, RawSecret};
 use crate::names::object::ObjectName;
 use crate::pem;
 use crate::tls::spiffe::SpiffeId;
@@ -22,7 +22,7 @@ const ENVIRONMENT_LABEL: &str = "ca.istio.io/env";
 /// | other | absent | the default |
 /// | other | the CA's own namespace | yes |
 /// | other | other | no |
-pub fn managed(namespace: Option<&Namespace>, options: &AccountOptions) -> bool {
+pub fn managed(namespace: Option<&NamespaceState>, options: &AccountOptions) -> bool {
     let Some(namespace) = namespace else { return options.enable_by_default };
     let label = |name: &str| namespace.labels.get(name).map(String::as_str);
     match (label("ca.istio.io/override"), label(ENVIRONMENT_LABEL)) {
@@ -37,8 +37,8 @@ pub fn managed(namespace: Option<&Namespace>, options: &AccountOptions) -> bool 
 pub fn plan(
     name: &ObjectName,
     account: Option<&Account>,
-    namespace: Option<&Namespace>,
-    existing: Option<&Secret>,
+    namespace: Option<&NamespaceState>,
+    existing: Option<&RawSecret>,
     authority: &Authority,
     options: &AccountOptions,
     now: OffsetDateTime,
@@ -67,8 +67,8 @@ pub fn plan(
 
 /// Deleting such a Secret would make the other CA re-create it, without end.
 fn belongs_to_another_ca(
-    namespace: Option<&Namespace>,
-    secret: &Secret,
+    namespace: Option<&NamespaceState>,
+    secret: &RawSecret,
     authority: &Authority,
     options: &AccountOptions,
 ) -> bool {
@@ -82,7 +82,7 @@ fn belongs_to_another_ca(
 /// and belong to the account `name`: otherwise they could obtain any name.
 pub(super) fn inherited_names(
     name: &ObjectName,
-    secret: &Secret,
+    secret: &RawSecret,
     authority: &Authority,
     now: OffsetDateTime,
 ) -> Vec<String> {
@@ -97,7 +97,7 @@ pub(super) fn inherited_names(
 fn change(
     name: &ObjectName,
     account: &Account,
-    existing: &Secret,
+    existing: &RawSecret,
     authority: &Authority,
     options: &AccountOptions,
     now: OffsetDateTime,
@@ -115,7 +115,7 @@ fn change(
     renewal::plan_current(&leaf, existing.bytes(ROOT_CERT), name, authority, &options.grace, now)
 }
 
-fn has_names(leaf: &Certificate, name: &ObjectName, secret: &Secret, options: &AccountOptions) -> bool {
+fn has_names(leaf: &Certificate, name: &ObjectName, secret: &RawSecret, options: &AccountOptions) -> bool {
     let Ok(id) = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name) else { return false };
     let configured = options.dns_names.of(&name.namespace, &name.name);
     leaf.uris == [id.to_string()]

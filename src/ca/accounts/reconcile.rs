@@ -16,7 +16,7 @@ use crate::ca::csr::PublicKey;
 use crate::ca::identity::{NameError, WorkloadNames};
 use crate::ca::key::{KeyError, PrivateKey};
 use crate::ca::renewal::{IssueReason, RenewalAction};
-use crate::ca::store::{Account, Accounts, Secret, Store, StoreError};
+use crate::ca::store::{Account, Accounts, CaStore, RawSecret, StoreError};
 use crate::names::object::ObjectName;
 use crate::tls::spiffe::{SpiffeError, SpiffeId};
 
@@ -56,7 +56,7 @@ pub struct ReconcileSummary {
 }
 
 /// Creates, renews and deletes the Secrets of all accounts.
-pub async fn reconcile_all<S: Store>(
+pub async fn reconcile_all<S: CaStore>(
     store: &S,
     authority: &Authority,
     options: &AccountOptions,
@@ -106,11 +106,11 @@ pub enum ReconcileOutcome {
 }
 
 #[allow(clippy::too_many_arguments, reason = "the inputs of `plan`")]
-async fn apply_action<S: Store>(
+async fn apply_action<S: CaStore>(
     store: &S,
     name: &ObjectName,
     account: Option<&Account>,
-    existing: Option<&Secret>,
+    existing: Option<&RawSecret>,
     action: &RenewalAction,
     authority: &Authority,
     options: &AccountOptions,
@@ -135,10 +135,10 @@ async fn apply_action<S: Store>(
 }
 
 /// Classifies the result of a write. `is_managed` decides whether a Secret that already exists is managed by the CA.
-pub(in crate::ca) async fn outcome<S: Store>(
+pub(in crate::ca) async fn outcome<S: CaStore>(
     store: &S,
     done: Result<(), StoreError>,
-    is_managed: impl Fn(&Secret) -> bool,
+    is_managed: impl Fn(&RawSecret) -> bool,
 ) -> Result<ReconcileOutcome, SecretError> {
     match done {
         Ok(()) => Ok(ReconcileOutcome::Done),
@@ -156,11 +156,11 @@ pub(in crate::ca) async fn outcome<S: Store>(
 fn issue(
     name: &ObjectName,
     account: Option<&Account>,
-    existing: Option<&Secret>,
+    existing: Option<&RawSecret>,
     authority: &Authority,
     options: &AccountOptions,
     now: OffsetDateTime,
-) -> Result<Secret, SecretError> {
+) -> Result<RawSecret, SecretError> {
     let id = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name)?;
     let names = WorkloadNames::new(id, options.dns_names.of(&name.namespace, &name.name).to_vec())?;
     let previous = existing.filter(|_| !options.prune_dns_names);
@@ -168,7 +168,7 @@ fn issue(
     let names = names.inherit(inherited.unwrap_or_default()).with_dual_use(options.dual_use);
     let key = PrivateKey::generate(options.key)?;
     let issued = authority.issue(&PublicKey::from_own_key(&key), &names, options.lifetime, now)?;
-    let mut secret = existing.cloned().unwrap_or_else(|| Secret::new(secret_name(name), SECRET_TYPE));
+    let mut secret = existing.cloned().unwrap_or_else(|| RawSecret::new(secret_name(name), SECRET_TYPE));
     secret.annotations.insert(ACCOUNT_ANNOTATION.to_owned(), name.name.to_string());
     secret.data.insert(CERT_CHAIN.to_owned(), authority.chain_pem(&issued.leaf).into());
     let key = key.to_pkcs1_pem().filter(|_| options.pkcs1).unwrap_or_else(|| key.to_pem());

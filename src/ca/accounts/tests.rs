@@ -9,18 +9,18 @@ use crate::ca::certificate::Certificate;
 use crate::ca::fixtures::{HOUR, NOW, account, hours, namespace, openssl_verify, self_signed};
 use crate::ca::renewal::{IssueReason, RenewalAction};
 use crate::ca::roots::{RootOptions, rotate};
-use crate::ca::store::memory::Memory;
-use crate::ca::store::{Secret, SecretBytes};
+use crate::ca::store::memory::MemoryStore;
+use crate::ca::store::{RawSecret, SecretBytes};
 
 struct Fixture {
-    store: Memory,
+    store: MemoryStore,
     authority: Arc<Authority>,
     options: AccountOptions,
 }
 
 impl Fixture {
     async fn new() -> Self {
-        let store = Memory::default();
+        let store = MemoryStore::default();
         {
             let mut contents = store.contents();
             contents.namespaces = vec![namespace("shop", &[])];
@@ -34,7 +34,7 @@ impl Fixture {
         reconcile_all(&self.store, &self.authority, &self.options, now).await.unwrap()
     }
 
-    fn secret(&self) -> Option<Secret> {
+    fn secret(&self) -> Option<RawSecret> {
         self.store.contents().secrets.get(&ObjectName::new("shop", "istio.web")).cloned()
     }
 
@@ -218,7 +218,7 @@ async fn a_new_signing_key_replaces_the_certificate() {
     // As after a switch from the self-signed root to a plugged-in CA.
     let mut fixture = Fixture::new().await;
     fixture.pass(NOW).await;
-    fixture.authority = self_signed(&Memory::default()).await.authority;
+    fixture.authority = self_signed(&MemoryStore::default()).await.authority;
     fixture.store.contents().secrets.retain(|_, secret| secret.kind == SECRET_TYPE);
     assert_eq!(fixture.action(NOW), RenewalAction::Issue(IssueReason::SignerChanged));
     assert_eq!(fixture.pass(NOW).await.refreshed, 1);
@@ -260,8 +260,8 @@ async fn dns_names_are_configured_per_account() {
 #[tokio::test]
 async fn an_unmanaged_secret_is_left_unchanged_and_other_accounts_are_processed() {
     let fixture = Fixture::new().await;
-    let foreign = Secret::new(ObjectName::new("shop", "istio.web"), "Opaque");
-    crate::ca::store::Store::write_secret(&fixture.store, &foreign).await.unwrap();
+    let foreign = RawSecret::new(ObjectName::new("shop", "istio.web"), "Opaque");
+    crate::ca::store::CaStore::write_secret(&fixture.store, &foreign).await.unwrap();
     fixture.store.contents().accounts.push(account("shop", "db"));
     // `secrets()` lists managed types only, so the conflict is found by the write.
     let done = fixture.pass(NOW).await;
@@ -312,7 +312,7 @@ async fn a_valid_certificate_keeps_its_names_until_they_are_pruned() {
 #[tokio::test]
 async fn names_are_not_inherited_from_another_ca_or_another_account() {
     let mut fixture = with_unconfigured_name().await;
-    let copy = Secret { name: ObjectName::new("shop", "istio.db"), ..fixture.secret().unwrap() };
+    let copy = RawSecret { name: ObjectName::new("shop", "istio.db"), ..fixture.secret().unwrap() };
     fixture.store.contents().accounts.push(account("shop", "db"));
     fixture.store.contents().secrets.insert(copy.name.clone(), copy.clone());
     assert_eq!(fixture.pass(NOW).await.refreshed, 1);

@@ -12,7 +12,7 @@ use crate::tls::spiffe::{SpiffeError, SpiffeId};
 pub const METADATA_KEY: &str = "ImpersonatedIdentity";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pod {
+pub struct ScheduledPod {
     pub namespace: String,
     pub name: String,
     pub uid: String,
@@ -24,13 +24,13 @@ pub struct Pod {
 
 #[derive(Clone, Debug, Default)]
 pub struct Pods {
-    by_name: BTreeMap<(String, String), Pod>,
+    by_name: BTreeMap<(String, String), ScheduledPod>,
     /// (node, namespace, account) of pods that have not failed.
     running: BTreeSet<(String, String, String)>,
 }
 
 impl Pods {
-    pub fn new(pods: impl IntoIterator<Item = Pod>) -> Self {
+    pub fn new(pods: impl IntoIterator<Item = ScheduledPod>) -> Self {
         let mut index = Self::default();
         for pod in pods {
             if !pod.failed && !pod.node.is_empty() {

@@ -4,17 +4,17 @@ use std::time::Duration;
 use super::*;
 use crate::ca::fixtures::{HOUR, NOW, TestCa, account, ca_params, hours, namespace};
 use crate::ca::roots::{self, SECRET_NAME};
-use crate::ca::store::directory::Directory;
-use crate::ca::store::memory::Memory;
-use crate::ca::store::{Accounts, ConfigMap, IngressHosts, Namespace, Secret};
+use crate::ca::store::directory::DirectoryStore;
+use crate::ca::store::memory::MemoryStore;
+use crate::ca::store::{Accounts, IngressHosts, NamespaceState, RawConfigMap, RawSecret};
 use crate::names::object::ObjectName;
 
 /// A shared store with three switches: ConfigMaps are forbidden; single Secrets are unavailable; the revision is the
 /// number of writes.
 #[derive(Clone, Default)]
-struct Shared(Arc<Memory>, Arc<AtomicBool>, Arc<AtomicBool>, Arc<AtomicBool>);
+struct Shared(Arc<MemoryStore>, Arc<AtomicBool>, Arc<AtomicBool>, Arc<AtomicBool>);
 
-impl Store for Shared {
+impl CaStore for Shared {
     async fn revision(&self) -> Result<Revision, StoreError> {
         if self.3.load(Ordering::Relaxed) {
             Ok(Revision(self.0.contents().writes.to_string()))
@@ -22,33 +22,33 @@ impl Store for Shared {
             self.0.revision().await
         }
     }
-    async fn secret(&self, name: &ObjectName) -> Result<Option<Secret>, StoreError> {
+    async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
         if self.2.load(Ordering::Relaxed) {
             Err(StoreError::Unavailable("later".to_owned()))
         } else {
             self.0.secret(name).await
         }
     }
-    async fn secrets(&self, kind: &str) -> Result<Vec<Secret>, StoreError> {
+    async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
         self.0.secrets(kind).await
     }
-    async fn write_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         self.0.write_secret(secret).await
     }
     async fn changed(&self, since: &Revision) {
         self.0.changed(since).await
     }
-    async fn delete_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         self.0.delete_secret(secret).await
     }
-    async fn config_maps(&self, name: &str) -> Result<Vec<ConfigMap>, StoreError> {
+    async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
         if self.1.load(Ordering::Relaxed) {
             Err(StoreError::Forbidden("ConfigMaps".to_owned()))
         } else {
             self.0.config_maps(name).await
         }
     }
-    async fn write_config_map(&self, map: &ConfigMap) -> Result<(), StoreError> {
+    async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         self.0.write_config_map(map).await
     }
     async fn accounts(&self) -> Result<Accounts, StoreError> {
@@ -57,10 +57,10 @@ impl Store for Shared {
     async fn ingresses(&self) -> Result<Vec<IngressHosts>, StoreError> {
         self.0.ingresses().await
     }
-    async fn issued_secrets(&self) -> Result<Vec<Secret>, StoreError> {
+    async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
         self.0.issued_secrets().await
     }
-    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
         self.0.namespaces().await
     }
 }
@@ -211,12 +211,12 @@ async fn nothing_is_read_until_a_change_or_a_renewal() {
         std::fs::write(manifests.join(format!("{name}.yaml")), text).unwrap();
     };
     write("web");
-    let store = Directory::new(folder.path().join("state"), vec![manifests.clone()]);
+    let store = DirectoryStore::new(folder.path().join("state"), vec![manifests.clone()]);
     let options = ControllerOptions { root: RootOptions::default(), ..options() };
     let started =
         Controller::start(store.clone(), options, &CaSource::Store, Metrics::default(), || NOW).await;
     let mut controller = started.unwrap();
-    let steady = async |controller: &Controller<Directory>, now| {
+    let steady = async |controller: &Controller<DirectoryStore>, now| {
         let revision = store.revision().await.unwrap();
         controller.is_steady(&revision, &controller.authority.load(), now)
     };

@@ -2,20 +2,20 @@ use std::sync::Arc;
 
 use super::*;
 use crate::ca::fixtures::{namespace, self_signed};
-use crate::ca::store::memory::Memory;
+use crate::ca::store::memory::MemoryStore;
 
-async fn fixture(namespaces: &[&str]) -> (Memory, Arc<Authority>) {
-    let store = Memory::default();
+async fn fixture(namespaces: &[&str]) -> (MemoryStore, Arc<Authority>) {
+    let store = MemoryStore::default();
     store.contents().namespaces = namespaces.iter().map(|name| namespace(name, &[])).collect();
     let authority = self_signed(&store).await.authority;
     (store, authority)
 }
 
-async fn run(store: &Memory, authority: &Authority) -> DistributionSummary {
+async fn run(store: &MemoryStore, authority: &Authority) -> DistributionSummary {
     distribute(store, authority, "istio-system", &RootConfigMaps::default()).await.unwrap()
 }
 
-fn data(store: &Memory, namespace: &str, name: &str) -> BTreeMap<String, String> {
+fn data(store: &MemoryStore, namespace: &str, name: &str) -> BTreeMap<String, String> {
     store.contents().config_maps.get(&ObjectName::new(namespace, name)).unwrap().data.clone()
 }
 

@@ -4,7 +4,7 @@ use crate::ca::fixtures::{HOUR, NOW, hours, namespace, openssl_text, openssl_ver
 use crate::ca::identity::WorkloadNames;
 use crate::ca::roots::{RootOptions, SelfSignedRoot, rollover, rotate};
 use crate::ca::store::CertificateRequest;
-use crate::ca::store::memory::Memory;
+use crate::ca::store::memory::MemoryStore;
 use crate::tls::spiffe::SpiffeId;
 
 fn options() -> HostOptions {
@@ -37,13 +37,13 @@ fn ingress(
 }
 
 struct Fixture {
-    store: Memory,
+    store: MemoryStore,
     root: SelfSignedRoot,
 }
 
 impl Fixture {
     async fn new(ingresses: &[IngressHosts]) -> Self {
-        let store = Memory::default();
+        let store = MemoryStore::default();
         let root = self_signed(&store).await;
         store.contents().ingresses = ingresses.to_vec();
         Self { store, root }
@@ -53,7 +53,7 @@ impl Fixture {
         reconcile(&self.store, &self.root.authority, &options(), now).await.unwrap().0
     }
 
-    fn secret(&self, name: &str) -> Option<Secret> {
+    fn secret(&self, name: &str) -> Option<RawSecret> {
         self.store.contents().secrets.get(&ObjectName::new("shop", name)).cloned()
     }
 
@@ -103,7 +103,7 @@ async fn secrets_follow_the_requested_hosts() {
 #[tokio::test]
 async fn unmanaged_secrets_are_left_unchanged() {
     let fixture = Fixture::new(&[request("tls", &["a.example.com"])]).await;
-    let mut theirs = Secret::new(ObjectName::new("shop", "tls"), SECRET_TYPE);
+    let mut theirs = RawSecret::new(ObjectName::new("shop", "tls"), SECRET_TYPE);
     theirs.data.insert(CERTIFICATE.to_owned(), "theirs".into());
     fixture.store.write_secret(&theirs).await.unwrap();
     let theirs = fixture.secret("tls");

@@ -2,7 +2,7 @@ use super::*;
 use crate::ca::csr::CsrError;
 use crate::ca::fixtures::{HOUR, NOW, hours};
 use crate::ca::roots::{RootOptions, load_or_create, rotate};
-use crate::ca::store::memory::Memory;
+use crate::ca::store::memory::MemoryStore;
 
 fn text(metrics: &Metrics) -> String {
     let mut registry = Registry::default();
@@ -14,7 +14,7 @@ fn text(metrics: &Metrics) -> String {
 
 #[tokio::test]
 async fn ca_21_expiry_metrics_follow_the_current_authority() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let options = RootOptions { lifetime: HOUR, ..RootOptions::default() };
     let root = load_or_create(&store, &options, NOW).await.unwrap();
     let metrics = Metrics::default();

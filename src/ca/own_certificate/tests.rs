@@ -5,7 +5,7 @@ use crate::ca::certificate::Certificate;
 use crate::ca::fixtures::{HOUR, NOW, TestCa, ca_params, hours, issue, revocation_list, self_signed, web};
 use crate::ca::key::KeyAlgorithm;
 use crate::ca::roots::{RootOptions, rotate};
-use crate::ca::store::memory::Memory;
+use crate::ca::store::memory::MemoryStore;
 use crate::tls::own_identity::OwnIdentity;
 
 /// Whether `identity` trusts a server with a certificate of `authority`.
@@ -19,7 +19,7 @@ fn believes(identity: &OwnIdentity, authority: &Authority, names: &WorkloadNames
 
 #[tokio::test]
 async fn it_is_renewed_after_half_of_its_lifetime_and_with_the_ca() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let first = self_signed(&store).await.authority;
     let identity = OwnIdentity::default();
     let mut own = OwnCertificate::new(web().id().clone(), 2 * HOUR, identity.clone());
@@ -37,7 +37,7 @@ async fn it_is_renewed_after_half_of_its_lifetime_and_with_the_ca() {
 #[tokio::test]
 async fn a_failed_renewal_keeps_the_certificate_and_is_retried() {
     let options = RootOptions { lifetime: 2 * HOUR, ..RootOptions::default() };
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let root = crate::ca::roots::load_or_create(&store, &options, NOW).await.unwrap();
     let identity = OwnIdentity::default();
     let mut own = OwnCertificate::new(web().id().clone(), HOUR, identity.clone());
@@ -54,9 +54,9 @@ async fn a_failed_renewal_keeps_the_certificate_and_is_retried() {
 
 #[tokio::test]
 async fn a_new_ca_is_trusted_as_soon_as_it_issues_the_certificate() {
-    let first = self_signed(&Memory::default()).await.authority;
+    let first = self_signed(&MemoryStore::default()).await.authority;
     // Unrelated CAs, as after a reinstallation.
-    let second = self_signed(&Memory::default()).await.authority;
+    let second = self_signed(&MemoryStore::default()).await.authority;
     let identity = OwnIdentity::default();
     assert!(!believes(&identity, &first, &web()), "no peer is trusted without an identity");
     let mut own = OwnCertificate::new(web().id().clone(), HOUR, identity.clone());
@@ -71,7 +71,7 @@ async fn a_new_ca_is_trusted_as_soon_as_it_issues_the_certificate() {
 
 #[tokio::test]
 async fn peers_of_another_trust_domain_or_without_spiffe_id_are_rejected() {
-    let authority = self_signed(&Memory::default()).await.authority;
+    let authority = self_signed(&MemoryStore::default()).await.authority;
     let identity = OwnIdentity::default();
     OwnCertificate::new(web().id().clone(), HOUR, identity.clone()).refresh(&authority, NOW).unwrap();
     let partner = WorkloadNames::of(SpiffeId::new("partner.example", "shop", "web").unwrap());
@@ -111,7 +111,7 @@ async fn a_revoked_peer_is_rejected() {
 
 #[tokio::test]
 async fn only_the_expected_workload_identity_is_accepted() {
-    let authority = self_signed(&Memory::default()).await.authority;
+    let authority = self_signed(&MemoryStore::default()).await.authority;
     let identity = OwnIdentity::default();
     OwnCertificate::new(web().id().clone(), HOUR, identity.clone()).refresh(&authority, NOW).unwrap();
     let peer = issue(&authority, HOUR, NOW).leaf;

@@ -9,7 +9,7 @@ use crate::ca::fixtures::{
 };
 use crate::ca::identity::WorkloadNames;
 use crate::ca::key::KeyAlgorithm;
-use crate::ca::store::memory::Memory;
+use crate::ca::store::memory::MemoryStore;
 use crate::names::object::ObjectName;
 use crate::tls::spiffe::SpiffeId;
 
@@ -87,7 +87,7 @@ fn a_missing_directory_is_not_a_plugged_in_ca() {
 
 #[test]
 fn a_secret_generated_by_istio_is_not_a_plugged_in_ca() {
-    let mut secret = Secret::new(ObjectName::new("istio-system", "cacerts"), "istio.io/ca-root");
+    let mut secret = RawSecret::new(ObjectName::new("istio-system", "cacerts"), "istio.io/ca-root");
     secret.data.insert("ca-cert.pem".to_owned(), "x".into());
     secret.data.insert("istio-generated".to_owned(), "".into());
     assert!(CaFiles::from_secret(&secret).authority(NOW).unwrap().is_none());
@@ -105,7 +105,7 @@ fn errors_name_file_and_cause() {
 
 #[tokio::test]
 async fn a_new_intermediate_in_a_mounted_secret_is_loaded() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     // In a mounted Secret, the files link to `..data`, a link that the kubelet replaces.
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
@@ -129,7 +129,7 @@ async fn a_new_intermediate_in_a_mounted_secret_is_loaded() {
 
 #[tokio::test]
 async fn a_partial_update_is_rejected() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let folder = tempfile::tempdir().unwrap();
     let first = two_levels();
     write(folder.path(), &first);
@@ -149,7 +149,7 @@ async fn a_partial_update_is_rejected() {
 
 #[tokio::test]
 async fn unrelated_roots_are_rejected_and_their_order_is_ignored() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let folder = tempfile::tempdir().unwrap();
     let (first, other) = (two_levels(), two_levels());
     write(folder.path(), &first);
@@ -243,7 +243,7 @@ fn a_ca_with_name_constraints_is_accepted() {
 
 #[tokio::test]
 async fn a_ca_that_is_not_valid_yet_is_loaded_once_it_is() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let folder = tempfile::tempdir().unwrap();
     let root = TestCa::root(ca_params("root"));
     write(folder.path(), &root.below(ca_params("first signer")));

@@ -11,7 +11,7 @@ use crate::ca::authority::{Authority, CaMaterialError};
 use crate::ca::bundle::RootBundle;
 use crate::ca::certificate::Certificate;
 use crate::ca::key::PrivateKey;
-use crate::ca::store::Secret;
+use crate::ca::store::RawSecret;
 
 pub const CA_CERT: &str = "ca-cert.pem";
 pub const CA_KEY: &str = "ca-key.pem";
@@ -48,11 +48,11 @@ pub struct RootMaterial {
     pub roots: RootBundle,
     pub rollover: RolloverState,
     /// As read; unknown keys and annotations are preserved.
-    pub secret: Secret,
+    pub secret: RawSecret,
 }
 
 impl RootMaterial {
-    pub fn from_secret(secret: Secret) -> Result<Self, CaMaterialError> {
+    pub fn from_secret(secret: RawSecret) -> Result<Self, CaMaterialError> {
         let certificate = Certificate::first_from_pem(secret.bytes(CA_CERT))
             .map_err(|error| CaMaterialError::Certificate(CA_CERT, error))?;
         let key = PrivateKey::from_pem(secret.bytes(CA_KEY))
@@ -156,7 +156,7 @@ impl RootMaterial {
     }
 }
 
-fn rollover_state(secret: &Secret) -> Result<RolloverState, CaMaterialError> {
+fn rollover_state(secret: &RawSecret) -> Result<RolloverState, CaMaterialError> {
     let since = || {
         let text = secret.annotations.get(SINCE).map_or("", String::as_str);
         OffsetDateTime::parse(text, &Rfc3339).map_err(|_| CaMaterialError::Rollover(SINCE))
@@ -169,7 +169,7 @@ fn rollover_state(secret: &Secret) -> Result<RolloverState, CaMaterialError> {
     }
 }
 
-fn next_of(secret: &Secret) -> Result<(Certificate, PrivateKey), CaMaterialError> {
+fn next_of(secret: &RawSecret) -> Result<(Certificate, PrivateKey), CaMaterialError> {
     let next = Certificate::first_from_pem(secret.bytes(NEXT_CERT))
         .map_err(|error| CaMaterialError::Certificate(NEXT_CERT, error))?;
     let key = PrivateKey::from_pem(secret.bytes(NEXT_KEY))

@@ -23,7 +23,7 @@ use crate::ca::distribution::{self, RootConfigMaps};
 use crate::ca::hosts;
 use crate::ca::key::PrivateKey;
 use crate::ca::profile;
-use crate::ca::store::{Secret, Store, StoreError};
+use crate::ca::store::{CaStore, RawSecret, StoreError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -77,7 +77,7 @@ impl From<StoreError> for RolloverError {
 }
 
 /// `settle` is how long clients of the CSR service may use an old certificate and bundle.
-pub async fn readiness<S: Store>(
+pub async fn readiness<S: CaStore>(
     store: &S,
     options: &RootOptions,
     maps: &RootConfigMaps,
@@ -88,7 +88,7 @@ pub async fn readiness<S: Store>(
 }
 
 /// Enters the next phase. `force` ignores the reasons against it.
-pub async fn advance<S: Store>(
+pub async fn advance<S: CaStore>(
     store: &S,
     options: &RootOptions,
     maps: &RootConfigMaps,
@@ -135,7 +135,7 @@ fn enter_next(
     Ok(())
 }
 
-async fn missing<S: Store>(
+async fn missing<S: CaStore>(
     store: &S,
     options: &RootOptions,
     maps: &RootConfigMaps,
@@ -179,7 +179,7 @@ async fn missing<S: Store>(
     Ok(Readiness { missing })
 }
 
-async fn maps_without<S: Store>(
+async fn maps_without<S: CaStore>(
     store: &S,
     options: &RootOptions,
     maps: &RootConfigMaps,
@@ -199,13 +199,13 @@ async fn maps_without<S: Store>(
         .collect())
 }
 
-fn trusts(secret: &Secret, root: &Certificate) -> bool {
+fn trusts(secret: &RawSecret, root: &Certificate) -> bool {
     let key = if hosts::is_managed(secret) { hosts::ROOTS } else { accounts::ROOT_CERT };
     RootBundle::from_pem(secret.bytes(key)).is_ok_and(|bundle| bundle.contains(root))
 }
 
 /// Whether the certificate in a managed Secret verifies against this root alone.
-fn is_signed_by(secret: &Secret, root: &Certificate, now: OffsetDateTime) -> bool {
+fn is_signed_by(secret: &RawSecret, root: &Certificate, now: OffsetDateTime) -> bool {
     let key = if hosts::is_managed(secret) { hosts::CERTIFICATE } else { accounts::CERT_CHAIN };
     let Ok(chain) = Certificate::from_pem(secret.bytes(key)) else { return false };
     let Some((leaf, rest)) = chain.split_first() else { return false };

@@ -2,7 +2,7 @@ use super::*;
 use crate::ca::authority::verify;
 use crate::ca::fixtures::{HOUR, NOW, hours, issue, openssl_text, openssl_verify, self_signed, start_twenty};
 use crate::ca::store::SecretBytes;
-use crate::ca::store::memory::Memory;
+use crate::ca::store::memory::MemoryStore;
 
 fn options() -> RootOptions {
     RootOptions::default()
@@ -12,11 +12,11 @@ fn short_lived() -> RootOptions {
     RootOptions { lifetime: HOUR, ..options() }
 }
 
-fn stored(store: &Memory) -> Secret {
+fn stored(store: &MemoryStore) -> RawSecret {
     store.contents().secrets.get(&options().secret_name()).unwrap().clone()
 }
 
-fn put(store: &Memory, key: &str, text: &str) {
+fn put(store: &MemoryStore, key: &str, text: &str) {
     let mut contents = store.contents();
     let secret = contents.secrets.get_mut(&options().secret_name()).unwrap();
     secret.data.insert(key.to_owned(), SecretBytes::from(text));
@@ -34,7 +34,7 @@ fn verifies(signer: &SelfSignedRoot, trusting: &SelfSignedRoot, now: OffsetDateT
 
 #[tokio::test]
 async fn ca_01_the_first_start_creates_the_secret_and_the_second_uses_it() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let first = self_signed(&store).await;
     let secret = stored(&store);
     assert_eq!(secret.name.to_string(), "istio-system/istio-ca-secret");
@@ -64,7 +64,7 @@ async fn ca_01_the_first_start_creates_the_secret_and_the_second_uses_it() {
 
 #[test]
 fn ca_02_concurrent_starts_get_the_same_root() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     assert_eq!(start_twenty(&store).len(), 1);
     assert_eq!(store.contents().writes, 1);
 }
@@ -72,7 +72,7 @@ fn ca_02_concurrent_starts_get_the_same_root() {
 #[tokio::test]
 async fn the_second_of_two_concurrent_creations_fails() {
     // As if both had found no Secret.
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let winner = self_signed(&store).await;
     let late = create(&options(), NOW).unwrap();
     assert!(matches!(store.write_secret(&late).await, Err(StoreError::AlreadyExists(_))));
@@ -84,7 +84,7 @@ async fn ca_03_an_invalid_secret_is_rejected_and_not_changed() {
     for (key, text) in
         [("ca-key.pem", "garbage"), ("ca-cert.pem", ""), ("root-cert.pem", "-----BEGIN X-----\n")]
     {
-        let store = Memory::default();
+        let store = MemoryStore::default();
         self_signed(&store).await;
         put(&store, key, text);
         let before = stored(&store);
@@ -99,7 +99,7 @@ async fn ca_03_an_invalid_secret_is_rejected_and_not_changed() {
 
 #[tokio::test]
 async fn a_key_that_does_not_match_is_rejected() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     self_signed(&store).await;
     put(&store, "ca-key.pem", &PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap().to_pem());
     let error = load_or_create(&store, &options(), NOW).await.unwrap_err();
@@ -108,7 +108,7 @@ async fn a_key_that_does_not_match_is_rejected() {
 
 #[tokio::test]
 async fn ca_04_no_root_is_created_while_the_store_is_unavailable() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     store.contents().fail_reads = Some(StoreError::Unavailable("500".to_owned()));
     let error = load_or_create(&store, &options(), NOW).await.unwrap_err();
     assert!(matches!(error, RootError::Store(StoreError::Unavailable(_))));
@@ -117,7 +117,7 @@ async fn ca_04_no_root_is_created_while_the_store_is_unavailable() {
 
 #[tokio::test]
 async fn ca_05_a_renewed_root_keeps_its_key_and_stays_compatible() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let old = load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let early = NOW + time::Duration::minutes(45);
     assert!(matches!(check(&store, &short_lived(), &old, true, early).await.unwrap(), RootCheck::Unchanged));
@@ -144,7 +144,7 @@ async fn ca_05_a_renewed_root_keeps_its_key_and_stays_compatible() {
 
 #[tokio::test]
 async fn renewal_is_due_from_the_start_of_the_grace_period() {
-    let root = self_signed(&Memory::default()).await;
+    let root = self_signed(&MemoryStore::default()).await;
     let root = root.authority.signer();
     let lifetime = root.not_after - root.not_before;
     let boundary = root.not_after - lifetime / 5;
@@ -156,7 +156,7 @@ async fn renewal_is_due_from_the_start_of_the_grace_period() {
 
 #[tokio::test]
 async fn a_renewed_root_keeps_its_subject() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let old = RootOptions { trust_domain: "k8s.cluster.local".to_owned(), ..options() };
     let before = load_or_create(&store, &old, NOW).await.unwrap();
     let after = rotate(&store, &options(), NOW).await.unwrap();
@@ -166,7 +166,7 @@ async fn a_renewed_root_keeps_its_subject() {
 
 #[tokio::test]
 async fn ca_06_a_failed_write_changes_nothing() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let old = load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let before = stored(&store);
     store.contents().fail_writes = Some(StoreError::Forbidden("403".to_owned()));
@@ -179,7 +179,7 @@ async fn ca_06_a_failed_write_changes_nothing() {
 
 #[tokio::test]
 async fn ca_07_a_root_renewed_by_another_replica_is_loaded() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let mine = self_signed(&store).await;
     let theirs = rotate(&store, &options(), NOW).await.unwrap();
     let RootCheck::Reloaded(reloaded) = check(&store, &options(), &mine, true, NOW).await.unwrap() else {
@@ -191,7 +191,7 @@ async fn ca_07_a_root_renewed_by_another_replica_is_loaded() {
 
 #[tokio::test]
 async fn concurrent_renewals_conflict() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     self_signed(&store).await;
     let stale = read(&store, &options()).await.unwrap();
     rotate(&store, &options(), NOW).await.unwrap();
@@ -201,7 +201,7 @@ async fn concurrent_renewals_conflict() {
 
 #[tokio::test]
 async fn an_expired_root_is_renewed_at_startup() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let old = load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let later = NOW + hours(5);
     let new = load_or_create(&store, &short_lived(), later).await.unwrap();
@@ -212,7 +212,7 @@ async fn an_expired_root_is_renewed_at_startup() {
 #[tokio::test]
 async fn secrets_of_older_and_newer_versions_are_supported() {
     // istio_ca 1.3 wrote no root-cert.pem; newer versions may add keys.
-    let store = Memory::default();
+    let store = MemoryStore::default();
     self_signed(&store).await;
     put(&store, "root-cert.pem", "");
     put(&store, "a-later-key", "value");
@@ -223,8 +223,8 @@ async fn secrets_of_older_and_newer_versions_are_supported() {
 
 #[tokio::test]
 async fn additional_roots_are_trusted_but_not_stored() {
-    let store = Memory::default();
-    let other = self_signed(&Memory::default()).await.authority.signer().clone();
+    let store = MemoryStore::default();
+    let other = self_signed(&MemoryStore::default()).await.authority.signer().clone();
     let extra = RootOptions { extra_roots: RootBundle::new([other.clone()]), ..options() };
     let root = load_or_create(&store, &extra, NOW).await.unwrap();
     assert!(root.authority.roots().contains(&other));
@@ -236,13 +236,13 @@ async fn additional_roots_are_trusted_but_not_stored() {
 #[tokio::test]
 async fn an_rsa_root_signs_too() {
     let rsa = RootOptions { key: KeyAlgorithm::Rsa2048, ..options() };
-    let root = load_or_create(&Memory::default(), &rsa, NOW).await.unwrap();
+    let root = load_or_create(&MemoryStore::default(), &rsa, NOW).await.unwrap();
     assert!(verifies(&root, &root, NOW));
 }
 
 #[tokio::test]
 async fn the_highest_maximum_ttl_is_stored() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let mut root = self_signed(&store).await;
     assert_eq!(root.material.max_workload_ttl(), None);
     for (given, noted) in [(100, 100), (50, 100), (400, 400)] {
@@ -261,7 +261,7 @@ async fn the_highest_maximum_ttl_is_stored() {
 
 #[tokio::test]
 async fn an_old_root_leaves_the_bundle_when_it_expires() {
-    let store = Memory::default();
+    let store = MemoryStore::default();
     load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let root = rotate(&store, &options(), NOW).await.unwrap();
     assert_eq!((root.authority.roots().len(), root.next_bundle_expiry()), (2, Some(NOW + HOUR)));

@@ -14,13 +14,13 @@ use crate::ca::metrics::Metrics;
 use crate::ca::proto::IstioCertificateRequest;
 use crate::ca::proto::istio_certificate_service_client::IstioCertificateServiceClient;
 use crate::ca::roots::{RootOptions, rotate};
-use crate::ca::service::{CertificateService, Limits};
-use crate::ca::store::memory::Memory;
+use crate::ca::service::{CertificateService, SigningLimits};
+use crate::ca::store::memory::MemoryStore;
 use crate::ca::{client, listener};
 
 /// Uses the system clock, as TLS handshakes do.
 struct Running {
-    store: Memory,
+    store: MemoryStore,
     authority: Arc<ArcSwap<Authority>>,
     server_certificate: ServerCertificate,
     address: String,
@@ -38,7 +38,7 @@ struct Identity {
 
 impl Running {
     async fn start() -> Self {
-        let store = Memory::default();
+        let store = MemoryStore::default();
         let options = RootOptions::default();
         let root = crate::ca::roots::load_or_create(&store, &options, now()).await.unwrap();
         let authority = Arc::new(ArcSwap::new(root.authority));
@@ -50,7 +50,7 @@ impl Running {
             unknown_key: Arc::default(),
             token_review: None,
         };
-        let (ttl, limits) = (TtlPolicy::default(), Limits::default());
+        let (ttl, limits) = (TtlPolicy::default(), SigningLimits::default());
         let service = CertificateService::new(
             Arc::clone(&authority),
             authenticators,
@@ -103,7 +103,7 @@ impl Running {
 #[tokio::test]
 async fn a_client_certificate_of_another_ca_fails_the_handshake() {
     let running = Running::start().await;
-    let stranger = self_signed(&Memory::default()).await.authority;
+    let stranger = self_signed(&MemoryStore::default()).await.authority;
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
     let issued = stranger.issue(&PublicKey::from_own_key(&key), &web(), HOUR, fixtures::NOW).unwrap();
     let stranger = Identity { chain: vec![issued.leaf], key };
@@ -145,7 +145,7 @@ async fn rotation_under_load_fails_no_handshake() {
 async fn client_certificates_of_an_added_root_are_accepted() {
     let mut running = Running::start().await;
     let roots = running.authority.load().roots().clone();
-    let store = Memory::default();
+    let store = MemoryStore::default();
     let other =
         crate::ca::roots::load_or_create(&store, &RootOptions::default(), now()).await.unwrap().authority;
     let stranger = running.identity(&other);
@@ -194,7 +194,7 @@ async fn after_a_change_connections_are_closed_and_identities_verified_again() {
     let mut sender = connect(&identity).await;
     sender.ready().await.unwrap();
     // An unrelated CA replaces the first one, which is no longer trusted.
-    let (store, options) = (Memory::default(), RootOptions::default());
+    let (store, options) = (MemoryStore::default(), RootOptions::default());
     let next = crate::ca::roots::load_or_create(&store, &options, now()).await.unwrap().authority;
     running.authority.store(Arc::clone(&next));
     let origin = "https://localhost".parse().unwrap();

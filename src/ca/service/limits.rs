@@ -12,7 +12,7 @@ use crate::tls::spiffe::SpiffeId;
 const MAX_CALLERS: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Limits {
+pub struct SigningLimits {
     /// Over all callers.
     pub concurrent: usize,
     /// Sustained rate of one caller.
@@ -21,7 +21,7 @@ pub struct Limits {
     pub burst: f64,
 }
 
-impl Default for Limits {
+impl Default for SigningLimits {
     fn default() -> Self {
         // At startup, a node agent requests a certificate for every workload on its node.
         Self { concurrent: 256, per_second: 50.0, burst: 500.0 }
@@ -32,7 +32,7 @@ impl Default for Limits {
 pub struct RateExceeded;
 
 pub struct CallLimiter {
-    limits: Limits,
+    limits: SigningLimits,
     slots: Arc<Semaphore>,
     callers: Mutex<BTreeMap<SpiffeId, Bucket>>,
 }
@@ -43,7 +43,7 @@ struct Bucket {
 }
 
 impl Bucket {
-    fn fill(&mut self, limits: &Limits, now: OffsetDateTime) {
+    fn fill(&mut self, limits: &SigningLimits, now: OffsetDateTime) {
         let passed = (now - self.updated).as_seconds_f64().max(0.0);
         self.tokens = (self.tokens + passed * limits.per_second).min(limits.burst);
         self.updated = now;
@@ -51,7 +51,7 @@ impl Bucket {
 }
 
 impl CallLimiter {
-    pub fn new(limits: Limits) -> Self {
+    pub fn new(limits: SigningLimits) -> Self {
         let slots = Arc::new(Semaphore::new(limits.concurrent));
         Self { limits, slots, callers: Mutex::default() }
     }

@@ -8,7 +8,7 @@ use crate::ca::fixtures;
 use crate::ca::fixtures::{HOUR, NOW, TestCa, ca_params, malicious_request, web};
 use crate::ca::key::{KeyAlgorithm, PrivateKey};
 
-fn service(authority: Arc<Authority>, limits: Limits) -> CertificateService {
+fn service(authority: Arc<Authority>, limits: SigningLimits) -> CertificateService {
     let authenticators = Authenticators {
         trust_domain: "cluster.local".to_owned(),
         jwt: Vec::new(),
@@ -37,7 +37,7 @@ fn good_csr() -> String {
 }
 
 async fn call(authority: &Arc<Authority>, message: IstioCertificateRequest) -> Result<Vec<String>, Status> {
-    let service = service(Arc::clone(authority), Limits::default());
+    let service = service(Arc::clone(authority), SigningLimits::default());
     let answer = service.create_certificate(request(authority, message)).await?;
     Ok(answer.into_inner().cert_chain)
 }
@@ -97,7 +97,7 @@ async fn internal_errors_return_no_details() {
     let authority =
         Authority::new(ca.signer().clone(), ca.key(), Vec::new(), roots, Vec::new(), before).unwrap();
     let authority = Arc::new(authority);
-    let status = service(Arc::clone(&authority), Limits::default())
+    let status = service(Arc::clone(&authority), SigningLimits::default())
         .create_certificate(request(&other, message(&good_csr(), 0)))
         .await
         .unwrap_err();
@@ -107,7 +107,7 @@ async fn internal_errors_return_no_details() {
 #[tokio::test]
 async fn failed_authentication_returns_no_details() {
     let authority = fixtures::authority().await;
-    let service = service(Arc::clone(&authority), Limits::default());
+    let service = service(Arc::clone(&authority), SigningLimits::default());
     let bare = Request::new(message(&good_csr(), 0));
     let status = service.create_certificate(bare).await.unwrap_err();
     assert_eq!((status.code(), status.message()), (Code::Unauthenticated, "request authenticate failure"));
@@ -123,7 +123,7 @@ async fn a_valid_certificate_without_spiffe_id_is_counted() {
     let ca = TestCa::root(ca_params("root"));
     let authority =
         Authority::new(ca.signer().clone(), ca.key(), Vec::new(), ca.root_bundle(), Vec::new(), NOW).unwrap();
-    let service = service(Arc::new(authority), Limits::default());
+    let service = service(Arc::new(authority), SigningLimits::default());
     let mut params = rcgen::CertificateParams::new(vec!["web.shop".to_owned()]).unwrap();
     (params.not_before, params.not_after) = (NOW, NOW + HOUR);
     let mut request = Request::new(message(&good_csr(), 0));
@@ -150,7 +150,7 @@ async fn impersonation_is_disabled_by_default() {
 #[tokio::test]
 async fn each_caller_has_its_own_rate_limit() {
     let authority = fixtures::authority().await;
-    let limits = Limits { burst: 2.0, per_second: 1.0, ..Limits::default() };
+    let limits = SigningLimits { burst: 2.0, per_second: 1.0, ..SigningLimits::default() };
     let service = service(Arc::clone(&authority), limits);
     let codes = async || {
         let answer = service.create_certificate(request(&authority, message(&good_csr(), 0))).await;
@@ -166,7 +166,8 @@ async fn each_caller_has_its_own_rate_limit() {
 #[tokio::test]
 async fn calls_at_once_are_bounded() {
     let authority = fixtures::authority().await;
-    let service = service(Arc::clone(&authority), Limits { concurrent: 1, ..Limits::default() });
+    let service =
+        service(Arc::clone(&authority), SigningLimits { concurrent: 1, ..SigningLimits::default() });
     let slot = service.limiter.try_acquire();
     let status = service.create_certificate(request(&authority, message(&good_csr(), 0))).await.unwrap_err();
     assert_eq!(status.code(), Code::ResourceExhausted);
@@ -206,7 +207,7 @@ async fn client_certificates_are_verified_again_for_each_call() {
     let issued = fixtures::issue(&first, HOUR, NOW);
     let chain = PeerChain([issued.leaf.clone()].into());
     let call = async |authority: Arc<Authority>, clock: fn() -> OffsetDateTime| {
-        let service = CertificateService { clock, ..service(authority, Limits::default()) };
+        let service = CertificateService { clock, ..service(authority, SigningLimits::default()) };
         let mut request = Request::new(message(&good_csr(), 0));
         request.extensions_mut().insert(chain.clone());
         service.create_certificate(request).await.map(drop).map_err(|status| status.code())

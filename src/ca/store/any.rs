@@ -1,14 +1,14 @@
 //! Store selected at runtime: a directory or the Kubernetes API.
 
-use super::directory::Directory;
-use super::kubernetes::{Kubernetes, WatchOptions};
-use super::{Accounts, ConfigMap, IngressHosts, Namespace, Revision, Secret, Store, StoreError};
+use super::directory::DirectoryStore;
+use super::kubernetes::{KubernetesStore, WatchOptions};
+use super::{Accounts, CaStore, IngressHosts, NamespaceState, RawConfigMap, RawSecret, Revision, StoreError};
 use crate::names::object::ObjectName;
 
 #[derive(Clone)]
 pub enum AnyStore {
-    Directory(Directory),
-    Kubernetes(Kubernetes),
+    Directory(DirectoryStore),
+    Kubernetes(KubernetesStore),
 }
 
 impl AnyStore {
@@ -16,7 +16,7 @@ impl AnyStore {
     pub fn follow(self, needs: &WatchOptions) -> Self {
         match self {
             Self::Directory(store) => Self::Directory(store.follow()),
-            Self::Kubernetes(store) => Self::Kubernetes(Kubernetes::follow(store.api().clone(), needs)),
+            Self::Kubernetes(store) => Self::Kubernetes(KubernetesStore::follow(store.api().clone(), needs)),
         }
     }
 }
@@ -30,7 +30,7 @@ macro_rules! ask {
     };
 }
 
-impl Store for AnyStore {
+impl CaStore for AnyStore {
     async fn revision(&self) -> Result<Revision, StoreError> {
         ask!(self, revision())
     }
@@ -39,27 +39,27 @@ impl Store for AnyStore {
         ask!(self, changed(since))
     }
 
-    async fn secret(&self, name: &ObjectName) -> Result<Option<Secret>, StoreError> {
+    async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
         ask!(self, secret(name))
     }
 
-    async fn secrets(&self, kind: &str) -> Result<Vec<Secret>, StoreError> {
+    async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
         ask!(self, secrets(kind))
     }
 
-    async fn write_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         ask!(self, write_secret(secret))
     }
 
-    async fn delete_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         ask!(self, delete_secret(secret))
     }
 
-    async fn config_maps(&self, name: &str) -> Result<Vec<ConfigMap>, StoreError> {
+    async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
         ask!(self, config_maps(name))
     }
 
-    async fn write_config_map(&self, map: &ConfigMap) -> Result<(), StoreError> {
+    async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         ask!(self, write_config_map(map))
     }
 
@@ -71,11 +71,11 @@ impl Store for AnyStore {
         ask!(self, ingresses())
     }
 
-    async fn issued_secrets(&self) -> Result<Vec<Secret>, StoreError> {
+    async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
         ask!(self, issued_secrets())
     }
 
-    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
         ask!(self, namespaces())
     }
 }

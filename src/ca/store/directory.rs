@@ -29,8 +29,8 @@ use zeroize::Zeroizing;
 use self::manifests::Manifests;
 use self::watches::Watches;
 use super::{
-    Accounts, ConfigMap, IngressHosts, Namespace, ResourceVersion, Revision, Secret, Store, StoreError,
-    documents,
+    Accounts, CaStore, IngressHosts, NamespaceState, RawConfigMap, RawSecret, ResourceVersion, Revision,
+    StoreError, documents,
 };
 use crate::ca::{accounts, hosts};
 use crate::names::object::ObjectName;
@@ -42,13 +42,13 @@ const MAX_FILE_BYTES: u64 = 2 * 1024 * 1024;
 const MAX_TEMPORARY_FILE_AGE: Duration = Duration::from_secs(3600);
 
 #[derive(Clone)]
-pub struct Directory {
+pub struct DirectoryStore {
     state: PathBuf,
     manifests: Arc<Manifests>,
     watches: Option<Arc<Watches>>,
 }
 
-impl Directory {
+impl DirectoryStore {
     /// The CA writes to `state` and reads manifests from the directories in `manifests`. Does not access the files
     /// yet.
     pub fn new(state: impl Into<PathBuf>, manifests: Vec<PathBuf>) -> Self {
@@ -207,7 +207,7 @@ fn open_lock(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
 }
 
-impl Store for Directory {
+impl CaStore for DirectoryStore {
     async fn revision(&self) -> Result<Revision, StoreError> {
         match &self.watches {
             Some(watches) => watches.revision(|| self.scan()),
@@ -222,29 +222,29 @@ impl Store for Directory {
         }
     }
 
-    async fn secret(&self, name: &ObjectName) -> Result<Option<Secret>, StoreError> {
+    async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
         let path = self.path(Kind::Secret, name)?;
         let Some(bytes) = read(&path)? else { return Ok(None) };
         parse_secret(&bytes, name.clone()).map(Some).map_err(|reason| malformed(&path, reason))
     }
 
-    async fn secrets(&self, kind: &str) -> Result<Vec<Secret>, StoreError> {
+    async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
         let of_account = |name: &ObjectName| accounts::account_name(name).is_some();
         let unreadable = |name, version| {
             let ours = kind == accounts::SECRET_TYPE && of_account(&name);
-            ours.then(|| Secret { version: Some(version), ..Secret::new(name, kind) })
+            ours.then(|| RawSecret { version: Some(version), ..RawSecret::new(name, kind) })
         };
         let mut all = self.read_all(Kind::Secret, parse_secret, unreadable)?;
         all.retain(|secret| secret.kind == kind);
         Ok(all)
     }
 
-    async fn write_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         let content = documents::encode_secret(secret);
         self.write_blocking(Kind::Secret, &secret.name, secret.version.as_ref(), content).await
     }
 
-    async fn delete_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         let path = self.path(Kind::Secret, &secret.name)?;
         let _lock = self.lock()?;
         match read(&path)? {
@@ -256,17 +256,22 @@ impl Store for Directory {
         }
     }
 
-    async fn config_maps(&self, name: &str) -> Result<Vec<ConfigMap>, StoreError> {
+    async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
         let unreadable = |found: ObjectName, version| {
             let (labels, data) = (BTreeMap::new(), BTreeMap::new());
-            (*found.name == *name).then_some(ConfigMap { name: found, labels, data, version: Some(version) })
+            (*found.name == *name).then_some(RawConfigMap {
+                name: found,
+                labels,
+                data,
+                version: Some(version),
+            })
         };
         let mut all = self.read_all(Kind::ConfigMap, parse_config_map, unreadable)?;
         all.retain(|map| &*map.name.name == name);
         Ok(all)
     }
 
-    async fn write_config_map(&self, map: &ConfigMap) -> Result<(), StoreError> {
+    async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         let content = documents::encode_config_map(map);
         self.write_blocking(Kind::ConfigMap, &map.name, map.version.as_ref(), content).await
     }
@@ -289,21 +294,21 @@ impl Store for Directory {
         Ok(documents.ingresses)
     }
 
-    async fn issued_secrets(&self) -> Result<Vec<Secret>, StoreError> {
+    async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
         let mut all = self.read_all(Kind::Secret, parse_secret, |_, _| None)?;
         all.retain(hosts::is_managed);
         Ok(all)
     }
 
-    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
         let (documents, _) = self.manifests.read()?;
-        let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
+        let mut all: BTreeMap<String, NamespaceState> = BTreeMap::new();
         // Without a manifest, a namespace exists if it contains a Secret or a ServiceAccount.
         let folders = list(&self.state.join(Kind::Secret.folder()))?;
         let of_secrets = folders.iter().filter_map(|folder| Some(folder.file_name()?.to_str()?.to_owned()));
         let of_accounts = documents.accounts.iter().map(|account| account.name.namespace.to_string());
         for name in of_secrets.chain(of_accounts) {
-            all.insert(name.clone(), Namespace { name, labels: BTreeMap::new(), terminating: false });
+            all.insert(name.clone(), NamespaceState { name, labels: BTreeMap::new(), terminating: false });
         }
         all.extend(documents.namespaces.into_iter().map(|namespace| (namespace.name.clone(), namespace)));
         Ok(all.into_values().collect())
@@ -421,12 +426,12 @@ fn read(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
     }
 }
 
-fn parse_secret(content: &[u8], name: ObjectName) -> Result<Secret, String> {
-    Secret::decode(name, &documents::parse(content, "Secret")?.document, version_of(content))
+fn parse_secret(content: &[u8], name: ObjectName) -> Result<RawSecret, String> {
+    RawSecret::decode(name, &documents::parse(content, "Secret")?.document, version_of(content))
 }
 
-fn parse_config_map(content: &[u8], name: ObjectName) -> Result<ConfigMap, String> {
-    Ok(ConfigMap::decode(name, &documents::parse(content, "ConfigMap")?.document, version_of(content)))
+fn parse_config_map(content: &[u8], name: ObjectName) -> Result<RawConfigMap, String> {
+    Ok(RawConfigMap::decode(name, &documents::parse(content, "ConfigMap")?.document, version_of(content)))
 }
 
 fn version_of(content: &[u8]) -> ResourceVersion {

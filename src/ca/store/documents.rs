@@ -11,7 +11,9 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use zeroize::Zeroizing;
 
-use super::{Account, CertificateRequest, ConfigMap, IngressHosts, Namespace, Secret, SecretBytes};
+use super::{
+    Account, CertificateRequest, IngressHosts, NamespaceState, RawConfigMap, RawSecret, SecretBytes,
+};
 use crate::annotations::requests_certificate;
 use crate::api_server::ApiObject;
 use crate::names::object::ObjectName;
@@ -19,7 +21,7 @@ use crate::node::Node;
 use crate::node::documents::documents;
 use crate::store::objects::raw::metadata_map;
 
-pub fn encode_secret(secret: &Secret) -> Zeroizing<String> {
+pub fn encode_secret(secret: &RawSecret) -> Zeroizing<String> {
     let mut metadata = metadata(&secret.name, &secret.labels, &secret.annotations);
     if let Some(owner) = &secret.owner {
         metadata["ownerReferences"] = json!([owner_reference(owner)]);
@@ -30,7 +32,7 @@ pub fn encode_secret(secret: &Secret) -> Zeroizing<String> {
     }))
 }
 
-pub fn data_of(secret: &Secret) -> Map<String, Value> {
+pub fn data_of(secret: &RawSecret) -> Map<String, Value> {
     let text = |bytes: &SecretBytes| Value::String(STANDARD.encode(bytes.as_slice()));
     secret.data.iter().map(|(key, bytes)| (key.clone(), text(bytes))).collect()
 }
@@ -39,7 +41,7 @@ pub fn owner_reference(owner: &Account) -> Value {
     json!({ "apiVersion": "v1", "kind": "ServiceAccount", "name": &*owner.name.name, "uid": owner.uid })
 }
 
-pub fn encode_config_map(map: &ConfigMap) -> Zeroizing<String> {
+pub fn encode_config_map(map: &RawConfigMap) -> Zeroizing<String> {
     let metadata = metadata(&map.name, &map.labels, &BTreeMap::new());
     encode(&json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": map.data }))
 }
@@ -49,8 +51,8 @@ pub fn account(document: &Node<'_>) -> Result<Account, String> {
     Ok(Account { name: name(document)?, uid })
 }
 
-pub fn namespace(document: &Node<'_>) -> Result<Namespace, String> {
-    Ok(Namespace {
+pub fn namespace(document: &Node<'_>) -> Result<NamespaceState, String> {
+    Ok(NamespaceState {
         name: document.text_at(["metadata", "name"]).ok_or("metadata.name is missing")?.to_owned(),
         labels: metadata_map(document, "labels"),
         terminating: document.text_at(["status", "phase"]) == Some("Terminating"),
@@ -91,7 +93,7 @@ pub fn ingress(document: &Node<'_>) -> Result<IngressHosts, String> {
 #[derive(Default)]
 pub struct Documents {
     pub accounts: BTreeSet<Account>,
-    pub namespaces: Vec<Namespace>,
+    pub namespaces: Vec<NamespaceState>,
     pub ingresses: Vec<IngressHosts>,
     /// Secrets in the manifests, which the CA must not issue.
     pub secrets: BTreeSet<ObjectName>,

@@ -1,7 +1,7 @@
 //! Store on the Kubernetes API server.
 //!
 //! Updates are patches with a precondition on `resourceVersion`; they preserve fields of other writers. With
-//! [`Kubernetes::follow`], lists come from watches; otherwise every call is a request. Single Secrets, such as the
+//! [`KubernetesStore::follow`], lists come from watches; otherwise every call is a request. Single Secrets, such as the
 //! root, are always read from the API server.
 
 mod kinds;
@@ -18,15 +18,15 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
-use self::kinds::Kind;
+use self::kinds::WatchedKind;
 use self::mirror::{Mirror, follow, list};
 use self::scope::Scoped;
 use super::{
-    Account, Accounts, ConfigMap, IngressHosts, Namespace, ResourceVersion, Revision, Secret, Store,
-    StoreError, documents,
+    Account, Accounts, CaStore, IngressHosts, NamespaceState, RawConfigMap, RawSecret, ResourceVersion,
+    Revision, StoreError, documents,
 };
 use crate::api_server::{Api, ApiError, ApiObject, Collection};
-use crate::ca::authn::impersonation::Pod;
+use crate::ca::authn::impersonation::ScheduledPod;
 use crate::ca::{accounts, distribution, hosts, plugged_in, roots};
 use crate::names::object::ObjectName;
 
@@ -50,7 +50,7 @@ pub struct WatchOptions {
 
 /// Clones share the watches.
 #[derive(Clone)]
-pub struct Kubernetes {
+pub struct KubernetesStore {
     api: Api,
     followed: Option<Arc<Watched>>,
 }
@@ -64,17 +64,17 @@ struct Watched {
 struct Mirrors {
     changes: watch::Sender<u64>,
     accounts: Option<Scoped<Account>>,
-    secrets: Option<Scoped<Secret>>,
+    secrets: Option<Scoped<RawSecret>>,
     /// `None` with `listed_namespaces`: reading Namespaces requires a ClusterRole.
-    namespaces: Option<Scoped<Namespace>>,
+    namespaces: Option<Scoped<NamespaceState>>,
     listed_namespaces: Vec<String>,
-    config_maps: [(&'static str, Scoped<ConfigMap>); 3],
+    config_maps: [(&'static str, Scoped<RawConfigMap>); 3],
     ingresses: Option<Scoped<IngressHosts>>,
-    issued: Option<Scoped<Secret>>,
-    pods: Option<Scoped<Pod>>,
+    issued: Option<Scoped<RawSecret>>,
+    pods: Option<Scoped<ScheduledPod>>,
 }
 
-impl Kubernetes {
+impl KubernetesStore {
     /// Without watches.
     pub fn new(api: Api) -> Self {
         Self { api, followed: None }
@@ -116,7 +116,7 @@ impl Kubernetes {
     }
 
     /// `None` if pods are not watched or not listed yet.
-    pub fn pods(&self) -> Option<Vec<Pod>> {
+    pub fn pods(&self) -> Option<Vec<ScheduledPod>> {
         self.mirrors()?.pods.as_ref()?.all()
     }
 
@@ -128,7 +128,7 @@ impl Kubernetes {
     async fn all<T: Clone + PartialEq>(
         &self,
         mirror: impl FnOnce(&Mirrors) -> Option<&Scoped<T>>,
-        kind: Kind<T>,
+        kind: WatchedKind<T>,
     ) -> Result<Vec<T>, StoreError> {
         match self.mirrors().and_then(mirror) {
             Some(mirror) => mirror.all().ok_or_else(|| not_listed(&kind.collection)),
@@ -170,7 +170,7 @@ enum Content {
     Patch(Zeroizing<String>),
 }
 
-impl Store for Kubernetes {
+impl CaStore for KubernetesStore {
     /// Without watches, every revision is different.
     async fn revision(&self) -> Result<Revision, StoreError> {
         match self.mirrors() {
@@ -189,7 +189,7 @@ impl Store for Kubernetes {
         std::future::pending().await
     }
 
-    async fn secret(&self, name: &ObjectName) -> Result<Option<Secret>, StoreError> {
+    async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
         match self.api.get(&path_of(name)).await {
             Ok(text) => {
                 let secret = ApiObject::parse(&text).ok().and_then(|object| kinds::secret(&object));
@@ -200,11 +200,11 @@ impl Store for Kubernetes {
         }
     }
 
-    async fn secrets(&self, kind: &str) -> Result<Vec<Secret>, StoreError> {
+    async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
         self.all(|mirrors| mirrors.secrets(kind), kinds::secrets_of_type(kind)).await
     }
 
-    async fn write_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         let content = match &secret.version {
             None => Content::New(documents::encode_secret(secret)),
             Some(version) => {
@@ -229,7 +229,7 @@ impl Store for Kubernetes {
         Ok(())
     }
 
-    async fn delete_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         let version = secret.version.as_ref().map_or("", |version| version.0.as_str());
         let options = json!({
             "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "resourceVersion": version },
@@ -247,11 +247,11 @@ impl Store for Kubernetes {
         }
     }
 
-    async fn config_maps(&self, name: &str) -> Result<Vec<ConfigMap>, StoreError> {
+    async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
         self.all(|mirrors| mirrors.config_maps(name), kinds::config_maps_called(name)).await
     }
 
-    async fn write_config_map(&self, map: &ConfigMap) -> Result<(), StoreError> {
+    async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         let content = match &map.version {
             None => Content::New(documents::encode_config_map(map)),
             Some(version) => {
@@ -282,14 +282,17 @@ impl Store for Kubernetes {
         self.all(|mirrors| mirrors.ingresses.as_ref(), kinds::ingresses()).await
     }
 
-    async fn issued_secrets(&self) -> Result<Vec<Secret>, StoreError> {
+    async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
         self.all(|mirrors| mirrors.issued.as_ref(), kinds::issued_secrets()).await
     }
 
-    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
         if let Some(Mirrors { namespaces: None, listed_namespaces, .. }) = self.mirrors() {
-            let namespace =
-                |name: &String| Namespace { name: name.clone(), labels: BTreeMap::new(), terminating: false };
+            let namespace = |name: &String| NamespaceState {
+                name: name.clone(),
+                labels: BTreeMap::new(),
+                terminating: false,
+            };
             return Ok(listed_namespaces.iter().map(namespace).collect());
         }
         self.all(|mirrors| mirrors.namespaces.as_ref(), kinds::namespaces()).await
@@ -307,19 +310,19 @@ impl Watches {
     fn within<T: Clone + PartialEq + Send + 'static>(
         &mut self,
         namespaces: &[String],
-        kind: Kind<T>,
+        kind: WatchedKind<T>,
     ) -> Scoped<T> {
         if namespaces.is_empty() {
             return Scoped::Cluster(self.start(kind));
         }
         let start = |namespace: &String| {
             let collection = kind.collection.clone().in_namespace(namespace);
-            (namespace.clone(), self.start(Kind { collection, decode: kind.decode }))
+            (namespace.clone(), self.start(WatchedKind { collection, decode: kind.decode }))
         };
         Scoped::Namespaces(namespaces.iter().map(start).collect())
     }
 
-    fn start<T: Clone + PartialEq + Send + 'static>(&mut self, kind: Kind<T>) -> Arc<Mirror<T>> {
+    fn start<T: Clone + PartialEq + Send + 'static>(&mut self, kind: WatchedKind<T>) -> Arc<Mirror<T>> {
         let mirror = Arc::new(Mirror::new(self.changes.clone()));
         let (api, kept) = (self.api.clone(), Arc::clone(&mirror));
         self.tasks.spawn(async move { follow(api, kind, &kept).await });
@@ -328,15 +331,15 @@ impl Watches {
 }
 
 impl Mirrors {
-    fn config_maps(&self, name: &str) -> Option<&Scoped<ConfigMap>> {
+    fn config_maps(&self, name: &str) -> Option<&Scoped<RawConfigMap>> {
         self.config_maps.iter().find(|(known, _)| *known == name).map(|(_, mirror)| mirror)
     }
 
-    fn secrets(&self, kind: &str) -> Option<&Scoped<Secret>> {
+    fn secrets(&self, kind: &str) -> Option<&Scoped<RawSecret>> {
         self.secrets.as_ref().filter(|_| kind == accounts::SECRET_TYPE)
     }
 
-    fn holding(&self, secret: &Secret) -> Option<&Mirror<Secret>> {
+    fn holding(&self, secret: &RawSecret) -> Option<&Mirror<RawSecret>> {
         let scoped =
             if hosts::is_managed(secret) { self.issued.as_ref() } else { self.secrets(&secret.kind) };
         scoped?.of(&secret.name.namespace)

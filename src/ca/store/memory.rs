@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{
-    Account, Accounts, ConfigMap, IngressHosts, Namespace, ResourceVersion, Revision, Secret, Store,
-    StoreError,
+    Account, Accounts, CaStore, IngressHosts, NamespaceState, RawConfigMap, RawSecret, ResourceVersion,
+    Revision, StoreError,
 };
 use crate::ca::hosts;
 use crate::names::object::ObjectName;
 
 #[derive(Default)]
 pub struct Contents {
-    pub secrets: BTreeMap<ObjectName, Secret>,
-    pub config_maps: BTreeMap<ObjectName, ConfigMap>,
+    pub secrets: BTreeMap<ObjectName, RawSecret>,
+    pub config_maps: BTreeMap<ObjectName, RawConfigMap>,
     pub accounts: Vec<Account>,
-    pub namespaces: Vec<Namespace>,
+    pub namespaces: Vec<NamespaceState>,
     pub ingresses: Vec<IngressHosts>,
     /// Returned by all reads, if set.
     pub fail_reads: Option<StoreError>,
@@ -27,11 +27,11 @@ pub struct Contents {
 }
 
 #[derive(Default)]
-pub struct Memory {
+pub struct MemoryStore {
     contents: Mutex<Contents>,
 }
 
-impl Memory {
+impl MemoryStore {
     pub fn contents(&self) -> MutexGuard<'_, Contents> {
         self.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -71,7 +71,7 @@ impl Memory {
     }
 }
 
-impl Store for Memory {
+impl CaStore for MemoryStore {
     /// Always different, because tests modify the contents directly.
     async fn revision(&self) -> Result<Revision, StoreError> {
         let mut contents = self.readable()?;
@@ -83,23 +83,23 @@ impl Store for Memory {
         std::future::pending().await
     }
 
-    async fn secret(&self, name: &ObjectName) -> Result<Option<Secret>, StoreError> {
+    async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
         Ok(self.readable()?.secrets.get(name).cloned())
     }
 
-    async fn secrets(&self, kind: &str) -> Result<Vec<Secret>, StoreError> {
+    async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
         Ok(self.readable()?.secrets.values().filter(|secret| secret.kind == kind).cloned().collect())
     }
 
-    async fn write_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         let name = &secret.name;
         let existing = |contents: &Contents| contents.secrets.get(name).map(|other| other.version.clone());
         let (mut contents, version) = self.writable(name, secret.version.as_ref(), existing)?;
-        contents.secrets.insert(name.clone(), Secret { version: Some(version), ..secret.clone() });
+        contents.secrets.insert(name.clone(), RawSecret { version: Some(version), ..secret.clone() });
         Ok(())
     }
 
-    async fn delete_secret(&self, secret: &Secret) -> Result<(), StoreError> {
+    async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
         let mut contents = self.contents();
         if let Some(error) = contents.fail_writes.clone() {
             return Err(error);
@@ -113,16 +113,16 @@ impl Store for Memory {
         }
     }
 
-    async fn config_maps(&self, name: &str) -> Result<Vec<ConfigMap>, StoreError> {
+    async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
         Ok(self.readable()?.config_maps.values().filter(|map| &*map.name.name == name).cloned().collect())
     }
 
-    async fn write_config_map(&self, map: &ConfigMap) -> Result<(), StoreError> {
+    async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         let name = &map.name;
         let existing =
             |contents: &Contents| contents.config_maps.get(name).map(|other| other.version.clone());
         let (mut contents, version) = self.writable(name, map.version.as_ref(), existing)?;
-        contents.config_maps.insert(name.clone(), ConfigMap { version: Some(version), ..map.clone() });
+        contents.config_maps.insert(name.clone(), RawConfigMap { version: Some(version), ..map.clone() });
         Ok(())
     }
 
@@ -134,11 +134,11 @@ impl Store for Memory {
         Ok(self.readable()?.ingresses.clone())
     }
 
-    async fn issued_secrets(&self) -> Result<Vec<Secret>, StoreError> {
+    async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
         Ok(self.readable()?.secrets.values().filter(|secret| hosts::is_managed(secret)).cloned().collect())
     }
 
-    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
         Ok(self.readable()?.namespaces.clone())
     }
 }

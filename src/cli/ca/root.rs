@@ -189,13 +189,13 @@ fn text(view: &RootView) -> String {
 mod tests {
     use super::*;
     use crate::ca::roots::{RootCheck, RootOptions};
-    use crate::ca::store::memory::Memory;
+    use crate::ca::store::memory::MemoryStore;
 
     const HOUR: Duration = Duration::from_secs(3600);
 
     #[tokio::test]
     async fn the_settle_time_covers_the_maximum_ttl() {
-        let store = Memory::default();
+        let store = MemoryStore::default();
         let mut root = roots::load_or_create(&store, &RootOptions::default(), now()).await.unwrap();
         let default = SettleArgs { duration: None };
         assert_eq!(default.resolve(&root), MIN_SETTLE_TIME);

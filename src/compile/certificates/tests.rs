@@ -51,9 +51,9 @@ fn ingress(name: &str, created: i64, rules: &[&str], tls: &[(&[&str], &str)]) ->
             .map(|(host, index)| TlsHost { index, host: (*host).to_owned() })
             .collect(),
         secret: match *secret {
-            "" => objects::TlsSecret::Default,
-            UNUSABLE => objects::TlsSecret::Unusable,
-            name => objects::TlsSecret::Named(name.to_owned()),
+            "" => objects::TlsSecretName::Default,
+            UNUSABLE => objects::TlsSecretName::Unusable,
+            name => objects::TlsSecretName::Named(name.to_owned()),
         },
     };
     Ingress {

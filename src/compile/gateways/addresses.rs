@@ -29,14 +29,14 @@ pub(super) enum Placement {
 }
 
 /// Assigns addresses, the oldest Gateway first.
-pub(super) struct Addresses<'a> {
+pub(super) struct AddressPool<'a> {
     settings: &'a Settings,
     /// Earlier assignments, which stay.
     assigned: BTreeMap<ObjectName, Vec<IpAddr>>,
     taken: BTreeSet<IpAddr>,
 }
 
-impl<'a> Addresses<'a> {
+impl<'a> AddressPool<'a> {
     pub fn new(settings: &'a Settings, assigned: BTreeMap<ObjectName, Vec<IpAddr>>) -> Self {
         Self { settings, taken: assigned.values().flatten().copied().collect(), assigned }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::listeners::CheckedListener;
 use super::parents::Parent;
-use super::state::{Attachment, Dirty, State};
+use super::state::{Attachment, Dirty, GatewayState};
 use super::verdicts::GatewayProblem;
 use crate::names::HostPattern;
 use crate::routes::gateway::{GatewayRoute, ObjectKey, ParentRef};
@@ -13,7 +13,7 @@ use crate::store::Store;
 
 pub(super) type ByHost = BTreeMap<HostPattern, Vec<Arc<Attachment>>>;
 
-impl State {
+impl GatewayState {
     /// Replaces the attachments of the dirty routes, and returns the new ones.
     pub(super) fn attach_routes(&mut self, store: &Store, dirty: &mut Dirty) -> ByHost {
         let mut added = ByHost::new();

@@ -8,7 +8,7 @@ use super::backends;
 use super::listeners::CheckedListener;
 use super::parents::Parent;
 use super::services::GatewayService;
-use super::state::{Attachment, State};
+use super::state::{Attachment, GatewayState};
 use super::verdicts::{
     ACCEPTED, Condition, ConditionResult, GatewayProblem, GatewayVerdict, ListenerVerdict, PENDING,
     PROGRAMMED, ParentVerdict, RESOLVED_REFS, RouteVerdict, SetVerdict, condition,
@@ -23,7 +23,7 @@ const LISTENERS_NOT_VALID: &str = "ListenersNotValid";
 /// Limit for the hosts that the message of a listener names.
 const MAX_KEPT_HOSTS: usize = 3;
 
-impl State {
+impl GatewayState {
     pub(super) fn gateway_verdict(&self, store: &Store, parent: &Parent) -> GatewayVerdict {
         let Parent { gateway, listeners, .. } = parent;
         let valid = listeners.iter().filter(|listener| listener.accepted.is_ok()).count();

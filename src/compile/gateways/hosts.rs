@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::attach::ByHost;
 use super::rules::{Candidate, RouteBuilder, RuleTarget};
 use super::sharing;
-use super::state::{self, Attachment, Dirty, HostState, ListenerRoutes, MatchKey, State};
+use super::state::{self, Attachment, Dirty, GatewayState, HostState, ListenerRoutes, MatchKey};
 use crate::compile::Compiled;
 use crate::compile::classes::Classes;
 use crate::compile::client_auth::{ClientAuths, CompiledClientAuth};
@@ -69,7 +69,7 @@ fn order(attachment: &Attachment) -> impl Ord {
     (&attachment.listener, attachment.route.owner.age_order(), attachment.route.owner.kind)
 }
 
-impl State {
+impl GatewayState {
     /// Removes a host from its listeners. Returns its state, and whether an Ingress kept it.
     fn clear_host(&mut self, host: &HostPattern) -> (Arc<HostState>, bool) {
         let previous = self.hosts.remove(host).unwrap_or_default();
@@ -99,7 +99,7 @@ impl<'a> HostBuilder<'a, '_> {
     /// `attachments` are sorted by [`order`]. Returns whether an Ingress keeps the host on one of the listeners.
     fn add_to_listeners(
         &mut self,
-        state: &mut State,
+        state: &mut GatewayState,
         classes: &Classes<'_>,
         host: &HostPattern,
         attachments: &[Arc<Attachment>],

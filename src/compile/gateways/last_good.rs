@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::state::State;
+use super::state::GatewayState;
 use crate::compile::Compiled;
 use crate::routes::gateway::ObjectKey;
 use crate::snapshot::certificates::{Binding, HostCertificates};
@@ -19,7 +19,7 @@ impl Compiled {
     }
 }
 
-impl State {
+impl GatewayState {
     pub(super) fn track_last_good(&mut self, key: &ObjectKey) {
         let all = self.parents.get(key).into_iter().flat_map(|parent| {
             let client = (key.1 == *parent.gateway_name()).then_some(&parent.gateway.client_certificate);

@@ -14,7 +14,7 @@ use crate::snapshot::certificates::HostCertificates;
 use crate::snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
 use crate::snapshot::gateways::SiteKey;
 use crate::store::Store;
-use crate::store::objects::gateway::{AllowedNamespaces, ClientValidation, Listener};
+use crate::store::objects::gateway::{AllowedNamespaces, ClientValidation, ListenerSpec};
 use crate::tls::policy::TlsPolicy;
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +32,7 @@ impl fmt::Display for ListenerId {
 #[derive(Clone, PartialEq)]
 pub(super) struct CheckedListener {
     pub id: Arc<ListenerId>,
-    pub spec: Arc<Listener>,
+    pub spec: Arc<ListenerSpec>,
     pub protocol: Option<Protocol>,
     /// Empty if the listener is not served.
     pub sites: Vec<SiteKey>,
@@ -59,7 +59,7 @@ impl CheckedListener {
         store: &Store,
         settings: &Settings,
         parent: &ObjectKey,
-        spec: &Arc<Listener>,
+        spec: &Arc<ListenerSpec>,
         placement: Option<&Placement>,
     ) -> Self {
         let protocol = protocol(spec);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::addresses::{Addresses, Placement};
+use super::addresses::{AddressPool, Placement};
 use super::certificates::Certificates;
 use super::conflicts;
 use super::listeners::{CheckedListener, Clients, is_allowed};
@@ -17,7 +17,7 @@ use crate::routes::gateway::ObjectKey;
 use crate::snapshot::Snapshot;
 use crate::snapshot::certificates::HostCertificates;
 use crate::store::Store;
-use crate::store::objects::gateway::Listener;
+use crate::store::objects::gateway::ListenerSpec;
 use crate::store::objects::{Gateway, GatewayClass};
 
 pub(super) type Parents = OrdMap<ObjectKey, Arc<Parent>>;
@@ -87,7 +87,7 @@ pub(super) fn check_all(
         let last = checker.previous_gateway(gateway).and_then(|it| it.placement.as_ref().ok()?.addresses());
         (gateway.metadata.name.clone(), last.unwrap_or_else(|| gateway.assigned.clone()))
     });
-    let mut addresses = Addresses::new(&snapshot.settings, assigned.collect());
+    let mut addresses = AddressPool::new(&snapshot.settings, assigned.collect());
     let checked = gateways.iter().flat_map(|(gateway, class)| checker.check(gateway, class, &mut addresses));
     let mut parents: Vec<_> = checked.collect();
 
@@ -120,13 +120,13 @@ impl Checker<'_> {
         &self,
         spec: &Arc<Gateway>,
         class: &GatewayClass,
-        addresses: &mut Addresses<'_>,
+        addresses: &mut AddressPool<'_>,
     ) -> Vec<(ObjectKey, Parent)> {
         let (store, name) = (self.store, &spec.metadata.name);
         let key = (Kind::Gateway, name.clone());
         let accepted = check_class(class)
             .and(without_parameters(spec.has_parameters, "spec.infrastructure.parametersRef"))
-            .and(Addresses::check_types(spec));
+            .and(AddressPool::check_types(spec));
         let previous = self
             .previous_gateway(spec)
             .into_iter()
@@ -145,7 +145,7 @@ impl Checker<'_> {
             ),
         });
         let mut clients = BTreeMap::new();
-        let mut parent = |key: ObjectKey, generation, accepted, listeners: &[Arc<Listener>]| {
+        let mut parent = |key: ObjectKey, generation, accepted, listeners: &[Arc<ListenerSpec>]| {
             let listeners =
                 listeners.iter().map(|it| self.listener(&key, it, &gateway, &mut clients)).collect();
             (key, Parent { generation, gateway: gateway.clone(), accepted, listeners })
@@ -177,7 +177,7 @@ impl Checker<'_> {
     fn listener(
         &self,
         parent: &ObjectKey,
-        spec: &Arc<Listener>,
+        spec: &Arc<ListenerSpec>,
         gateway: &CheckedGateway,
         clients: &mut BTreeMap<u16, Arc<Clients>>,
     ) -> CheckedListener {

@@ -3,7 +3,7 @@
 use super::verdicts::GatewayProblem;
 use crate::names::kind::Kind;
 use crate::names::object::PortProtocol;
-use crate::store::objects::gateway::Listener;
+use crate::store::objects::gateway::ListenerSpec;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -34,7 +34,7 @@ impl Protocol {
     }
 }
 
-pub(super) fn protocol(listener: &Listener) -> Result<Protocol, GatewayProblem> {
+pub(super) fn protocol(listener: &ListenerSpec) -> Result<Protocol, GatewayProblem> {
     let is_passthrough = listener.tls.as_ref().is_some_and(|tls| tls.is_passthrough);
     match (&*listener.protocol, is_passthrough) {
         ("HTTP", _) => Ok(Protocol::Http),

@@ -6,7 +6,7 @@ use super::backend_tls::TlsPolicies;
 use super::backends;
 use super::listeners::CheckedListener;
 use super::protocol::Protocol;
-use crate::compile::hosts::policies::{GLOBAL_AUTH, Policies};
+use crate::compile::hosts::policies::{GLOBAL_AUTH, RoutePolicies};
 use crate::compile::hosts::routes::{fit, shared, starts_with_any};
 use crate::names::HostPattern;
 use crate::names::kind::Kind;
@@ -57,14 +57,14 @@ impl<'a> Candidate<'a> {
 pub(super) struct RouteBuilder<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
-    policies: Policies<'a>,
+    policies: RoutePolicies<'a>,
     tls: TlsPolicies,
 }
 
 impl<'a> RouteBuilder<'a> {
     pub fn new(store: &'a Store, snapshot: &'a Snapshot) -> Self {
         let settings = &snapshot.settings;
-        let policies = Policies::with_defaults(store, settings, RouteDefaults::of_gateway_api(settings));
+        let policies = RoutePolicies::with_defaults(store, settings, RouteDefaults::of_gateway_api(settings));
         Self { store, snapshot, policies, tls: TlsPolicies::default() }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::listeners::CheckedListener;
-use super::state::{Dirty, State};
+use super::state::{Dirty, GatewayState};
 use crate::compile::classes::Classes;
 use crate::names::HostPattern;
 use crate::names::object::ObjectName;
@@ -61,7 +61,7 @@ pub(super) fn is_solver(host: &Host) -> bool {
     only_challenges(host.routes.iter().map(|route| &*route.path))
 }
 
-impl State {
+impl GatewayState {
     /// Updates `challenged` for the `changed` hosts of Ingresses.
     pub(super) fn track_challenges(
         &mut self,

@@ -17,7 +17,7 @@ use crate::snapshot::hosts::{Host, Passthrough};
 use crate::telemetry::route_stats::RouteStats;
 
 #[derive(Clone, Default)]
-pub(in crate::compile) struct State {
+pub(in crate::compile) struct GatewayState {
     pub(super) parents: Parents,
     /// Routes with at least one attachment.
     pub(super) routes: OrdMap<ObjectKey, Arc<[Arc<Attachment>]>>,
@@ -74,7 +74,7 @@ pub(super) struct Dirty {
     pub tls_policies: BTreeSet<ObjectName>,
 }
 
-impl State {
+impl GatewayState {
     pub(super) fn routes_of(&mut self, listener: &Arc<ListenerId>) -> &mut ListenerRoutes {
         Arc::make_mut(self.listeners.entry(listener.clone()).or_default())
     }

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use super::claims::Claims;
+use super::claims::PathClaims;
 use super::paths::Key;
 use super::{Hosts, paths};
 use crate::diagnostics::{Diagnostic, Severity, quoted};
 use crate::names::HostPattern;
-use crate::routes::{Field, Role, RouteSet, Rule};
+use crate::routes::{Role, RouteSet, Rule, RuleField};
 use crate::snapshot::canary::CanaryRules;
 
 pub(super) struct CanaryRule<'a> {
@@ -28,7 +28,7 @@ impl<'a> Hosts<'a> {
         sets: &[&'a Arc<RouteSet>],
         host: &HostPattern,
         has_patterns: bool,
-        claims: &Claims<'a>,
+        claims: &PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) -> Canaries<'a> {
         let (mut canaries, is_nginx) = (Canaries::new(), self.is_nginx());
@@ -56,7 +56,7 @@ impl<'a> Hosts<'a> {
 }
 
 /// Why a canary cannot be used for a path.
-fn conflict(canary: &CanaryRule<'_>, claims: &Claims<'_>, key: &Key) -> Option<(&'static str, String)> {
+fn conflict(canary: &CanaryRule<'_>, claims: &PathClaims<'_>, key: &Key) -> Option<(&'static str, String)> {
     let Some(main) = claims.get(key).map(|claim| claim.set.name()) else {
         let why = "no other Ingress has this path with the same type.";
         return Some(("CanaryWithoutMain", why.into()));
@@ -69,8 +69,8 @@ fn conflict(canary: &CanaryRule<'_>, claims: &Claims<'_>, key: &Key) -> Option<(
 impl CanaryRule<'_> {
     fn refused(&self, (_, path): &Key, host: &HostPattern, reason: &'static str, why: &str) -> Diagnostic {
         let field = match self.rule.field {
-            Field::Path { .. } => format!("{}.path", self.rule.field),
-            Field::DefaultBackend => self.rule.field.to_string(),
+            RuleField::Path { .. } => format!("{}.path", self.rule.field),
+            RuleField::DefaultBackend => self.rule.field.to_string(),
         };
         let message = format!("The canary for path {} of host {host} is not used: {why}", quoted(path));
         Diagnostic::new(Severity::Warning, self.set.object(), field, reason, message)

@@ -14,7 +14,7 @@ use crate::snapshot::paths::{PathMap, PathMatch};
 use crate::snapshot::redirects::Redirect;
 
 #[derive(Clone)]
-pub(super) struct Claim<'a> {
+pub(super) struct PathClaim<'a> {
     pub set: &'a Arc<RouteSet>,
     pub claimed: Claimed<'a>,
 }
@@ -27,10 +27,10 @@ pub(super) enum Claimed<'a> {
     Redirect(Arc<Redirect>),
 }
 
-pub(super) type Claims<'a> = HashMap<Key, Claim<'a>>;
+pub(super) type PathClaims<'a> = HashMap<Key, PathClaim<'a>>;
 
 /// Path map for lookups like those of requests.
-pub(super) fn serving<'c, 'a>(claims: &'c Claims<'a>, patterns: &Patterns) -> PathMap<&'c Claim<'a>> {
+pub(super) fn serving<'c, 'a>(claims: &'c PathClaims<'a>, patterns: &Patterns) -> PathMap<&'c PathClaim<'a>> {
     let claims = claims.iter().map(|((kind, path), claim)| (*kind, path.clone(), claim));
     PathMap::with_patterns(claims, |text| patterns.get(text).cloned())
 }
@@ -43,10 +43,10 @@ impl<'a> Hosts<'a> {
         host: &HostPattern,
         has_patterns: bool,
         found: &mut Vec<Diagnostic>,
-    ) -> Claims<'a> {
-        let (mut claims, is_nginx) = (Claims::new(), self.is_nginx());
+    ) -> PathClaims<'a> {
+        let (mut claims, is_nginx) = (PathClaims::new(), self.is_nginx());
         // The other possible meaning of paths with an unclear type, used if no other rule has them.
-        let mut uncertain = Claims::new();
+        let mut uncertain = PathClaims::new();
         let mut refusals = Vec::new();
         for &set in sets {
             let is_unreadable = set.host_effects.paths == PathSyntax::Unreadable;
@@ -57,13 +57,13 @@ impl<'a> Hosts<'a> {
                 {
                     found.push(paths::unknown_port(set, rule));
                 }
-                let claim = || Claim { set, claimed: Claimed::Rule(rule) };
+                let claim = || PathClaim { set, claimed: Claimed::Rule(rule) };
                 let patterns = (has_patterns || is_unreadable).then_some(&mut self.patterns);
                 let key = match paths::key(set, rule, patterns, is_nginx, found) {
                     Ok(key) => key,
                     Err(covering) => {
                         if self.policies.of(&rule.effects).restricts_access {
-                            refusals.push((covering, Claim { set, claimed: Claimed::Refusal(rule) }));
+                            refusals.push((covering, PathClaim { set, claimed: Claimed::Refusal(rule) }));
                         }
                         continue;
                     }
@@ -81,7 +81,7 @@ impl<'a> Hosts<'a> {
         // rules.
         for &set in sets {
             if let Some(rule) = &set.default {
-                let claim = Claim { set, claimed: Claimed::Rule(rule) };
+                let claim = PathClaim { set, claimed: Claimed::Rule(rule) };
                 claims.entry((PathMatch::Prefix, "/".into())).or_insert(claim);
             }
         }
@@ -94,7 +94,7 @@ impl<'a> Hosts<'a> {
 
     /// Rejects requests that invalid paths could have matched. This can affect more than the rule, so only paths of
     /// the same namespace are closed: these would expose what the rule protects.
-    fn refuse(&mut self, refusals: Vec<(Key, Claim<'a>)>, claims: &mut Claims<'a>) {
+    fn refuse(&mut self, refusals: Vec<(Key, PathClaim<'a>)>, claims: &mut PathClaims<'a>) {
         if refusals.is_empty() {
             return;
         }
@@ -102,7 +102,8 @@ impl<'a> Hosts<'a> {
         let mut closing = Vec::new();
         for ((kind, path), claim) in refusals {
             let literal = if kind == PathMatch::Pattern { self.patterns.cover(&path) } else { path.clone() };
-            let is_foreign = |other: &&Claim<'_>| other.set.name().namespace != claim.set.name().namespace;
+            let is_foreign =
+                |other: &&PathClaim<'_>| other.set.name().namespace != claim.set.name().namespace;
             if !served.find(&literal).is_some_and(is_foreign) {
                 closing.push(((kind, path), claim));
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use super::Hosts;
-use super::claims::{Claim, Claimed, Claims};
+use super::claims::{Claimed, PathClaim, PathClaims};
 use crate::routes::RouteSet;
 use crate::settings::flags::NGINX_CONTROLLER;
 use crate::snapshot::paths::PathMatch;
@@ -17,25 +17,25 @@ impl<'a> Hosts<'a> {
     }
 
     /// Redirects `/docs` to `/docs/` if only that has a rule, and `/` to `app-root` whether or not it has one.
-    pub(super) fn redirect_as_nginx(&self, sets: &[&'a Arc<RouteSet>], claims: &mut Claims<'a>) {
+    pub(super) fn redirect_as_nginx(&self, sets: &[&'a Arc<RouteSet>], claims: &mut PathClaims<'a>) {
         if !self.is_nginx() {
             return;
         }
-        let with_slash = |((kind, path), claim): (&(PathMatch, Box<str>), &Claim<'a>)| {
+        let with_slash = |((kind, path), claim): (&(PathMatch, Box<str>), &PathClaim<'a>)| {
             let bare = path.strip_suffix('/').filter(|bare| !bare.is_empty())?;
             let is_start = matches!(kind, PathMatch::Prefix | PathMatch::Text);
             let kinds = [PathMatch::Exact, PathMatch::Prefix, PathMatch::Text];
             let is_served = kinds.iter().any(|kind| claims.contains_key(&(*kind, bare.into())));
             let location = Location::parse(&format!("{path}$is_args$args")).ok()?.absolute();
             let redirect = Redirect { status: StatusCode::MOVED_PERMANENTLY, location };
-            let claim = Claim { set: claim.set, claimed: Claimed::Redirect(redirect.into()) };
+            let claim = PathClaim { set: claim.set, claimed: Claimed::Redirect(redirect.into()) };
             (is_start && !is_served).then(|| ((PathMatch::Exact, bare.into()), claim))
         };
         let added: Vec<_> = claims.iter().filter_map(with_slash).collect();
         claims.extend(added);
         let root = sets.iter().find_map(|set| Some((*set, set.host_effects.app_root.as_ref()?)));
         if let Some((set, redirect)) = root {
-            let claim = Claim { set, claimed: Claimed::Redirect(redirect.clone()) };
+            let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.clone()) };
             claims.insert((PathMatch::Exact, "/".into()), claim);
         }
     }

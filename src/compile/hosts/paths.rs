@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::diagnostics::{Diagnostic, Severity, quoted};
 use crate::names::HostPattern;
 use crate::names::object::ObjectName;
-use crate::routes::{Field, RouteSet, Rule, RuleAction};
+use crate::routes::{RouteSet, Rule, RuleAction, RuleField};
 use crate::snapshot::hosts::Host;
 use crate::snapshot::paths::patterns::{PathPattern, PatternError};
 use crate::snapshot::paths::{PathMatch, canonical_path, covering_path};
@@ -158,7 +158,7 @@ pub(super) fn turned_into_patterns(
 ) -> Option<Diagnostic> {
     let mut rules = set.rules_of(host).iter();
     let affected = rules.find(|rule| *rule.path != *"/" || rule.path_type == PathType::Exact)?;
-    let Field::Path { rule, .. } = affected.field else { return None };
+    let RuleField::Path { rule, .. } = affected.field else { return None };
     let message = format!(
         "Ingress {cause} uses use-regex or rewrite-target, so all paths of host {host} are regular expressions. \
          They match case-insensitively at the start of a path."

@@ -24,7 +24,7 @@ pub(in crate::compile) struct Resolved {
     pub restricts_access: bool,
 }
 
-pub(in crate::compile) struct Policies<'a> {
+pub(in crate::compile) struct RoutePolicies<'a> {
     store: &'a Store,
     settings: &'a Settings,
     defaults: RouteDefaults,
@@ -36,7 +36,7 @@ pub(in crate::compile) struct Policies<'a> {
     resolved: HashMap<*const Effects, Resolved>,
 }
 
-impl<'a> Policies<'a> {
+impl<'a> RoutePolicies<'a> {
     pub fn new(store: &'a Store, settings: &'a Settings) -> Self {
         Self::with_defaults(store, settings, RouteDefaults::of_settings(settings))
     }

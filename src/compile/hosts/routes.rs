@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Hosts;
 use super::canaries::{Canaries, CanaryRule};
-use super::claims::{Claim, Claimed, Claims};
+use super::claims::{Claimed, PathClaim, PathClaims};
 use super::policies::GLOBAL_AUTH;
 use crate::names::HostPattern;
 use crate::names::object::ObjectName;
@@ -21,7 +21,7 @@ impl<'a> Hosts<'a> {
     pub(super) fn routes(
         &mut self,
         host: &HostPattern,
-        claims: Claims<'a>,
+        claims: PathClaims<'a>,
         canaries: &Canaries<'a>,
         host_refusal: Option<&'static str>,
         clusters: &ClusterMap,
@@ -104,7 +104,7 @@ impl<'a> Hosts<'a> {
         Some(Box::new(Canary { rules: canary.rules.clone(), route }))
     }
 
-    fn action(&self, claim: &Claim<'_>, clusters: &ClusterMap) -> RouteAction {
+    fn action(&self, claim: &PathClaim<'_>, clusters: &ClusterMap) -> RouteAction {
         let (rule, answer) = match &claim.claimed {
             Claimed::Redirect(redirect) => return RouteAction::Redirect(redirect.clone()),
             Claimed::Refusal(rule) => (rule, &RuleAction::Refuse),

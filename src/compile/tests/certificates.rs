@@ -6,7 +6,7 @@ use super::World;
 use super::objects::*;
 use crate::settings::Settings;
 use crate::snapshot::certificates::HostCertificates;
-use crate::store::objects::{Kind, Metadata, Object, ObjectName, Secret, SecretOrigin, TlsSecret};
+use crate::store::objects::{Kind, Metadata, Object, ObjectName, Secret, SecretOrigin, TlsSecretName};
 use crate::testing::certificates::Authority;
 use crate::tls::keys::KeyPair;
 
@@ -178,7 +178,7 @@ fn a_redirected_host_uses_a_certificate_that_covers_it() {
     // An Ingress with rules and a certificate for it decides alone.
     let own = pair(&["www.a.test"]);
     let mut rules = ingress("www").path("www.a.test", "/", "web").created(9).tls();
-    rules.tls[0].secret = TlsSecret::Named("own".into());
+    rules.tls[0].secret = TlsSecretName::Named("own".into());
     world.apply([secret("own", &own), secret("tls", &both), rules.object()]);
     assert_eq!(served(&world, "www.a.test"), Some(own.serial.to_string()));
     world.delete(Kind::Ingress, "a", "www");

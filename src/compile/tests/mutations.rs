@@ -11,9 +11,9 @@ use super::workloads::decode;
 use super::*;
 use crate::settings::places::TrustLocation;
 use crate::store::objects::{
-    AuthorizationPolicy, Clause, ConfigMap, Endpoint, EndpointPort, EndpointSlice, Ingress, IngressBackend,
+    AuthorizationPolicy, Clause, ConfigMap, EndpointPort, EndpointSlice, Ingress, IngressBackend,
     IngressClass, IngressPath, IngressRule, IngressTls, Metadata, Namespace, PeerAuthentication, Pod,
-    PolicyRule, ReadyPolicy, Secret, Service, ServicePort, TlsHost,
+    PolicyRule, ReadyPolicy, Secret, Service, ServicePort, SliceEndpoint, TlsHost,
 };
 use crate::testing::certificates::Authority;
 
@@ -316,7 +316,7 @@ fn fields() -> BTreeSet<&'static str> {
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }
-        Endpoint { addresses, ready, serving, terminating }
+        SliceEndpoint { addresses, ready, serving, terminating }
         Pod { metadata, addresses, service_account, host_network, hbone, listed }
         ReadyPolicy { metadata, policy, refused }
         PeerAuthentication { metadata, selector, mode, ports, refused }

@@ -1,9 +1,9 @@
 //! Builders for test objects. The default namespace is `a`.
 
 use crate::store::objects::{
-    Endpoint, EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressClass, IngressPath, IngressRule,
-    IngressTls, Metadata, Object, ObjectName, PathType, PortProtocol, Service, ServiceKind, ServicePort,
-    ServicePortRef, TlsSecret,
+    EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressClass, IngressPath, IngressRule, IngressTls,
+    Metadata, Object, ObjectName, PathType, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef,
+    SliceEndpoint, TlsSecretName,
 };
 
 pub fn metadata(name: &str) -> Metadata {
@@ -53,7 +53,7 @@ impl Ingress {
 
     pub fn tls(mut self) -> Self {
         let index = self.tls.len();
-        self.tls.push(IngressTls { index, hosts: Vec::new(), secret: TlsSecret::Named("tls".into()) });
+        self.tls.push(IngressTls { index, hosts: Vec::new(), secret: TlsSecretName::Named("tls".into()) });
         self
     }
 
@@ -121,6 +121,6 @@ pub fn slice(name: &str, service: &str, addresses: &[&str]) -> EndpointSlice {
     }
 }
 
-pub fn endpoint(address: &str, ready: bool, serving: bool, terminating: bool) -> Endpoint {
-    Endpoint { addresses: vec![address.parse().unwrap()], ready, serving, terminating }
+pub fn endpoint(address: &str, ready: bool, serving: bool, terminating: bool) -> SliceEndpoint {
+    SliceEndpoint { addresses: vec![address.parse().unwrap()], ready, serving, terminating }
 }

@@ -11,7 +11,7 @@ use crate::store::Event;
 use crate::store::objects::{
     EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, Kind, Object,
     ObjectName, PathType, PortProtocol, Secret, SecretOrigin, Service, ServiceKind, ServicePort,
-    ServicePortRef, TlsHost, TlsSecret,
+    ServicePortRef, TlsHost, TlsSecretName,
 };
 use crate::testing::certificates::Authority;
 use crate::tls::client_auth::ClientCa;
@@ -104,9 +104,9 @@ fn ingress() -> impl Strategy<Value = Ingress> {
         ]),
     );
     let secret = prop_oneof![
-        4 => Just(TlsSecret::Named("tls".into())),
-        1 => Just(TlsSecret::Default),
-        1 => Just(TlsSecret::Unusable),
+        4 => Just(TlsSecretName::Named("tls".into())),
+        1 => Just(TlsSecretName::Default),
+        1 => Just(TlsSecretName::Unusable),
     ];
     let tls = vec(secret.prop_map(|secret| IngressTls { index: 0, hosts: Vec::new(), secret }), 0..2);
     (
@@ -287,7 +287,7 @@ fn hostile_ingress() -> impl Strategy<Value = Ingress> {
                 index: 0,
                 hosts: vec![TlsHost { index: 0, host: text(9) }],
                 // The decoder accepts no longer names.
-                secret: TlsSecret::Named(text(10).chars().take(253).collect()),
+                secret: TlsSecretName::Named(text(10).chars().take(253).collect()),
             }],
             rules: vec![
                 IngressRule { index: 0, host: Some(text(11)), paths: paths.clone() },

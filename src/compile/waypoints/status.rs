@@ -9,7 +9,7 @@ use crate::compile::gateways::verdicts::{
 };
 use crate::settings::Settings;
 use crate::store::Store;
-use crate::store::objects::gateway::Listener;
+use crate::store::objects::gateway::ListenerSpec;
 
 /// The verdicts about other Gateways together with those about waypoints.
 #[derive(Clone, Default)]
@@ -76,7 +76,7 @@ impl Candidate {
     }
 }
 
-fn listener_verdict(listener: &Listener, gateway: &Condition) -> ListenerVerdict {
+fn listener_verdict(listener: &ListenerSpec, gateway: &Condition) -> ListenerVerdict {
     let [accepted, programmed] = match (is_hbone(listener), gateway.holds) {
         (false, _) => {
             rejected("UnsupportedProtocol", "a waypoint supports only protocol HBONE on port 15008")

@@ -8,7 +8,7 @@ use tokio::sync::mpsc::Sender;
 use tokio::sync::{Notify, watch};
 
 use super::cache::ObjectJson;
-use super::references::{Reference, References};
+use super::references::{NamedObject, References};
 use crate::diagnostics::ObjectRef;
 use crate::sources::{Batch, ObjectDiagnostics, ObjectStatus, WatchState};
 use crate::store::Event;
@@ -106,7 +106,7 @@ impl Aggregator {
         self.namespaces.subscribe()
     }
 
-    pub fn set_named_by_settings(&self, named: BTreeSet<Reference>) {
+    pub fn set_named_by_settings(&self, named: BTreeSet<NamedObject>) {
         self.references.borrow_mut().set_named_by_settings(named);
     }
 
@@ -118,7 +118,7 @@ impl Aggregator {
         // Clears the diagnostics of single-object watches that this watch has taken over.
         let to_clear = self.references.borrow_mut().take_to_clear();
         if !to_clear.is_empty() {
-            let about = |(kind, name): Reference| ObjectRef::new(kind, &name);
+            let about = |(kind, name): NamedObject| ObjectRef::new(kind, &name);
             let no_problems =
                 |reference| ObjectDiagnostics { about: about(reference), diagnostics: Vec::new() };
             delta.diagnostics.splice(0..0, to_clear.into_iter().map(no_problems));
@@ -128,7 +128,7 @@ impl Aggregator {
 
     /// Sends the changes from the watch of a single object. The watch of the whole kind takes precedence, because
     /// events of two watches are not ordered.
-    pub async fn send_named(&self, reference: &Reference, mut delta: Delta, state: Option<WatchState>) {
+    pub async fn send_named(&self, reference: &NamedObject, mut delta: Delta, state: Option<WatchState>) {
         if self.is_watched(reference) {
             delta.events.clear();
             delta.diagnostics.clear();
@@ -161,7 +161,7 @@ impl Aggregator {
     }
 
     /// Reports the end of a single-object watch. The object is deleted unless the watch of its kind covers it.
-    pub async fn send_end(&self, reference: &Reference, watch: Arc<str>) {
+    pub async fn send_end(&self, reference: &NamedObject, watch: Arc<str>) {
         let mut delta = Delta::default();
         if !self.is_watched(reference) {
             let (kind, name) = reference.clone();
@@ -191,22 +191,22 @@ impl Aggregator {
     }
 
     /// Referenced objects that no watch of a whole kind covers, by priority.
-    pub fn missing(&self) -> Vec<Reference> {
+    pub fn missing(&self) -> Vec<NamedObject> {
         self.references.borrow().missing()
     }
 
     /// Whether the watch of all TLS Secrets covers the object.
-    pub fn is_watched(&self, reference: &Reference) -> bool {
+    pub fn is_watched(&self, reference: &NamedObject) -> bool {
         self.references.borrow().is_watched(reference)
     }
 
     /// Whether a single-object watch has sent the object.
-    pub fn is_found(&self, reference: &Reference) -> bool {
+    pub fn is_found(&self, reference: &NamedObject) -> bool {
         self.references.borrow().is_found(reference)
     }
 
     /// The objects that the watch of a whole kind has taken over since the last call.
-    pub fn take_taken_over(&self) -> HashSet<Reference> {
+    pub fn take_taken_over(&self) -> HashSet<NamedObject> {
         self.references.borrow_mut().take_taken_over()
     }
 

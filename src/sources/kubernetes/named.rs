@@ -15,9 +15,9 @@ use super::Resource;
 use super::aggregator::Aggregator;
 use super::cache_handle::CacheHandle;
 use super::poller::Poller;
-use super::references::{MAX_WATCHED, Reference, named_by};
+use super::references::{MAX_WATCHED, NamedObject, named_by};
 use super::target::{WatchTarget, named_partition};
-use super::watch::Watch;
+use super::watch::TargetWatch;
 use crate::api_server::Api;
 use crate::settings::Settings;
 use crate::store::objects::Kind;
@@ -74,7 +74,7 @@ struct Named<'a> {
     aggregator: &'a Rc<Aggregator>,
     cache_handle: Option<&'a CacheHandle>,
     /// One task for each watched object.
-    watches: HashMap<Reference, JoinSet<()>>,
+    watches: HashMap<NamedObject, JoinSet<()>>,
     poller: Poller,
 }
 
@@ -92,11 +92,11 @@ impl Named<'_> {
             );
         }
         let taken_over = self.aggregator.take_taken_over();
-        let stays = |wanted: &BTreeSet<Reference>, reference: &Reference| {
+        let stays = |wanted: &BTreeSet<NamedObject>, reference: &NamedObject| {
             wanted.contains(reference) && !taken_over.contains(reference)
         };
         let already_polled = self.poller.references();
-        let is_new = |known: bool, reference: &Reference| !known || taken_over.contains(reference);
+        let is_new = |known: bool, reference: &NamedObject| !known || taken_over.contains(reference);
         // New watches must start before others stop: otherwise the source could count as synced too early.
         let to_watch = watched.iter().filter(|it| is_new(self.watches.contains_key(*it), it));
         let to_watch: Vec<_> = to_watch.filter_map(|reference| self.new_watch(reference)).collect();
@@ -130,11 +130,11 @@ impl Named<'_> {
         }
     }
 
-    fn new_watch(&self, reference: &Reference) -> Option<(Reference, Watch)> {
+    fn new_watch(&self, reference: &NamedObject) -> Option<(NamedObject, TargetWatch)> {
         let target = WatchTarget::one(Resource::of(reference.0)?, &reference.1);
         Some((
             reference.clone(),
-            Watch::new(self.api.clone(), target, self.aggregator.clone(), self.cache_handle),
+            TargetWatch::new(self.api.clone(), target, self.aggregator.clone(), self.cache_handle),
         ))
     }
 
@@ -150,7 +150,7 @@ impl Named<'_> {
     }
 
     /// Reports an object that nothing refers to any more, or that another watch covers now.
-    async fn end(&self, reference: &Reference) {
+    async fn end(&self, reference: &NamedObject) {
         let Some(resource) = Resource::of(reference.0) else { return };
         if let Some(cache_handle) = self.cache_handle {
             cache_handle.of(named_partition(resource)).objects(vec![(reference.1.clone(), None)]).await;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::references::Reference;
-use super::watch::Watch;
+use super::references::NamedObject;
+use super::watch::TargetWatch;
 use crate::api_server::{ApiError, Backoff};
 
 /// Minimum duration of a round, and minimum pause between two requests.
@@ -21,7 +21,7 @@ pub(super) struct Poller {
     waiting: VecDeque<(Arc<str>, VecDeque<Entry>)>,
     /// The current request.
     in_flight: JoinSet<(Entry, Result<(), ApiError>)>,
-    current: Option<Reference>,
+    current: Option<NamedObject>,
     /// Time of the next request.
     due: Instant,
     backoff: Backoff,
@@ -30,8 +30,8 @@ pub(super) struct Poller {
 }
 
 struct Entry {
-    reference: Reference,
-    watch: Watch,
+    reference: NamedObject,
+    watch: TargetWatch,
     /// There was at least one attempt.
     tried: bool,
 }
@@ -52,18 +52,18 @@ impl Poller {
         self.waiting.is_empty() && self.current.is_none()
     }
 
-    pub fn references(&self) -> HashSet<Reference> {
+    pub fn references(&self) -> HashSet<NamedObject> {
         let waiting = self.waiting.iter().flat_map(|(_, queue)| queue);
         waiting.map(|entry| &entry.reference).chain(&self.current).cloned().collect()
     }
 
     /// Polls a new object soon.
-    pub fn add(&mut self, reference: Reference, watch: Watch) {
+    pub fn add(&mut self, reference: NamedObject, watch: TargetWatch) {
         self.put(Entry { reference, watch, tried: false }, true);
     }
 
     /// Removes objects that are not `wanted`, and returns them.
-    pub async fn retain(&mut self, wanted: impl Fn(&Reference) -> bool) -> Vec<Reference> {
+    pub async fn retain(&mut self, wanted: impl Fn(&NamedObject) -> bool) -> Vec<NamedObject> {
         let mut dropped: Vec<_> = self.current.take_if(|reference| !wanted(reference)).into_iter().collect();
         if !dropped.is_empty() {
             self.in_flight.shutdown().await;

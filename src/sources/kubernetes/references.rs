@@ -14,26 +14,26 @@ use crate::store::objects::{Kind, Object, ObjectName};
 /// Limit for watches of single objects, each of which needs a connection.
 pub(super) const MAX_WATCHED: usize = 256;
 
-pub(super) type Reference = (Kind, ObjectName);
+pub(super) type NamedObject = (Kind, ObjectName);
 
 #[derive(Default)]
 pub(super) struct References {
-    by_settings: BTreeSet<Reference>,
+    by_settings: BTreeSet<NamedObject>,
     /// Sorted. A set would take ten times the memory for the usual single reference.
-    by_object: HashMap<Reference, Box<[Reference]>>,
+    by_object: HashMap<NamedObject, Box<[NamedObject]>>,
     /// For reading annotations of Ingresses.
     annotations_prefix: String,
     /// Number of references to each object.
-    uses: HashMap<Reference, usize>,
+    uses: HashMap<NamedObject, usize>,
     /// Secrets that the watch of all TLS Secrets covers.
     watched: HashSet<ObjectName>,
-    missing: BTreeSet<Reference>,
+    missing: BTreeSet<NamedObject>,
     /// Missing objects that were found by name.
-    found: HashSet<Reference>,
+    found: HashSet<NamedObject>,
     /// Formerly missing objects that a watch of a whole kind covers now.
-    taken_over: HashSet<Reference>,
+    taken_over: HashSet<NamedObject>,
     /// The same, with diagnostics that must still be removed.
-    to_clear: Vec<Reference>,
+    to_clear: Vec<NamedObject>,
 }
 
 impl References {
@@ -42,7 +42,7 @@ impl References {
         Self { annotations_prefix: annotations_prefix.into(), ..Self::default() }
     }
 
-    pub fn set_named_by_settings(&mut self, named: BTreeSet<Reference>) {
+    pub fn set_named_by_settings(&mut self, named: BTreeSet<NamedObject>) {
         let before = std::mem::replace(&mut self.by_settings, named.clone());
         named.into_iter().for_each(|reference| self.add(reference));
         before.iter().for_each(|reference| self.drop_use(reference));
@@ -88,7 +88,7 @@ impl References {
         }
     }
 
-    fn set(&mut self, referrer: Reference, named: BTreeSet<Reference>) -> bool {
+    fn set(&mut self, referrer: NamedObject, named: BTreeSet<NamedObject>) -> bool {
         let old = if named.is_empty() {
             self.by_object.remove(&referrer)
         } else {
@@ -103,14 +103,14 @@ impl References {
         true
     }
 
-    fn add(&mut self, reference: Reference) {
+    fn add(&mut self, reference: NamedObject) {
         if !self.is_watched(&reference) {
             self.missing.insert(reference.clone());
         }
         *self.uses.entry(reference).or_default() += 1;
     }
 
-    fn drop_use(&mut self, reference: &Reference) {
+    fn drop_use(&mut self, reference: &NamedObject) {
         let Some(uses) = self.uses.get_mut(reference) else { return };
         *uses -= 1;
         if *uses == 0 {
@@ -121,9 +121,9 @@ impl References {
 
     /// Missing objects by priority: those from settings, then those that exist, then the rest. Within each group,
     /// namespaces alternate, so that a namespace with many references does not displace others.
-    pub fn missing(&self) -> Vec<Reference> {
+    pub fn missing(&self) -> Vec<NamedObject> {
         let mut before = HashMap::<_, usize>::new();
-        let rank = |reference: &Reference| {
+        let rank = |reference: &NamedObject| {
             let minor = !self.by_settings.contains(reference);
             let class = (minor, minor && !self.found.contains(reference));
             let before = before.entry((class, reference.1.namespace.clone())).or_default();
@@ -136,34 +136,34 @@ impl References {
     }
 
     /// Records whether an object was found by name. Returns whether this changed.
-    pub fn set_found(&mut self, reference: &Reference, found: bool) -> bool {
+    pub fn set_found(&mut self, reference: &NamedObject, found: bool) -> bool {
         if found { self.found.insert(reference.clone()) } else { self.found.remove(reference) }
     }
 
     /// Whether the object was found by name.
-    pub fn is_found(&self, reference: &Reference) -> bool {
+    pub fn is_found(&self, reference: &NamedObject) -> bool {
         self.found.contains(reference)
     }
 
     /// Returns and resets the objects that a watch of a whole kind has taken over. Their state by name is outdated,
     /// even if they are missing again.
-    pub fn take_taken_over(&mut self) -> HashSet<Reference> {
+    pub fn take_taken_over(&mut self) -> HashSet<NamedObject> {
         std::mem::take(&mut self.taken_over)
     }
 
     /// Returns and resets the objects whose diagnostics must be removed, because another watch reports them now.
-    pub fn take_to_clear(&mut self) -> Vec<Reference> {
+    pub fn take_to_clear(&mut self) -> Vec<NamedObject> {
         std::mem::take(&mut self.to_clear)
     }
 
     /// Whether the watch of all TLS Secrets covers the object.
-    pub fn is_watched(&self, (kind, name): &Reference) -> bool {
+    pub fn is_watched(&self, (kind, name): &NamedObject) -> bool {
         *kind == Kind::Secret && self.watched.contains(name)
     }
 }
 
 /// References in the settings.
-pub(super) fn named_by(settings: &Settings) -> BTreeSet<Reference> {
+pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     let mut named = BTreeSet::new();
     let mut add = |kind, name: Option<&ObjectName>| named.extend(name.map(|name| (kind, name.clone())));
     add(Kind::ConfigMap, settings.configmap.as_ref());

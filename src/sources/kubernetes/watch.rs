@@ -12,12 +12,12 @@ use crate::api_server::{self, Api, ApiError, List, WatchEvent};
 /// Timeout for the first list if there are cached objects.
 const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) struct Watch {
+pub(super) struct TargetWatch {
     list: List,
     pub feed: Feed,
 }
 
-impl Watch {
+impl TargetWatch {
     pub fn new(
         api: Api,
         target: WatchTarget,

@@ -13,7 +13,7 @@ pub type Ticket = ([u8; 32], u64);
 
 /// A slot for one request. Must be returned with [`Queue::release`].
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct QueueSlot {
     pub ticket: Ticket,
     namespace: Arc<str>,
     responder: Arc<str>,
@@ -54,7 +54,7 @@ impl Queue {
     }
 
     /// The next request, if there is a free slot.
-    pub fn next(&mut self, settings: &OcspSettings) -> Option<Place> {
+    pub fn next(&mut self, settings: &OcspSettings) -> Option<QueueSlot> {
         if self.busy >= settings.concurrency.max(1) {
             return None;
         }
@@ -74,13 +74,13 @@ impl Queue {
         None
     }
 
-    pub fn release(&mut self, place: &Place) {
+    pub fn release(&mut self, place: &QueueSlot) {
         self.busy = self.busy.saturating_sub(1);
         decrement(&mut self.busy_namespaces, &place.namespace);
         decrement(&mut self.busy_responders, &place.responder);
     }
 
-    fn take(&mut self, namespace: &Arc<str>, settings: &OcspSettings) -> Option<Place> {
+    fn take(&mut self, namespace: &Arc<str>, settings: &OcspSettings) -> Option<QueueSlot> {
         let busy = self.busy_namespaces.get(namespace).copied().unwrap_or(0);
         if busy >= settings.per_namespace().max(1) {
             return None;
@@ -103,7 +103,7 @@ impl Queue {
             if waiting.tickets.is_empty() {
                 self.namespaces.remove(namespace);
             }
-            return Some(Place { ticket, namespace: namespace.clone(), responder });
+            return Some(QueueSlot { ticket, namespace: namespace.clone(), responder });
         }
         None
     }
@@ -136,12 +136,12 @@ mod tests {
             self.queue.push(&namespace.into(), &responder.into(), ([0; 32], number), false);
         }
 
-        fn take_all(&mut self) -> Vec<Place> {
+        fn take_all(&mut self) -> Vec<QueueSlot> {
             std::iter::from_fn(|| self.queue.next(&self.settings)).collect()
         }
     }
 
-    fn numbers(places: &[Place]) -> Vec<u64> {
+    fn numbers(places: &[QueueSlot]) -> Vec<u64> {
         places.iter().map(|place| place.ticket.1).collect()
     }
 

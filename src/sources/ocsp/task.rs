@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use super::cache::Stored;
 use super::entry::OcspEntry;
 use super::fetch::FetchError;
-use super::queue::{Place, Queue, Ticket};
+use super::queue::{Queue, QueueSlot, Ticket};
 use super::{Cache, Environment, OcspSettings, StapleRequest, Update};
 use crate::store::Event;
 use crate::tls::ocsp::Staple;
@@ -65,7 +65,7 @@ struct Slot {
 }
 
 struct Attempt {
-    place: Place,
+    place: QueueSlot,
     started: Instant,
 }
 

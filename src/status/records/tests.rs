@@ -7,7 +7,7 @@ use tokio::task::LocalSet;
 use super::*;
 use crate::status::addresses::Address;
 use crate::status::ingresses::LoadBalancer;
-use crate::status::policies::Acceptance;
+use crate::status::policies::PolicyStatus;
 
 fn ip(address: &str) -> LoadBalancer {
     LoadBalancer(vec![Address::Ip(address.into())])
@@ -203,8 +203,8 @@ proptest! {
     fn no_status_causes_a_panic(status in odd_json()) {
         let addresses = LoadBalancer::read(&status);
         prop_assert_eq!(LoadBalancer::read(&addresses.to_apply(&addresses)), addresses);
-        let condition = Acceptance::read(&status);
-        prop_assert_eq!(Acceptance::read(&condition.to_apply(&condition)), condition);
+        let condition = PolicyStatus::read(&status);
+        prop_assert_eq!(PolicyStatus::read(&condition.to_apply(&condition)), condition);
     }
 }
 

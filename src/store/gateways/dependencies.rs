@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::routes::gateway::{GatewayRoute, ObjectKey};
 use crate::snapshot::clusters::ClusterKey;
-use crate::store::objects::gateway::Listener;
+use crate::store::objects::gateway::ListenerSpec;
 use crate::store::objects::{BackendTlsPolicy, Gateway, Kind, ListenerSet, Object, ObjectName};
 
 pub(super) trait Dependent {
@@ -42,7 +42,7 @@ fn with_grants(owner: &ObjectName, targets: impl Iterator<Item = ObjectKey>) -> 
     targets.flat_map(|target| grants(&target.1).into_iter().chain([target])).collect()
 }
 
-fn secrets_of(listeners: &[Arc<Listener>]) -> impl Iterator<Item = ObjectKey> {
+fn secrets_of(listeners: &[Arc<ListenerSpec>]) -> impl Iterator<Item = ObjectKey> {
     listeners.iter().flat_map(|it| it.certificates()).map(|secret| (Kind::Secret, secret.name.clone()))
 }
 

@@ -10,7 +10,7 @@ pub struct EndpointSlice {
     pub metadata: Metadata,
     pub service: Option<String>,
     pub ports: Vec<EndpointPort>,
-    pub endpoints: Vec<Endpoint>,
+    pub endpoints: Vec<SliceEndpoint>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct EndpointPort {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
+pub struct SliceEndpoint {
     pub addresses: Vec<IpAddr>,
     /// `conditions.ready`; `true` by default.
     pub ready: bool,
@@ -61,7 +61,7 @@ impl EndpointSlice {
         let mut endpoints = Vec::new();
         if let Some(list) = object.get("endpoints") {
             for item in list.items(diagnostics) {
-                endpoints.extend(Endpoint::decode(&item, diagnostics));
+                endpoints.extend(SliceEndpoint::decode(&item, diagnostics));
             }
         }
         Some(Self { metadata, service, ports, endpoints })
@@ -91,7 +91,7 @@ impl EndpointPort {
     }
 }
 
-impl Endpoint {
+impl SliceEndpoint {
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
         let mut addresses = Vec::new();
         if let Some(list) = item.get("addresses") {

@@ -25,7 +25,7 @@ pub struct Gateway {
     pub metadata: Metadata,
     pub generation: i64,
     pub class: String,
-    pub listeners: Box<[Arc<Listener>]>,
+    pub listeners: Box<[Arc<ListenerSpec>]>,
     pub requested: Vec<RequestedAddress>,
     /// `status.addresses`.
     pub assigned: Vec<IpAddr>,
@@ -63,7 +63,7 @@ pub struct ListenerSet {
     pub generation: i64,
     /// The Gateway.
     pub parent: Referent,
-    pub listeners: Box<[Arc<Listener>]>,
+    pub listeners: Box<[Arc<ListenerSpec>]>,
 }
 
 /// Entry of `spec.addresses`.
@@ -74,7 +74,7 @@ pub struct RequestedAddress {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listener {
+pub struct ListenerSpec {
     pub name: String,
     pub host: HostPattern,
     pub port: u16,
@@ -190,7 +190,7 @@ impl ListenerSet {
     }
 }
 
-impl Listener {
+impl ListenerSpec {
     pub fn certificates(&self) -> &[Referent] {
         self.tls.as_ref().map_or(&[], |tls| &tls.certificates)
     }
@@ -227,12 +227,12 @@ fn decode_listeners(
     spec: &Field<'_>,
     namespace: &str,
     diagnostics: &mut Diagnostics,
-) -> Box<[Arc<Listener>]> {
+) -> Box<[Arc<ListenerSpec>]> {
     let Some(list) = spec.get("listeners") else { return Box::default() };
     let mut names = BTreeSet::new();
     list.items(diagnostics)
         .filter_map(|item| {
-            let listener = Listener::decode(&item, namespace, diagnostics)?;
+            let listener = ListenerSpec::decode(&item, namespace, diagnostics)?;
             if !names.insert(listener.name.clone()) {
                 diagnostics.error(
                     &item,

@@ -20,7 +20,7 @@ pub struct IngressTls {
     /// Index in the list as written, for diagnostics.
     pub index: usize,
     pub hosts: Vec<TlsHost>,
-    pub secret: TlsSecret,
+    pub secret: TlsSecretName,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub struct TlsHost {
 
 /// `spec.tls[].secretName`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TlsSecret {
+pub enum TlsSecretName {
     /// Missing: the default certificate is used.
     Default,
     Named(String),
@@ -40,7 +40,7 @@ pub enum TlsSecret {
     Unusable,
 }
 
-impl TlsSecret {
+impl TlsSecretName {
     /// `None` if there is no valid name.
     pub fn name(&self) -> Option<&str> {
         match self {
@@ -134,13 +134,13 @@ impl IngressTls {
         }
         item.only(&["hosts", "secretName"], diagnostics);
         let hosts = item.get("hosts").map(|list| list.list(diagnostics, TlsHost::decode)).unwrap_or_default();
-        let secret = item.get("secretName").map(|field| TlsSecret::decode(&field, diagnostics));
-        Self { index: item.index(), hosts, secret: secret.unwrap_or(TlsSecret::Default) }
+        let secret = item.get("secretName").map(|field| TlsSecretName::decode(&field, diagnostics));
+        Self { index: item.index(), hosts, secret: secret.unwrap_or(TlsSecretName::Default) }
     }
 
     /// For an unreadable entry. Treated as a missing Secret, so that a host keeps its previous certificate.
     fn unusable(index: usize) -> Self {
-        Self { index, hosts: Vec::new(), secret: TlsSecret::Unusable }
+        Self { index, hosts: Vec::new(), secret: TlsSecretName::Unusable }
     }
 }
 
@@ -151,7 +151,7 @@ impl TlsHost {
     }
 }
 
-impl TlsSecret {
+impl TlsSecretName {
     fn decode(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
         match field.text(diagnostics) {
             Some("") => Self::Default,

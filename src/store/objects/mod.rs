@@ -42,11 +42,11 @@ pub use authorization_policy::{
 };
 pub use backend_tls_policy::BackendTlsPolicy;
 pub use config_map::ConfigMap;
-pub use endpoint_slice::{Endpoint, EndpointPort, EndpointSlice};
+pub use endpoint_slice::{EndpointPort, EndpointSlice, SliceEndpoint};
 pub use field::{Diagnostics, Field};
 pub use gateway::{Gateway, GatewayClass, ListenerSet};
 pub use gateway_route::RouteObject;
-pub use ingress::{Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, TlsHost, TlsSecret};
+pub use ingress::{Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, TlsHost, TlsSecretName};
 pub use ingress_class::IngressClass;
 pub use kinds::{Decoded, Unknown};
 pub use namespace::Namespace;

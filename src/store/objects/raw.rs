@@ -59,7 +59,7 @@ pub struct ResourceVersion(pub String);
 
 /// The parts of a Secret that a write must preserve.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Secret {
+pub struct RawSecret {
     pub name: ObjectName,
     /// `type`.
     pub kind: String,
@@ -72,7 +72,7 @@ pub struct Secret {
     pub version: Option<ResourceVersion>,
 }
 
-impl Secret {
+impl RawSecret {
     pub fn new(name: ObjectName, kind: &str) -> Self {
         Self {
             name,
@@ -123,14 +123,14 @@ impl Secret {
 
 /// The parts of a ConfigMap that a write must preserve.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigMap {
+pub struct RawConfigMap {
     pub name: ObjectName,
     pub labels: BTreeMap<String, String>,
     pub data: BTreeMap<String, String>,
     pub version: Option<ResourceVersion>,
 }
 
-impl ConfigMap {
+impl RawConfigMap {
     pub fn decode(name: ObjectName, document: &Node<'_>, version: ResourceVersion) -> Self {
         let data = decode_map(&Field::root(document), "data", &mut Diagnostics::new());
         Self { name, labels: metadata_map(document, "labels"), data, version: Some(version) }
@@ -158,7 +158,7 @@ mod tests {
     fn data_is_decoded_strictly_and_never_quoted() {
         let decode = |data: &str| {
             let text = format!(r#"{{"data": {data}}}"#);
-            Secret::decode(
+            RawSecret::decode(
                 ObjectName::new("a", "b"),
                 &serde_json::from_str(&text).unwrap(),
                 ResourceVersion("1".into()),

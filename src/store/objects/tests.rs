@@ -169,9 +169,9 @@ fn an_ingress() {
         IngressTls {
             index: 0,
             hosts: vec![TlsHost { index: 0, host: "*.a.test".into() }],
-            secret: TlsSecret::Named("tls".into()),
+            secret: TlsSecretName::Named("tls".into()),
         },
-        IngressTls { index: 1, hosts: Vec::new(), secret: TlsSecret::Default },
+        IngressTls { index: 1, hosts: Vec::new(), secret: TlsSecretName::Default },
     ];
     assert_eq!(ingress.tls, tls);
     let paths = vec![path(0, "/x", PathType::Exact), path(1, "", PathType::Prefix)];
@@ -213,7 +213,7 @@ fn invalid_parts_of_an_ingress_are_ignored() {
         ingress.rules[0].paths.iter().partition(|path| path.backend != IngressBackend::Invalid);
     assert_eq!((valid.len(), invalid.len()), (1, 12), "{invalid:?}");
     let hosts = vec![TlsHost { index: 0, host: "good.test".into() }];
-    let unusable = |index, hosts| IngressTls { index, hosts, secret: TlsSecret::Unusable };
+    let unusable = |index, hosts| IngressTls { index, hosts, secret: TlsSecretName::Unusable };
     assert_eq!(ingress.tls, [unusable(0, hosts), unusable(1, Vec::new())]);
     insta::assert_debug_snapshot!(diagnostics);
 }
@@ -240,14 +240,14 @@ fn an_invalid_secret_name_does_not_request_the_default_certificate() {
         let secrets: Vec<_> = ingress.unwrap().tls.into_iter().map(|entry| entry.secret).collect();
         (secrets, diagnostics.len())
     };
-    let named = TlsSecret::Named("tls".into());
+    let named = TlsSecretName::Named("tls".into());
     assert_eq!(secrets(json!([{"secretName": "tls"}])), (vec![named], 0));
     for none in [json!([{}]), json!([{"secretName": ""}]), json!([{"secretName": null}])] {
-        assert_eq!(secrets(none.clone()), (vec![TlsSecret::Default], 0), "{none}");
+        assert_eq!(secrets(none.clone()), (vec![TlsSecretName::Default], 0), "{none}");
     }
     for bad in [json!([{"secretName": "certs/tls"}]), json!([{"secretName": 7}]), json!([7]), json!({"a": 1})]
     {
-        assert_eq!(secrets(bad.clone()), (vec![TlsSecret::Unusable], 1), "{bad}");
+        assert_eq!(secrets(bad.clone()), (vec![TlsSecretName::Unusable], 1), "{bad}");
     }
 }
 

@@ -1,9 +1,9 @@
 use super::*;
 use crate::ca::authn::{AuthnMethod, CallerPod};
 
-fn pod(name: &str, account: &str, node: &str) -> Pod {
+fn pod(name: &str, account: &str, node: &str) -> ScheduledPod {
     let text = str::to_owned;
-    Pod {
+    ScheduledPod {
         namespace: text(if account == "ztunnel" { "istio-system" } else { "shop" }),
         name: text(name),
         uid: format!("uid-of-{name}"),
@@ -26,7 +26,7 @@ fn agent() -> Caller {
 }
 
 fn rules() -> Impersonation {
-    let gone = Pod { failed: true, ..pod("gone-1", "gone", "n1") };
+    let gone = ScheduledPod { failed: true, ..pod("gone-1", "gone", "n1") };
     let pods = Pods::new([
         pod("zt-1", "ztunnel", "n1"),
         pod("zt-2", "ztunnel", "n2"),

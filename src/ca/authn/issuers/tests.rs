@@ -17,7 +17,7 @@ use crate::ca::fixtures;
 use crate::ca::key::{KeyAlgorithm, PrivateKey};
 use crate::ca::profile::SubjectName;
 use crate::ca::roots::{RootOptions, load_or_create};
-use crate::ca::store::memory::Memory;
+use crate::ca::store::memory::MemoryStore;
 
 fn keys(id: &str) -> String {
     format!(
@@ -37,7 +37,7 @@ struct Server {
 impl Server {
     async fn start() -> Self {
         let now = time::OffsetDateTime::now_utc();
-        let root = load_or_create(&Memory::default(), &RootOptions::default(), now).await.unwrap();
+        let root = load_or_create(&MemoryStore::default(), &RootOptions::default(), now).await.unwrap();
         let acceptor = acceptor(&root.authority, now);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

@@ -5,18 +5,18 @@ use crate::ca::fixtures::{HOUR, NOW, account, hours, issue, namespace, openssl_v
 use crate::ca::hosts::HostOptions;
 use crate::ca::key::KeyAlgorithm;
 use crate::ca::renewal::GracePeriod;
-use crate::ca::store::memory::Memory;
+use crate::ca::store::memory::MemoryStore;
 use crate::ca::store::{CertificateRequest, IngressHosts};
 use crate::names::object::ObjectName;
 
 struct Fixture {
-    store: Memory,
+    store: MemoryStore,
     maps: RootConfigMaps,
 }
 
 impl Fixture {
     async fn new() -> Self {
-        let store = Memory::default();
+        let store = MemoryStore::default();
         {
             let mut contents = store.contents();
             contents.namespaces = vec![namespace("shop", &[]), namespace("istio-system", &[])];

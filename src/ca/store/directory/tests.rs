@@ -5,15 +5,15 @@ use crate::ca::fixtures::{NOW, start_twenty};
 use crate::ca::roots::{RootOptions, load_or_create, rotate};
 use crate::ca::store::Account;
 
-fn store() -> (tempfile::TempDir, Directory) {
+fn store() -> (tempfile::TempDir, DirectoryStore) {
     let folder = tempfile::tempdir().unwrap();
-    let store = Directory::new(folder.path().join("state"), vec![folder.path().join("manifests")]);
+    let store = DirectoryStore::new(folder.path().join("state"), vec![folder.path().join("manifests")]);
     fs::create_dir(folder.path().join("manifests")).unwrap();
     (folder, store)
 }
 
-fn secret(text: &str) -> Secret {
-    let mut secret = Secret::new(ObjectName::new("shop", "istio.web"), "istio.io/key-and-cert");
+fn secret(text: &str) -> RawSecret {
+    let mut secret = RawSecret::new(ObjectName::new("shop", "istio.web"), "istio.io/key-and-cert");
     secret.data.insert("key.pem".to_owned(), text.into());
     secret.annotations.insert("a".to_owned(), "b".to_owned());
     secret.owner = Some(Account { name: ObjectName::new("shop", "web"), uid: "u".to_owned() });
@@ -28,9 +28,9 @@ async fn writes_require_the_current_version() {
     let error = store.write_secret(&written).await.unwrap_err();
     assert_eq!(error, StoreError::AlreadyExists(written.name.clone()));
     let read = store.secret(&written.name).await.unwrap().unwrap();
-    assert_eq!(Secret { version: None, ..read.clone() }, written);
+    assert_eq!(RawSecret { version: None, ..read.clone() }, written);
 
-    written = Secret { version: read.version.clone(), ..secret("two") };
+    written = RawSecret { version: read.version.clone(), ..secret("two") };
     store.write_secret(&written).await.unwrap();
     assert_eq!(store.write_secret(&written).await.unwrap_err(), StoreError::Conflict(written.name.clone()));
     assert_eq!(store.secrets("istio.io/key-and-cert").await.unwrap()[0].bytes("key.pem"), b"two");
@@ -83,14 +83,14 @@ async fn errors_name_invalid_files_and_do_not_quote_them() {
 async fn an_invalid_file_does_not_affect_others_and_can_be_replaced() {
     let (folder, store) = store();
     let name = |name: &str| ObjectName::new("shop", name);
-    let map = |map: &str| ConfigMap {
+    let map = |map: &str| RawConfigMap {
         name: name(map),
         labels: BTreeMap::new(),
         data: BTreeMap::from([("k".to_owned(), "v".to_owned())]),
         version: None,
     };
-    let db = Secret { name: name("istio.db"), ..secret("db") };
-    for secret in [&secret("web"), &db, &Secret::new(name("other"), "Opaque")] {
+    let db = RawSecret { name: name("istio.db"), ..secret("db") };
+    for secret in [&secret("web"), &db, &RawSecret::new(name("other"), "Opaque")] {
         store.write_secret(secret).await.unwrap();
     }
     for map in [map("roots"), map("foreign")] {
@@ -109,14 +109,17 @@ async fn an_invalid_file_does_not_affect_others_and_can_be_replaced() {
         };
         assert_eq!((found.bytes("key.pem"), &web.name), (&b"db"[..], &name("istio.web")), "{broken}");
         assert!(web.data.is_empty(), "{broken}");
-        store.write_secret(&Secret { version: web.version.clone(), ..secret("anew") }).await.unwrap();
+        store.write_secret(&RawSecret { version: web.version.clone(), ..secret("anew") }).await.unwrap();
         assert_eq!(store.secret(&name("istio.web")).await.unwrap().unwrap().bytes("key.pem"), b"anew");
         assert_eq!(store.secrets("Opaque").await.unwrap(), [], "the CA cannot re-create it: {broken}");
         assert_eq!(store.issued_secrets().await.unwrap(), [], "{broken}");
 
         let [roots] = &store.config_maps("roots").await.unwrap()[..] else { panic!("{broken}") };
         assert!(roots.data.is_empty(), "{broken}");
-        store.write_config_map(&ConfigMap { version: roots.version.clone(), ..map("roots") }).await.unwrap();
+        store
+            .write_config_map(&RawConfigMap { version: roots.version.clone(), ..map("roots") })
+            .await
+            .unwrap();
         assert_eq!(store.config_maps("roots").await.unwrap()[0].data["k"], "v", "{broken}");
     }
 
@@ -166,7 +169,7 @@ async fn an_invalid_manifest_keeps_its_last_valid_content() {
     let account = |name: &str| format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: shop}}\n");
     let ingress =
         "kind: Ingress\nmetadata: {name: web, namespace: shop}\nspec: {rules: [{host: a.example}]}\n";
-    let names = async |store: &Directory| {
+    let names = async |store: &DirectoryStore| {
         let accounts = store.accounts().await.unwrap();
         let names = accounts.list.iter().map(|account| account.name.name.to_string()).collect::<Vec<_>>();
         (names, accounts.complete)
@@ -179,7 +182,7 @@ async fn an_invalid_manifest_keeps_its_last_valid_content() {
     assert_eq!(store.ingresses().await.unwrap().len(), 1);
 
     // Without a last valid content, the result is incomplete.
-    let new = Directory::new(folder.path().join("state"), vec![folder.path().join("manifests")]);
+    let new = DirectoryStore::new(folder.path().join("state"), vec![folder.path().join("manifests")]);
     assert_eq!(names(&new).await, (vec!["db".to_owned()], false));
     assert!(matches!(new.ingresses().await, Err(StoreError::Malformed { .. })));
     assert_eq!(new.namespaces().await.unwrap().len(), 1);

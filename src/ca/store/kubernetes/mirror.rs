@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-use super::kinds::{Decode, Kind};
+use super::kinds::{Decode, WatchedKind};
 use crate::api_server::{Api, ApiError, List, Page, Watch, WatchEvent};
 use crate::names::object::ObjectName;
 
@@ -95,7 +95,7 @@ impl<T: Clone + PartialEq> Mirror<T> {
 }
 
 /// Lists all objects once.
-pub async fn list<T>(api: &Api, kind: Kind<T>) -> Result<Vec<T>, ApiError> {
+pub async fn list<T>(api: &Api, kind: WatchedKind<T>) -> Result<Vec<T>, ApiError> {
     let mut list = List::new(api.clone(), kind.collection);
     let mut items = Items::new();
     loop {
@@ -116,7 +116,7 @@ fn read<T>(page: &Page<'_>, decode: Decode<T>, items: &mut Items<T>) {
 }
 
 /// Runs until dropped.
-pub async fn follow<T: Clone + PartialEq>(api: Api, kind: Kind<T>, mirror: &Mirror<T>) {
+pub async fn follow<T: Clone + PartialEq>(api: Api, kind: WatchedKind<T>, mirror: &Mirror<T>) {
     let what = kind.collection.path(&[]);
     let mut watch = Watch::new(List::new(api, kind.collection));
     let mut listed = Items::new();

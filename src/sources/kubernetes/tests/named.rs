@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use super::references::{Reference, References};
+use super::references::{NamedObject, References};
 use super::*;
 use crate::annotations::NGINX_PREFIX;
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
@@ -121,7 +121,7 @@ fn the_watch_of_all_tls_secrets_takes_precedence() {
         let (sender, mut batches) = mpsc::channel(8);
         let aggregator = Aggregator::new(sender, NGINX_PREFIX);
         let name = ObjectName::new("shop", "real");
-        let reference: Reference = (Kind::Secret, name.clone());
+        let reference: NamedObject = (Kind::Secret, name.clone());
         let apply = |kind, object: Value| Event::Apply(decoded(kind, &object));
         let found = |event| aggregator::Delta { events: vec![event], ..aggregator::Delta::default() };
         aggregator.send(found(apply(Kind::Ingress, ingress("web", "real", 1))), None).await;
