@@ -40,7 +40,7 @@ const LEGACY: Reader<bool> = Reader {
 /// If the Ingress became a main Ingress, it could take over paths without their access restrictions.
 const TAKES_NO_PATH: OnInvalid = OnInvalid::Narrows {
     apply: |stated| {
-        stated.refusal = Some("canary");
+        stated.route.refusal = Some("canary");
         stated.canary.is_unreadable = true;
     },
     consequence: CLOSES,
@@ -86,7 +86,7 @@ pub const ROWS: &[Annotation] = annotations! {
 
 /// Values of the annotations above.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Canary {
+pub struct StatedCanary {
     pub is_enabled: bool,
     is_unreadable: bool,
     is_legacy: bool,
@@ -99,7 +99,7 @@ pub struct Canary {
     total: u32,
 }
 
-impl Canary {
+impl StatedCanary {
     pub fn finish(self) -> Role {
         if self.is_unreadable {
             return Role::Unreadable;

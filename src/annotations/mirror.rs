@@ -13,7 +13,7 @@ const TARGET: Reader<(Location, LoginServer)> = Reader {
     expects: AUTH_URL.expects,
     read: |value| {
         let text = value.text.replace("/$request_uri", "$request_uri");
-        let mut changed = super::row::Value::new(&text, value.owner);
+        let mut changed = super::row::AnnotationValue::new(&text, value.owner);
         (AUTH_URL.read)(&mut changed)
     },
 };
@@ -30,7 +30,7 @@ pub const ROWS: &[Annotation] = annotations! {
     "mirror-host": TEXT => |stated, host| stated.mirror.host = Some(host),
         Ignored, "the host of `mirror-target`", "$host";
     /// Writes the requests to the access log.
-    "enable-access-log": SWITCH => |stated, on| stated.is_unlogged = !on,
+    "enable-access-log": SWITCH => |stated, on| stated.route.policy.is_logged = Some(on),
         Ignored, "`true`", "false";
 };
 

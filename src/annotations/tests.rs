@@ -7,7 +7,7 @@ use super::*;
 use crate::names::HostPattern;
 use crate::names::kind::Kind;
 use crate::routes::Role;
-use crate::routes::effects::{ClientCertificates, Contents, Effects, HostEffects, PathSyntax, RouteDefaults};
+use crate::routes::effects::{ClientCertificates, Effects, HostEffects, PathSyntax, RouteDefaults};
 use crate::routes::references::SecretNameError;
 use crate::search::NoPattern;
 use crate::settings::Settings;
@@ -32,7 +32,7 @@ fn all_nginx(all: &[(&str, &str)]) -> Annotations {
     annotations(all.iter().map(|(name, value)| (format!("{NGINX_PREFIX}/{name}"), *value)))
 }
 
-fn read_under(prefix: &str, annotations: &Annotations) -> Read {
+fn read_under(prefix: &str, annotations: &Annotations) -> ReadAnnotations {
     read(&ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web")), annotations, prefix)
 }
 
@@ -46,7 +46,7 @@ fn effects(annotations: &Annotations) -> Effects {
 }
 
 fn policy(annotations: &Annotations, settings: &Settings) -> RoutePolicy {
-    effects(annotations).over(&RouteDefaults::of_settings(settings), Contents::default())
+    effects(annotations).over(&RouteDefaults::of_settings(settings))
 }
 
 fn policy_of(name: &str, value: &str) -> RoutePolicy {
@@ -136,7 +136,7 @@ fn own_prefix_takes_precedence() {
     ]);
     assert_eq!(policy(&all, &Settings::default()).read_timeout, Duration::from_secs(2));
     let mine = read_under("mine.example", &annotations([("mine.example/proxy-read-timeout", "3")]));
-    assert_eq!(mine.stated.backend.read_timeout, Some(Duration::from_secs(3)));
+    assert_eq!(mine.stated.route.policy.read_timeout, Some(Duration::from_secs(3)));
     assert!(mine.own.is_empty());
     // The overridden annotation is validated too.
     let mut shadowed = all.clone();
@@ -541,7 +541,7 @@ fn examples_are_valid_and_names_are_unique() {
     let mut names: Vec<_> = WITHOUT_EFFECT.iter().map(|(name, _)| *name).collect();
     assert!(names.is_sorted());
     for row in rows() {
-        let applied = (row.apply)(&mut Value::new(row.example, &owner), &mut Stated::default());
+        let applied = (row.apply)(&mut AnnotationValue::new(row.example, &owner), &mut Stated::default());
         assert_eq!(applied, Ok(()), "{}", row.name);
         names.push(row.name);
     }
@@ -567,7 +567,7 @@ proptest! {
         let owner = ObjectName::new("shop", "web");
         for row in rows() {
             let mut stated = Stated::default();
-            if (row.apply)(&mut Value::new(&value, &owner), &mut stated).is_err() {
+            if (row.apply)(&mut AnnotationValue::new(&value, &owner), &mut stated).is_err() {
                 prop_assert_eq!(stated, Stated::default());
             }
         }

@@ -13,14 +13,15 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Api, DynamicObject, ListParams, ObjectMeta, PostParams};
+use kube::api::{Api, ListParams, ObjectMeta, PostParams};
 use kube::core::Status;
 use kube::{Client, Error};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::api::{MANAGER, REQUEST, api_resource};
-use super::rights::Missing;
+use super::api::{MANAGER, REQUEST, api_resource, objects};
+use super::records::hash_of;
+use super::rights::MissingPermissions;
 use crate::clock;
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
 use crate::sources::kubernetes::Resource;
@@ -37,12 +38,12 @@ const REFILL: Duration = Duration::from_secs(2);
 const MAX_NOTE_LENGTH: usize = 1024;
 const MAX_INSTANCE_LENGTH: usize = 128;
 
-pub(super) struct Writer {
+pub(super) struct EventWriter {
     /// Name of the reporting pod.
     instance: String,
     diagnostics: HashMap<Diagnostic, Tracked>,
     bucket: Bucket,
-    missing: Missing,
+    missing: MissingPermissions,
 }
 
 struct Tracked {
@@ -65,13 +66,13 @@ enum Outcome {
     Failed,
 }
 
-impl Writer {
+impl EventWriter {
     pub fn new(instance: String) -> Self {
         Self {
             instance,
             diagnostics: HashMap::new(),
             bucket: Bucket::new(Instant::now()),
-            missing: Missing::default(),
+            missing: MissingPermissions::default(),
         }
     }
 
@@ -138,12 +139,6 @@ impl Writer {
     }
 }
 
-fn hash_of(diagnostic: &Diagnostic) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    diagnostic.hash(&mut hasher);
-    hasher.finish()
-}
-
 /// Returns the number of the period. Periods of different diagnostics start at different times, to spread the Events.
 fn period(diagnostic: &Diagnostic, now: u64) -> u64 {
     now.saturating_add(hash_of(diagnostic) % PERIOD) / PERIOD
@@ -159,12 +154,8 @@ fn lasting(diagnostic: &Diagnostic) -> Duration {
 
 /// Requests the uid of the object, which `kubectl describe` uses to find Events.
 async fn uid_of(client: &Client, about: &ObjectRef) -> Option<String> {
-    let resource = api_resource(about.kind, about.kind.api_versions().first()?)?;
-    let objects: Api<DynamicObject> = if about.kind.is_cluster_scoped() {
-        Api::all_with(client.clone(), &resource)
-    } else {
-        Api::namespaced_with(client.clone(), &about.namespace, &resource)
-    };
+    let resource = api_resource(about.kind, about.kind.api_versions().first()?);
+    let objects = objects(client, &resource, &about.namespace);
     // The gateway may list objects, but not get them.
     let named = ListParams::default().fields(&format!("metadata.name={}", about.name));
     let found = timeout(REQUEST, objects.list_metadata(&named)).await.ok()?.ok()?;
@@ -364,7 +355,7 @@ mod tests {
 
     #[test]
     fn reports_a_diagnostic_again_only_after_it_was_resolved() {
-        let mut writer = Writer::new("pod-1".into());
+        let mut writer = EventWriter::new("pod-1".into());
         let diagnostic = problem("SecretNotFound", Severity::Error);
         writer.observe(std::slice::from_ref(&diagnostic));
         let announced = Some(Announced { period: 7, of: None });

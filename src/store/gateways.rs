@@ -23,7 +23,7 @@ use dependencies::{Dependent, clusters_of, grants_beside};
 pub const SERVICE_LABEL: &str = "portcullis.dev/gateway-of";
 
 /// A port that is opened for a Gateway.
-pub type Socket = (PortProtocol, SocketAddr);
+pub type GatewayPort = (PortProtocol, SocketAddr);
 
 #[derive(Default)]
 pub struct GatewayObjects {
@@ -37,7 +37,7 @@ pub struct GatewayObjects {
     dependents: Index<(ObjectKey, Kind)>,
     /// Backends of routes, with the number of routes.
     clusters: BTreeMap<ClusterKey, usize>,
-    listening: HashMap<Socket, Result<(), Arc<str>>>,
+    listening: HashMap<GatewayPort, Result<(), Arc<str>>>,
 }
 
 impl GatewayObjects {
@@ -161,9 +161,9 @@ impl GatewayObjects {
         let name = &object.metadata().name;
         match object {
             Object::GatewayClass(new) => self.classes.get(name) == Some(new),
-            Object::Gateway(new) => self.gateways.get(name).is_some_and(|old| **old == **new),
-            Object::ListenerSet(new) => self.sets.get(name).is_some_and(|old| **old == *new),
-            Object::BackendTlsPolicy(new) => self.tls_policies.get(name).is_some_and(|old| **old == *new),
+            Object::Gateway(new) => self.gateways.holds(name, new),
+            Object::ListenerSet(new) => self.sets.holds(name, new),
+            Object::BackendTlsPolicy(new) => self.tls_policies.holds(name, new),
             Object::ReferenceGrant(new) => self.grants.get(name) == Some(new),
             Object::GatewayRoute(new) => self.route(&new.route.key()).is_some_and(|old| **old == new.route),
             _ => false,
@@ -171,7 +171,11 @@ impl GatewayObjects {
     }
 
     /// Returns whether the outcome changed.
-    pub(super) fn set_listening(&mut self, socket: Socket, outcome: Option<Result<(), Arc<str>>>) -> bool {
+    pub(super) fn set_listening(
+        &mut self,
+        socket: GatewayPort,
+        outcome: Option<Result<(), Arc<str>>>,
+    ) -> bool {
         let before = match outcome.clone() {
             Some(outcome) => self.listening.insert(socket, outcome),
             None => self.listening.remove(&socket),
@@ -226,7 +230,7 @@ impl GatewayObjects {
     }
 
     /// The outcome of opening a port; `None` until it is known.
-    pub fn listening(&self, socket: &Socket) -> Option<&Result<(), Arc<str>>> {
+    pub fn listening(&self, socket: &GatewayPort) -> Option<&Result<(), Arc<str>>> {
         self.listening.get(socket)
     }
 

@@ -31,9 +31,10 @@ use index::Index;
 use ingress::translate;
 use objects::{
     AuthorizationPolicy, ConfigMap, EndpointSlice, Ingress, IngressClass, Kind, Namespace, Object,
-    ObjectName, PairFields, PeerAuthentication, Pod, PortProtocol, ReadyPolicy, Secret, Service,
+    ObjectName, PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, Secret,
+    Service,
 };
-pub use policies::LastGood;
+pub use policies::PolicyTable;
 use table::Table;
 
 /// ConfigMap key with the root certificates of a mesh, as istiod writes it.
@@ -52,7 +53,7 @@ pub enum Event {
     /// The OCSP source no longer tracks the leaf certificate with this fingerprint.
     StapleGone([u8; 32]),
     /// The result of opening a port of a Gateway. `None` if it was closed.
-    Listening(gateways::Socket, Option<Result<(), Arc<str>>>),
+    Listening(gateways::GatewayPort, Option<Result<(), Arc<str>>>),
 }
 
 /// Annotation prefix that is read in addition to the one of Portcullis.
@@ -88,15 +89,15 @@ pub struct Store {
     header_maps: [Option<ObjectName>; 2],
     streams: Streams,
     gateways: GatewayObjects,
-    authorization_policies: LastGood<AuthorizationPolicy>,
+    authorization_policies: PolicyTable<AuthorizationPolicy>,
     config_maps: Table<ConfigMap>,
     endpoint_slices: Table<EndpointSlice>,
     routes: Table<RouteSet>,
     ingress_classes: Table<IngressClass>,
-    namespaces: Table<Namespace>,
-    peer_authentications: LastGood<PeerAuthentication>,
+    plain: PlainObjects,
+    peer_authentications: PolicyTable<PeerAuthentication>,
     pods: Table<Pod>,
-    ready_policies: LastGood<ReadyPolicy>,
+    ready_policies: PolicyTable<ReadyPolicy>,
     secrets: Table<Secret>,
     services: Table<Service>,
     staples: HashMap<[u8; 32], Arc<OcspStatus>>,
@@ -190,15 +191,15 @@ impl Store {
         std::mem::take(&mut self.changes)
     }
 
-    pub fn authorization_policies(&self) -> &LastGood<AuthorizationPolicy> {
+    pub fn authorization_policies(&self) -> &PolicyTable<AuthorizationPolicy> {
         &self.authorization_policies
     }
 
-    pub fn peer_authentications(&self) -> &LastGood<PeerAuthentication> {
+    pub fn peer_authentications(&self) -> &PolicyTable<PeerAuthentication> {
         &self.peer_authentications
     }
 
-    pub fn ready_policies(&self) -> &LastGood<ReadyPolicy> {
+    pub fn ready_policies(&self) -> &PolicyTable<ReadyPolicy> {
         &self.ready_policies
     }
 
@@ -219,6 +220,10 @@ impl Store {
     /// Names of the Services with this ClusterIP: at most one in a cluster, but files can have duplicates.
     pub fn services_at(&self, address: &IpAddr) -> impl Iterator<Item = &ObjectName> {
         self.services_by_address.get(address)
+    }
+
+    pub fn plain(&self) -> &PlainObjects {
+        &self.plain
     }
 
     pub fn gateways(&self) -> &GatewayObjects {
@@ -247,7 +252,7 @@ impl Store {
     }
 
     pub fn namespace(&self, name: &str) -> Option<&Arc<Namespace>> {
-        self.namespaces.get(&ObjectName::new("", name))
+        self.plain().namespaces.get(&ObjectName::new("", name))
     }
 
     pub fn secret(&self, name: &ObjectName) -> Option<&Arc<Secret>> {
