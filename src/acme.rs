@@ -18,4 +18,4 @@ mod task;
 pub use accounts::is_enabled;
 pub use renewal::default_renewal;
 pub use storage::Storage;
-pub use task::{Issued, Task};
+pub use task::{AcmeTask, Issued};

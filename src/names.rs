@@ -20,7 +20,7 @@ pub struct HostName(Arc<str>);
 
 impl HostName {
     /// `input` may have a port and one trailing dot.
-    pub fn new(input: &str) -> Result<Self, HostError> {
+    pub fn new(input: &str) -> Result<Self, HostNameError> {
         canonical_host(input).map(|host| Self(host.into()))
     }
 
@@ -66,7 +66,7 @@ pub enum HostPattern {
 
 impl HostPattern {
     /// Parses the host of an Ingress rule or a DNS name of a certificate.
-    pub fn parse(input: &str) -> Result<Self, HostError> {
+    pub fn parse(input: &str) -> Result<Self, HostNameError> {
         match input.strip_prefix("*.") {
             _ if input.is_empty() => Ok(Self::Any),
             Some(parent) => HostName::new(parent).map(Self::Wildcard),
@@ -115,7 +115,7 @@ pub fn parent_of(host: &str) -> Option<&str> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum HostError {
+pub enum HostNameError {
     #[error("the host name is empty")]
     Empty,
     #[error("the host name is longer than 253 characters")]
@@ -132,7 +132,7 @@ pub enum HostError {
 
 /// Returns `input` without its port and one trailing dot, in lower case. An IPv6 literal keeps its brackets. Borrows
 /// if `input` is canonical already.
-pub fn canonical_host(input: &str) -> Result<Cow<'_, str>, HostError> {
+pub fn canonical_host(input: &str) -> Result<Cow<'_, str>, HostNameError> {
     if input.starts_with('[') {
         return canonical_ipv6(input);
     }
@@ -145,54 +145,54 @@ pub fn canonical_host(input: &str) -> Result<Cow<'_, str>, HostError> {
     };
     let host = host.strip_suffix('.').unwrap_or(host);
     if host.is_empty() {
-        return Err(HostError::Empty);
+        return Err(HostNameError::Empty);
     }
     if host.len() > 253 {
-        return Err(HostError::TooLong);
+        return Err(HostNameError::TooLong);
     }
     let mut upper = false;
     let mut label = 0;
     for byte in host.bytes() {
         match byte {
-            b'.' if label == 0 => return Err(HostError::Label),
+            b'.' if label == 0 => return Err(HostNameError::Label),
             b'.' => {
                 label = 0;
                 continue;
             }
             b'A'..=b'Z' => upper = true,
             b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' => {}
-            b'*' => return Err(HostError::Wildcard),
-            _ => return Err(HostError::Character),
+            b'*' => return Err(HostNameError::Wildcard),
+            _ => return Err(HostNameError::Character),
         }
         label += 1;
         if label > 63 {
-            return Err(HostError::Label);
+            return Err(HostNameError::Label);
         }
     }
     if label == 0 {
-        return Err(HostError::Label);
+        return Err(HostNameError::Label);
     }
     Ok(if upper { Cow::Owned(host.to_ascii_lowercase()) } else { Cow::Borrowed(host) })
 }
 
-fn canonical_ipv6(input: &str) -> Result<Cow<'_, str>, HostError> {
-    let (literal, rest) = input[1..].split_once(']').ok_or(HostError::Character)?;
+fn canonical_ipv6(input: &str) -> Result<Cow<'_, str>, HostNameError> {
+    let (literal, rest) = input[1..].split_once(']').ok_or(HostNameError::Character)?;
     match rest.strip_prefix(':') {
         Some(port) => check_port(port)?,
         None if rest.is_empty() => {}
-        None => return Err(HostError::Character),
+        None => return Err(HostNameError::Character),
     }
-    let address: std::net::Ipv6Addr = literal.parse().map_err(|_| HostError::Character)?;
+    let address: std::net::Ipv6Addr = literal.parse().map_err(|_| HostNameError::Character)?;
     Ok(Cow::Owned(format!("[{address}]")))
 }
 
 /// An empty port is allowed by RFC 3986, section 3.2.3.
-fn check_port(port: &str) -> Result<(), HostError> {
+fn check_port(port: &str) -> Result<(), HostNameError> {
     let digits = port.len() <= 5 && port.bytes().all(|b| b.is_ascii_digit());
     if digits && (port.is_empty() || port.parse::<u32>().is_ok_and(|p| p <= 65535)) {
         Ok(())
     } else {
-        Err(HostError::Port)
+        Err(HostNameError::Port)
     }
 }
 
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn misplaced_wildcards_have_their_own_error() {
         for odd in ["*.*.example.com", "a.*.example.com", "a*.example.com"] {
-            assert_eq!(HostPattern::parse(odd), Err(HostError::Wildcard), "{odd}");
+            assert_eq!(HostPattern::parse(odd), Err(HostNameError::Wildcard), "{odd}");
         }
     }
 
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn malformed_hosts_are_rejected() {
-        use HostError::*;
+        use HostNameError::*;
         let long_label = format!("{}.com", "a".repeat(64));
         let long = format!("{}com", "a.".repeat(126));
         for (host, error) in [

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 use super::accounts::AccountConfig;
 use super::http::Transport;
 use super::renewal::{Suggestion, default_renewal};
-use super::state::{State, StoredCertificate};
+use super::state::{AcmeState, StoredCertificate};
 use super::storage::Storage;
 use crate::clock::now;
 use crate::names::{HostName, HostPattern};
@@ -58,7 +58,7 @@ impl Client {
     /// The lease cannot be written.
     pub async fn order(&self, request: &OrderRequest) -> anyhow::Result<()> {
         let (host, directory) = (request.host.as_str(), &request.account.directory);
-        let acquire = |state: &mut State| {
+        let acquire = |state: &mut AcmeState| {
             state.hosts.entry(host.to_owned()).or_default().acquire(
                 request.revision,
                 &self.holder,
@@ -70,7 +70,7 @@ impl Client {
         }
         tracing::info!(host, directory, "ordering a certificate");
         let outcome = contained(self.obtain(request)).await;
-        let finish = |state: &mut State| {
+        let finish = |state: &mut AcmeState| {
             if outcome.as_ref().is_err_and(is_unknown_account) {
                 state.accounts.remove(&request.account.id());
             }
@@ -118,7 +118,7 @@ impl Client {
         let created = builder.create(&new, config.directory.clone(), config.binding()?.as_ref()).await;
         let (account, credentials) = created.context("cannot register an account")?;
         let credentials = Zeroizing::new(serde_json::to_string(&credentials)?);
-        let add = |state: &mut State| {
+        let add = |state: &mut AcmeState| {
             state.accounts.insert(config.id(), String::clone(&credentials).into()).is_none()
         };
         self.storage.update(add).await?;
@@ -166,7 +166,7 @@ impl Client {
         let kind = kind.context("the CA offers none of the types in acme-challenges")?;
         let mut challenge = authorization.challenge(challenge_type(kind)).context("no challenge")?;
         let response = challenge.key_authorization();
-        let publish = |state: &mut State| {
+        let publish = |state: &mut AcmeState| {
             let lease = state.hosts.get_mut(request.host.as_str()).and_then(|host| host.lease.as_mut());
             let Some(lease) = lease.filter(|lease| lease.holder == self.holder) else { return false };
             lease.key_authorization = Some(response.as_str().to_owned());

@@ -14,7 +14,7 @@ const FAILURE_RETENTION: i64 = 24 * 3600;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct State {
+pub struct AcmeState {
     /// Serialized credentials by account ID.
     pub accounts: BTreeMap<String, SecretText>,
     pub hosts: BTreeMap<String, HostState>,
@@ -27,7 +27,7 @@ pub struct HostState {
     pub revision: u64,
     pub certificate: Option<StoredCertificate>,
     pub lease: Option<Lease>,
-    pub failure: Option<Failure>,
+    pub failure: Option<OrderFailure>,
     /// Selects the challenge type. It advances with each failure, so renewals use the type that worked.
     pub challenge_turn: usize,
 }
@@ -50,13 +50,13 @@ pub struct Lease {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Failure {
+pub struct OrderFailure {
     pub count: usize,
     pub at: i64,
     pub message: String,
 }
 
-impl Failure {
+impl OrderFailure {
     /// `started` is the start of this process.
     pub fn retry_at(&self, started: i64) -> i64 {
         let delay = RETRY_DELAYS[self.count.clamp(1, RETRY_DELAYS.len()) - 1];
@@ -91,14 +91,14 @@ impl HostState {
         match outcome {
             Ok(certificate) => self.certificate = Some(certificate),
             Err(message) => {
-                self.failure = Some(Failure { count, at: now, message });
+                self.failure = Some(OrderFailure { count, at: now, message });
                 self.challenge_turn = self.challenge_turn.wrapping_add(1);
             }
         }
     }
 }
 
-impl State {
+impl AcmeState {
     /// Certificates of removed hosts stay until they expire, because CAs limit repeated orders.
     pub fn prune(&mut self, now: i64) {
         self.hosts.retain(|_, host| {
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn expired_entries_are_pruned() {
-        let mut state: State = serde_json::from_str(
+        let mut state: AcmeState = serde_json::from_str(
             r#"{"hosts": {
                 "valid": {"certificate": {"pem": "", "directory": "", "not_after": 100001}},
                 "expired": {"certificate": {"pem": "", "directory": "", "not_after": 99999}},

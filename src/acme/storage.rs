@@ -1,4 +1,4 @@
-//! Storage of the [`State`] in a file or a Secret. Updates are compare-and-swap, so that no writer overwrites another.
+//! Storage of the [`AcmeState`] in a file or a Secret. Updates are compare-and-swap, so that no writer overwrites another.
 
 mod file;
 mod secret;
@@ -10,7 +10,7 @@ use anyhow::{Context, anyhow, bail};
 use tokio::sync::{Mutex, Notify};
 use zeroize::Zeroizing;
 
-use super::state::State;
+use super::state::AcmeState;
 use crate::api_server::Api;
 use crate::clock::now;
 use crate::settings::Settings;
@@ -59,12 +59,15 @@ impl Storage {
         Ok(Self { location, writing: Mutex::default(), changed: Notify::new() })
     }
 
-    pub(super) async fn load(&self) -> anyhow::Result<State> {
+    pub(super) async fn load(&self) -> anyhow::Result<AcmeState> {
         Ok(self.read().await?.0)
     }
 
     /// Applies `change` to the latest state, again after each conflict. Writes nothing if it returns `false`.
-    pub(super) async fn update(&self, mut change: impl FnMut(&mut State) -> bool) -> anyhow::Result<bool> {
+    pub(super) async fn update(
+        &self,
+        mut change: impl FnMut(&mut AcmeState) -> bool,
+    ) -> anyhow::Result<bool> {
         let _writing = self.writing.lock().await;
         for _ in 0..MAX_CONFLICTS {
             let (mut state, version) = self.read().await?;
@@ -87,7 +90,7 @@ impl Storage {
     }
 
     /// Whether the certificate of another host fits.
-    pub(super) fn has_room(&self, state: &State) -> bool {
+    pub(super) fn has_room(&self, state: &AcmeState) -> bool {
         matches!(self.location, Location::File(_)) || secret::has_room(state)
     }
 
@@ -99,14 +102,14 @@ impl Storage {
         }
     }
 
-    async fn read(&self) -> anyhow::Result<(State, Option<String>)> {
+    async fn read(&self) -> anyhow::Result<(AcmeState, Option<String>)> {
         let document = match &self.location {
             Location::File(file) => file.read().await,
             Location::Secret(secret) => secret.read().await,
         };
         let Document { json, version } = document.with_context(|| format!("cannot read {self}"))?;
         if json.is_empty() {
-            return Ok((State::default(), version));
+            return Ok((AcmeState::default(), version));
         }
         // The error of the parser can quote a key.
         let state =

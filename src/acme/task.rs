@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::accounts::Accounts;
 use super::order::{Client, OrderRequest};
 use super::renewal::{Renewal, Suggestion};
-use super::state::{HostState, State};
+use super::state::{AcmeState, HostState};
 use super::storage::Storage;
 use crate::clock::now;
 use crate::names::HostName;
@@ -36,13 +36,13 @@ pub struct Issued {
     pub problem: Option<String>,
 }
 
-pub struct Task {
+pub struct AcmeTask {
     client: Rc<Client>,
     accounts: Result<Accounts, String>,
     on_demand: bool,
     started: i64,
     hosts: watch::Receiver<BTreeSet<HostName>>,
-    state: State,
+    state: AcmeState,
     certificates: BTreeMap<HostName, (Arc<KeyPair>, Renewal)>,
     /// With the time of the next attempt.
     storage_error: Option<(String, i64)>,
@@ -57,7 +57,7 @@ enum Finished {
     Check(Arc<KeyPair>, Option<Suggestion>),
 }
 
-impl Task {
+impl AcmeTask {
     /// Reads the stored certificates, so that the first snapshot has them. Does not contact a CA.
     pub async fn restore(
         settings: &Settings,
@@ -71,7 +71,7 @@ impl Task {
             on_demand: settings.acme_on_demand,
             started: now(),
             hosts,
-            state: State::default(),
+            state: AcmeState::default(),
             certificates: BTreeMap::new(),
             storage_error: None,
             jobs: JoinSet::new(),
@@ -108,7 +108,7 @@ impl Task {
             return;
         }
         self.jobs.shutdown().await;
-        let release = |state: &mut State| {
+        let release = |state: &mut AcmeState| {
             state.hosts.values_mut().fold(false, |any, host| host.release(&client.holder) | any)
         };
         if let Err(error) = client.storage.update(release).await {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::certificates::{CertificateJson, served};
-use super::policies::{Policies, Summary};
+use super::policies::{PoliciesResponse, Summary};
 use super::rfc3339;
 use super::view::{PendingRestart, SettingsStatus, SourceStatus};
 use super::{AdminState, to_json};
@@ -30,7 +30,7 @@ pub fn certificates(state: &AdminState) -> String {
 
 /// `/api/v1/policies`.
 pub fn policies(state: &AdminState) -> String {
-    to_json(&Policies::of(state))
+    to_json(&PoliciesResponse::of(state))
 }
 
 /// `/api/v1/diagnostics`.

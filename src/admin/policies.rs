@@ -17,7 +17,7 @@ use crate::telemetry::worker_stats::WorkerStats;
 use crate::tls::spiffe::SpiffeId;
 
 #[derive(Serialize)]
-pub struct Policies {
+pub struct PoliciesResponse {
     /// Sorted by address. Entries without a pod apply to all other addresses of a namespace.
     workloads: Vec<WorkloadJson>,
     decisions: Vec<Decisions>,
@@ -70,7 +70,7 @@ struct Decisions {
     count: u64,
 }
 
-impl Policies {
+impl PoliciesResponse {
     pub fn of(state: &AdminState) -> Self {
         let snapshot = state.shared.load();
         let decisions = decisions(&state.workers).into_iter();

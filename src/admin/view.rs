@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::diagnostics::{Diagnostic, Severity};
 use crate::names::object::ObjectName;
-use crate::settings::{Change, ChangeCounts, Class};
+use crate::settings::{ChangeCounts, Class, SettingChange};
 use crate::supervisor::messages::{Crash, GenerationStatus};
 
 #[derive(Clone, Debug, Default)]
@@ -59,8 +59,8 @@ pub struct PendingRestart {
     pub reason: &'static str,
 }
 
-impl From<&Change> for PendingRestart {
-    fn from(change: &Change) -> Self {
+impl From<&SettingChange> for PendingRestart {
+    fn from(change: &SettingChange) -> Self {
         let reason = match change.class {
             Class::Restart(reason) => reason,
             Class::Dynamic => "",

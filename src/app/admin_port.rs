@@ -60,7 +60,7 @@ impl Control {
         self.admin.monitor.record([change]);
     }
 
-    pub(super) fn record_settings(&self, changes: &[settings::Change]) {
+    pub(super) fn record_settings(&self, changes: &[settings::SettingChange]) {
         self.admin.monitor.record(changes.iter().map(|change| Change::of_setting(change, now())));
     }
 

@@ -15,7 +15,7 @@ use crate::proxy::exchange::headers::forwarded::is_private;
 use crate::settings::field::display;
 use crate::settings::load::Notice;
 use crate::settings::reload::{Applied, Reload};
-use crate::settings::{Change, Class, Settings};
+use crate::settings::{Class, SettingChange, Settings};
 use crate::sources::mesh_files::MeshPaths;
 use crate::store::objects::{Kind, ObjectName};
 use crate::telemetry::logging::Logging;
@@ -38,7 +38,7 @@ impl Edits {
     }
 
     /// Records a successful reload.
-    pub fn applied(&mut self, pending: &[Change], notices: Vec<Notice>, now: i64) {
+    pub fn applied(&mut self, pending: &[SettingChange], notices: Vec<Notice>, now: i64) {
         self.loaded = now;
         self.notices = notices;
         self.pending = pending.iter().map(PendingRestart::from).collect();
@@ -51,10 +51,10 @@ impl Edits {
 
     /// Diagnostics about `config_map` if there is one, otherwise about the file. `pending` are the changes that
     /// require another generation.
-    pub fn diagnostics(&self, config_map: Option<&ObjectName>, pending: &[Change]) -> Vec<Diagnostic> {
+    pub fn diagnostics(&self, config_map: Option<&ObjectName>, pending: &[SettingChange]) -> Vec<Diagnostic> {
         let diagnostic =
             |severity, field, reason, message| self.diagnostic(config_map, severity, field, reason, message);
-        let waits = |change: &Change| {
+        let waits = |change: &SettingChange| {
             let why = match change.class {
                 Class::Restart(reason) => reason,
                 Class::Dynamic => return None,
@@ -165,7 +165,7 @@ impl Control {
 }
 
 /// Changes that require a new generation are logged as diagnostics.
-fn log_changes(changes: &[Change]) {
+fn log_changes(changes: &[SettingChange]) {
     for change in changes.iter().filter(|change| change.class == Class::Dynamic) {
         let (old, new) = (display(&change.old), display(&change.new));
         tracing::info!(key = change.key, old, new, "setting changed");

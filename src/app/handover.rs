@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::successor_state::SuccessorState;
 use crate::settings::choices::RestartMode;
-use crate::settings::{Change, ChangeCounts, Settings};
+use crate::settings::{ChangeCounts, SettingChange, Settings};
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{FromGeneration, Start, Status, TicketKeys};
 use crate::tls::tickets::Tickets;
@@ -26,7 +26,7 @@ pub(super) struct Handover {
     pub status: Status,
     /// The last reported changes that require a restart, and whether the supervisor may restart. Only reported while
     /// this generation serves.
-    pub wanted: Vec<Change>,
+    pub wanted: Vec<SettingChange>,
     pub mode: RestartMode,
     pub draining: bool,
     /// Number of changes, including previous generations.
@@ -70,7 +70,7 @@ impl Handover {
     }
 
     /// Reports the pending changes and the restart mode if they changed.
-    pub fn update_pending(&mut self, pending: &[Change], mode: RestartMode) {
+    pub fn update_pending(&mut self, pending: &[SettingChange], mode: RestartMode) {
         if self.wanted != pending || self.mode != mode {
             (self.wanted, self.mode) = (pending.to_vec(), mode);
             if self.serving {

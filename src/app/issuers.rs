@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::Control;
-use crate::acme::{self, Issued, Storage, Task, default_renewal};
+use crate::acme::{self, AcmeTask, Issued, Storage, default_renewal};
 use crate::clock::now;
 use crate::compile::Compiled;
 use crate::compile::issuance::issued_secret;
@@ -42,7 +42,7 @@ struct Acme {
     hosts: watch::Sender<BTreeSet<HostName>>,
     issued: watch::Receiver<Issued>,
     /// Orders start when the workers can answer challenges.
-    waiting: Option<Task>,
+    waiting: Option<AcmeTask>,
     running: Option<JoinHandle<()>>,
 }
 
@@ -73,7 +73,7 @@ impl Control {
         let storage = acme::is_enabled(settings).then(|| Storage::new(settings, api).map_err(report));
         let Some(Ok(storage)) = storage else { return Ok(None) };
         let hosts = watch::Sender::default();
-        let task = Task::restore(settings, storage, self.pod.lease_holder(), hosts.subscribe()).await;
+        let task = AcmeTask::restore(settings, storage, self.pod.lease_holder(), hosts.subscribe()).await;
         if let Some(error) = task.storage_error().filter(|_| self.handover.takes_over) {
             bail!("ACME: {error}");
         }

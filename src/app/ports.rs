@@ -16,11 +16,11 @@ use crate::snapshot::Snapshot;
 use crate::snapshot::gateways::SiteKey;
 use crate::store::Event;
 use crate::store::objects::{Kind, PortProtocol};
-use crate::supervisor::messages::{FromGeneration, Listener, Port};
+use crate::supervisor::messages::{FromGeneration, Port, SocketRequest};
 
 pub(super) struct DynamicPorts {
     /// The listeners from the settings.
-    fixed: Vec<Listener>,
+    fixed: Vec<SocketRequest>,
     workers: usize,
     open: BTreeMap<SocketAddr, OpenPort>,
     refused: BTreeMap<SocketAddr, Refused>,
@@ -55,12 +55,12 @@ type Wanted = BTreeMap<SocketAddr, ListenerKind>;
 
 impl DynamicPorts {
     /// `fixed` are the listeners from the settings, with sockets for `workers`.
-    pub fn new(fixed: Vec<Listener>, workers: usize) -> Self {
+    pub fn new(fixed: Vec<SocketRequest>, workers: usize) -> Self {
         Self { fixed, workers, open: BTreeMap::new(), refused: BTreeMap::new(), requested: None }
     }
 
     /// The next list to request, if the open ports differ from `wanted` and no request is pending.
-    fn next(&mut self, wanted: &Wanted) -> Option<Vec<Listener>> {
+    fn next(&mut self, wanted: &Wanted) -> Option<Vec<SocketRequest>> {
         if self.requested.is_some() {
             return None;
         }
@@ -81,15 +81,15 @@ impl DynamicPorts {
         Some(self.listeners(Some(address)))
     }
 
-    fn listeners(&self, new: Option<SocketAddr>) -> Vec<Listener> {
+    fn listeners(&self, new: Option<SocketAddr>) -> Vec<SocketRequest> {
         // Supervisors of older versions reject new variants of `Port`, so an existing traffic port is used.
         let listener =
-            |address: SocketAddr| Listener { port: Port::HttpPort, address, sockets: self.workers };
+            |address: SocketAddr| SocketRequest { port: Port::HttpPort, address, sockets: self.workers };
         self.fixed.iter().cloned().chain(self.open.keys().copied().chain(new).map(listener)).collect()
     }
 
     /// Stores the sockets of one listener. The reply is complete unless `more` follow.
-    fn take(&mut self, listener: &Listener, more: bool, descriptors: Vec<OwnedFd>) -> Option<Answer> {
+    fn take(&mut self, listener: &SocketRequest, more: bool, descriptors: Vec<OwnedFd>) -> Option<Answer> {
         if let Some(Requested::Open { address, sockets, .. }) = &mut self.requested
             && *address == listener.address
         {
@@ -183,7 +183,7 @@ impl Control {
     /// Passes new sockets to the workers.
     pub(super) fn take_sockets(
         &mut self,
-        listener: &Listener,
+        listener: &SocketRequest,
         more: bool,
         descriptors: Vec<OwnedFd>,
     ) -> anyhow::Result<()> {
@@ -243,12 +243,12 @@ mod tests {
         ports.iter().map(|port| (address(*port), ListenerKind::Tcp(*port))).collect()
     }
 
-    fn ports(listeners: Option<Vec<Listener>>) -> Vec<u16> {
+    fn ports(listeners: Option<Vec<SocketRequest>>) -> Vec<u16> {
         listeners.unwrap_or_default().iter().map(|listener| listener.address.port()).collect()
     }
 
     /// Replies like the supervisor, with one socket per listener.
-    fn answer(state: &mut DynamicPorts, listeners: &[Listener]) -> Option<Answer> {
+    fn answer(state: &mut DynamicPorts, listeners: &[SocketRequest]) -> Option<Answer> {
         let (last, others) = listeners.split_last().unwrap();
         let socket = || vec![TcpListener::bind("127.0.0.1:0").unwrap().into()];
         for listener in others {
@@ -259,7 +259,8 @@ mod tests {
 
     #[test]
     fn ports_open_one_by_one_and_a_refusal_affects_only_its_port() {
-        let fixed = Listener { port: Port::HttpPort, address: "127.0.0.1:80".parse().unwrap(), sockets: 1 };
+        let fixed =
+            SocketRequest { port: Port::HttpPort, address: "127.0.0.1:80".parse().unwrap(), sockets: 1 };
         let mut state = DynamicPorts::new(vec![fixed], 1);
         assert!(state.next(&services(&[])).is_none() && state.refuse("about something else").is_none());
 

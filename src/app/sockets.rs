@@ -9,12 +9,12 @@ use crate::net::listen;
 use crate::proxy::worker::{ListenerKind, WorkerListener};
 use crate::settings::Settings;
 use crate::supervisor::link::Link;
-use crate::supervisor::messages::{Listener, Port};
+use crate::supervisor::messages::{Port, SocketRequest};
 use crate::tls::accept::TlsPort;
 
 pub(super) struct Sockets {
     /// As requested from the supervisor.
-    pub listeners: Vec<Listener>,
+    pub listeners: Vec<SocketRequest>,
     /// By worker.
     pub workers: Vec<Vec<WorkerListener>>,
     pub admin: TcpListener,
@@ -69,24 +69,24 @@ pub(super) fn start(listeners: &[WorkerListener]) -> anyhow::Result<()> {
     })
 }
 
-fn listeners(settings: &Settings, workers: usize) -> Vec<Listener> {
+fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
     let mut listeners = Vec::new();
     for ip in &settings.bind_address {
         let public = [(Port::HttpPort, settings.http_port), (Port::HttpsPort, settings.https_port)];
         let mesh = settings.mesh_port.map(|number| (Port::MeshPort, number));
         let hbone = settings.hbone_port.map(|number| (Port::HbonePort, number));
         for (port, number) in public.into_iter().chain(mesh).chain(hbone) {
-            listeners.push(Listener { port, address: SocketAddr::new(*ip, number), sockets: workers });
+            listeners.push(SocketRequest { port, address: SocketAddr::new(*ip, number), sockets: workers });
         }
     }
     if settings.ca {
         let address = SocketAddr::new(settings.ca_bind_address, settings.ca_port);
-        listeners.push(Listener { port: Port::CaPort, address, sockets: 1 });
+        listeners.push(SocketRequest { port: Port::CaPort, address, sockets: 1 });
     }
     let admin = SocketAddr::new(settings.admin_bind_address, settings.admin_port);
-    listeners.push(Listener { port: Port::AdminPort, address: admin, sockets: 1 });
+    listeners.push(SocketRequest { port: Port::AdminPort, address: admin, sockets: 1 });
     if let Some(address) = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server) {
-        listeners.push(Listener { port: Port::WebhookPort, address, sockets: 1 });
+        listeners.push(SocketRequest { port: Port::WebhookPort, address, sockets: 1 });
     }
     listeners
 }

@@ -33,13 +33,13 @@ struct TrafficState {
     /// Creation time, in milliseconds since the Unix epoch.
     at: u64,
     /// By the ID of the endpoint.
-    endpoints: Vec<(u64, endpoint_health::SavedState)>,
-    limits: Option<limiter::SavedState>,
+    endpoints: Vec<(u64, endpoint_health::SavedHealth)>,
+    limits: Option<limiter::SavedLimits>,
     passwords: SecretText,
-    identity: Option<own_identity::SavedState>,
+    identity: Option<own_identity::SavedIdentity>,
     /// Key sets of token issuers (JWKS), by URL.
     issuer_keys: BTreeMap<String, String>,
-    monitor: Option<monitor::SavedState>,
+    monitor: Option<monitor::SavedMonitor>,
 }
 
 impl Control {

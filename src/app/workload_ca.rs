@@ -37,7 +37,7 @@ use crate::pod::PodIdentity;
 use crate::settings::Settings;
 use crate::settings::choices::Source;
 use crate::telemetry::causes::with_causes;
-use crate::tls::own_identity::{OwnIdentity, SavedState};
+use crate::tls::own_identity::{OwnIdentity, SavedIdentity};
 use crate::tls::spiffe::SpiffeId;
 
 /// Delay after a failed start.
@@ -105,13 +105,13 @@ impl WorkloadCa {
         self.problem.subscribe()
     }
 
-    pub fn save_state(&self) -> Option<SavedState> {
+    pub fn save_state(&self) -> Option<SavedIdentity> {
         self.shared.identity.save_state()
     }
 
     /// Uses the identity of the previous generation until the CA issues another one. Without it, backends in the mesh
     /// would reject the gateway.
-    pub fn restore_state(&self, known: &SavedState) {
+    pub fn restore_state(&self, known: &SavedIdentity) {
         let trust_domain = identity::trust_domain(&self.shared.settings.ca_trust_domain);
         if let (Some(account), Ok(trust_domain)) = (&self.shared.settings.ca_gateway_account, trust_domain)
             && let Ok(id) = SpiffeId::new(&trust_domain, &account.namespace, &account.name)

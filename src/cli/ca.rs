@@ -22,7 +22,7 @@ use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args, Subcommand, ValueEnum};
 use time::OffsetDateTime;
 
-use self::output::Output;
+use self::output::Printer;
 use crate::api_server;
 use crate::ca::authority::Authority;
 use crate::ca::bundle::RootBundle;
@@ -62,7 +62,7 @@ enum Command {
     Verify(verify::VerifyArgs),
     /// Run the CA: CSR service, Secrets for ServiceAccounts, ConfigMaps with the roots, renewal.
     #[command(args_override_self = true)]
-    Serve(Box<serve::ServeArgs>),
+    Serve(Box<serve::CaServeArgs>),
 }
 
 #[derive(Args)]
@@ -136,12 +136,12 @@ impl CaArgs {
     ///
     /// The command failed and the output format is text. With JSON, the error is printed here.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let output = Output { json: self.common.output == OutputFormat::Json };
+        let output = Printer { json: self.common.output == OutputFormat::Json };
         execute(self, output).or_else(|error| output.report_error(error))
     }
 }
 
-fn execute(args: CaArgs, output: Output) -> anyhow::Result<ExitCode> {
+fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         if let Command::Serve(serve) = &*args.command {

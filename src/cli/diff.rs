@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::settings::field::display;
 use crate::settings::load::{ConfigMapSettings, Inputs, LoadError};
-use crate::settings::{Change, Class, Settings};
+use crate::settings::{Class, SettingChange, Settings};
 use objects::{Folder, ObjectChange};
 
 /// Compare two settings files or two folders of manifests
@@ -29,12 +29,12 @@ pub struct DiffArgs {
     /// The new version
     pub new: PathBuf,
     /// Output format
-    #[arg(long, value_enum, default_value_t = Output::Text)]
-    pub output: Output,
+    #[arg(long, value_enum, default_value_t = DiffFormat::Text)]
+    pub output: DiffFormat,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Output {
+pub enum DiffFormat {
     Text,
     Json,
 }
@@ -66,8 +66,8 @@ impl DiffArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let report = compare(&self.old, &self.new)?;
         let text = match self.output {
-            Output::Text => report.to_table(),
-            Output::Json => report.to_json(),
+            DiffFormat::Text => report.to_table(),
+            DiffFormat::Json => report.to_json(),
         };
         print(&text).map_err(DiffError::Write)?;
         Ok(if report.restart == 0 { ExitCode::SUCCESS } else { ExitCode::from(RESTART_REQUIRING) })
@@ -102,7 +102,7 @@ struct Row {
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum ChangedItem {
-    Setting(Change),
+    Setting(SettingChange),
     Object {
         #[serde(flatten)]
         change: ObjectChange,

@@ -7,7 +7,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use crate::names::{HostError, HostName};
+use crate::names::{HostName, HostNameError};
 use crate::settings::Settings;
 use crate::snapshot::clusters::Endpoint;
 
@@ -16,7 +16,7 @@ pub(super) enum ExternalNameError {
     #[error("it is disabled by the setting allow-external-name")]
     Off,
     #[error("{0}")]
-    Host(#[from] HostError),
+    Host(#[from] HostNameError),
     #[error("a host name must not end with a number, because it could be read as an IP address")]
     Number,
     #[error("it leads to the machine of the gateway, a metadata service or the API server")]
@@ -50,7 +50,7 @@ pub(super) fn guarded_endpoint(
     }
     // `externalName` has neither a port nor brackets.
     if target.contains([':', '[']) {
-        return Err(HostError::Character.into());
+        return Err(HostNameError::Character.into());
     }
     let host = HostName::new(target)?;
     if is_number(host.as_str()) {
@@ -133,10 +133,10 @@ mod tests {
             ("2130706433", ExternalNameError::Number),
             ("0x7f000001", ExternalNameError::Number),
             ("0x7F.1", ExternalNameError::Number),
-            ("[::1]", ExternalNameError::Host(HostError::Character)),
-            ("example.com:80", ExternalNameError::Host(HostError::Character)),
-            ("", ExternalNameError::Host(HostError::Empty)),
-            ("a b", ExternalNameError::Host(HostError::Character)),
+            ("[::1]", ExternalNameError::Host(HostNameError::Character)),
+            ("example.com:80", ExternalNameError::Host(HostNameError::Character)),
+            ("", ExternalNameError::Host(HostNameError::Empty)),
+            ("a b", ExternalNameError::Host(HostNameError::Character)),
         ] {
             assert_eq!(endpoint(target, 80, &settings), Err(error), "{target}");
         }

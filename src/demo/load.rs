@@ -19,7 +19,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::files::{BOTH, FILES, ROTATED, RSA, WILD};
 use crate::telemetry::causes::with_causes;
-use crate::tls::client::{Alpn, ClientStream, ClientTls, Roots};
+use crate::tls::client::{Alpn, BackendTlsStream, ClientTls, Roots};
 
 #[derive(Default)]
 pub struct LoadStats {
@@ -50,7 +50,7 @@ impl Clients {
     }
 
     /// Makes a full handshake and returns the serial number of the certificate. Not counted in the statistics.
-    pub async fn connect(&self, host: &str) -> anyhow::Result<(ClientStream, u64)> {
+    pub async fn connect(&self, host: &str) -> anyhow::Result<(BackendTlsStream, u64)> {
         // A new configuration for each connection prevents session resumption.
         let tls = ClientTls::verified(Roots::Bundle(std::slice::from_ref(&self.root)))?;
         let connect = async {
@@ -108,7 +108,7 @@ impl Clients {
         }
     }
 
-    async fn start_http(&self, stream: ClientStream) -> Option<SendRequest<Empty<Bytes>>> {
+    async fn start_http(&self, stream: BackendTlsStream) -> Option<SendRequest<Empty<Bytes>>> {
         match handshake(TokioIo::new(stream)).await {
             Ok((requests, connection)) => {
                 tokio::task::spawn_local(connection);

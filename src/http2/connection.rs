@@ -16,7 +16,7 @@ use super::handles::{RequestStream, ResponseStream};
 use super::receive::{Receiver, SHUTDOWN_PING};
 use super::request::{HeadFault, RequestHead};
 use super::settings::{self, Config};
-use super::state::State;
+use super::state::Http2State;
 use crate::net::deadlines::Deadlines;
 use crate::net::scratch::with_scratch;
 
@@ -46,9 +46,9 @@ pub enum End {
 }
 
 /// Server side of a connection. Dropping it aborts all streams.
-pub struct Connection<S> {
+pub struct Http2Connection<S> {
     stream: S,
-    state: Rc<RefCell<State>>,
+    state: Rc<RefCell<Http2State>>,
     receiver: Receiver,
     /// `stream` may buffer data that was not sent yet.
     unflushed: bool,
@@ -64,9 +64,9 @@ enum Shutdown {
     Final,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> Http2Connection<S> {
     pub fn new(stream: S, config: &Config, deadlines: &Deadlines) -> Self {
-        let mut state = State::new(config.stream_window, config.connection_window, deadlines);
+        let mut state = Http2State::new(config.stream_window, config.connection_window, deadlines);
         settings::announce(config, &mut state);
         Self {
             stream,
@@ -250,7 +250,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 }
 
-impl<S> Drop for Connection<S> {
+impl<S> Drop for Http2Connection<S> {
     fn drop(&mut self) {
         self.state.borrow_mut().abort_all(ErrorCode::CANCEL);
     }

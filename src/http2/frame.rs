@@ -22,14 +22,14 @@ pub const PADDED: u8 = 8;
 pub const WITH_PRIORITY: u8 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct FrameHeader {
     pub length: usize,
     pub kind: u8,
     pub flags: u8,
     pub stream: u32,
 }
 
-impl Head {
+impl FrameHeader {
     pub fn parse([a, b, c, kind, flags, stream @ ..]: [u8; HEAD]) -> Self {
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
         Self { length, kind, flags, stream: u32::from_be_bytes(stream) & (u32::MAX >> 1) }

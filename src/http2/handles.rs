@@ -8,25 +8,25 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
 use super::frame::{ErrorCode, Reset};
-use super::state::State;
+use super::state::Http2State;
 
 /// Maximum bytes of a request body that are discarded if it is not read.
 const DISCARD: usize = 256 * 1024;
 
 /// Request body. After it is dropped, the rest is discarded up to a limit.
 pub struct RequestStream {
-    state: Rc<RefCell<State>>,
+    state: Rc<RefCell<Http2State>>,
     key: usize,
 }
 
 /// Dropping it before the response is complete resets the stream.
 pub struct ResponseStream {
-    state: Rc<RefCell<State>>,
+    state: Rc<RefCell<Http2State>>,
     key: usize,
 }
 
 impl RequestStream {
-    pub(super) fn new(state: &Rc<RefCell<State>>, key: usize) -> Self {
+    pub(super) fn new(state: &Rc<RefCell<Http2State>>, key: usize) -> Self {
         Self { state: state.clone(), key }
     }
 
@@ -61,7 +61,7 @@ impl Drop for RequestStream {
 }
 
 impl ResponseStream {
-    pub(super) fn new(state: &Rc<RefCell<State>>, key: usize) -> Self {
+    pub(super) fn new(state: &Rc<RefCell<Http2State>>, key: usize) -> Self {
         Self { state: state.clone(), key }
     }
 

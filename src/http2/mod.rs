@@ -1,4 +1,4 @@
-//! HTTP/2 server (RFC 9113) for a single thread. A [`Connection`] reads frames and returns requests. The handles of a
+//! HTTP/2 server (RFC 9113) for a single thread. A [`Http2Connection`] reads frames and returns requests. The handles of a
 //! stream write frames directly into the output buffer of the connection.
 //!
 //! Malformed requests are returned as [`HeadFault`] or reset the stream. Flow-control windows and the [`budget`] for
@@ -21,9 +21,9 @@ mod stream;
 mod tests;
 
 pub(crate) use budget::Budget;
-pub use connection::{Connection, End, Request};
+pub use connection::{End, Http2Connection, Request};
 pub use frame::{ErrorCode, Reset, Violation};
 pub use handles::{RequestStream, ResponseStream};
-pub(crate) use request::{Collector, Kind as BlockKind};
+pub(crate) use request::{FieldCollector, Kind as BlockKind};
 pub use request::{HeadFault, RequestHead};
-pub use settings::{Config, Limits};
+pub use settings::{Config, ReceiveLimits};

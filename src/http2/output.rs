@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes};
 use tokio::io::AsyncWrite;
 
-use super::frame::{self, Head};
+use super::frame::{self, FrameHeader};
 
 /// Initial capacity: the size of a TLS record.
 const ROOM: usize = 16 * 1024;
@@ -46,7 +46,7 @@ impl Output {
 
     pub fn frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
         let text = self.text();
-        text.extend_from_slice(&Head { length: payload.len(), kind, flags, stream }.to_bytes());
+        text.extend_from_slice(&FrameHeader { length: payload.len(), kind, flags, stream }.to_bytes());
         text.extend_from_slice(payload);
     }
 
@@ -54,8 +54,9 @@ impl Output {
         if data.len() < LARGE {
             return self.frame(frame::DATA, flags, stream, &data);
         }
-        self.text()
-            .extend_from_slice(&Head { length: data.len(), kind: frame::DATA, flags, stream }.to_bytes());
+        self.text().extend_from_slice(
+            &FrameHeader { length: data.len(), kind: frame::DATA, flags, stream }.to_bytes(),
+        );
         self.large_length += data.len();
         self.large.push_back((self.text.len(), data));
     }
@@ -70,7 +71,7 @@ impl Output {
         if length > frame::MAX_PAYLOAD {
             return self.split_headers(flags, stream, start);
         }
-        let head = Head { length, kind: frame::HEADERS, flags: flags | frame::END_HEADERS, stream };
+        let head = FrameHeader { length, kind: frame::HEADERS, flags: flags | frame::END_HEADERS, stream };
         if let Some(place) = text.get_mut(start..start + frame::HEAD) {
             place.copy_from_slice(&head.to_bytes());
         }

@@ -1,10 +1,10 @@
 //! Processes frames from the client.
 
-use super::frame::{self, ErrorCode, HEAD, Head, MAX_PAYLOAD, Violation};
+use super::frame::{self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, Violation};
 use super::hpack::Decoder;
-use super::request::{Collector, HeadFault, Kind, RequestHead};
-use super::settings::{self, Limits};
-use super::state::State;
+use super::request::{FieldCollector, HeadFault, Kind, RequestHead};
+use super::settings::{self, ReceiveLimits};
+use super::state::Http2State;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Payload of the PING that follows the first GOAWAY of a graceful shutdown.
@@ -12,7 +12,7 @@ pub const SHUTDOWN_PING: [u8; 8] = *b"farewell";
 
 /// Frame reader of a connection.
 pub struct Receiver {
-    config: Limits,
+    config: ReceiveLimits,
     decoder: Decoder,
     /// Incomplete frame or connection preface.
     partial: Vec<u8>,
@@ -49,7 +49,7 @@ pub struct Opened {
 }
 
 impl Receiver {
-    pub fn new(config: Limits) -> Self {
+    pub fn new(config: ReceiveLimits) -> Self {
         Self {
             config,
             decoder: Decoder::default(),
@@ -83,7 +83,7 @@ impl Receiver {
     }
 
     /// Processes frames from `input` until one opens a stream. Removes them from `input`.
-    pub fn read(&mut self, input: &mut &[u8], state: &mut State) -> Result<Option<Opened>, Violation> {
+    pub fn read(&mut self, input: &mut &[u8], state: &mut Http2State) -> Result<Option<Opened>, Violation> {
         while !input.is_empty() {
             let whole = if self.greeted && self.partial.is_empty() { split_frame(input)? } else { None };
             let opened = match whole {
@@ -102,7 +102,11 @@ impl Receiver {
     }
 
     /// Reads a frame or the preface from several parts.
-    fn read_partial(&mut self, input: &mut &[u8], state: &mut State) -> Result<Option<Opened>, Violation> {
+    fn read_partial(
+        &mut self,
+        input: &mut &[u8],
+        state: &mut Http2State,
+    ) -> Result<Option<Opened>, Violation> {
         if !self.greeted {
             self.greeted = self.fill(input, PREFACE.len());
             if !PREFACE.starts_with(&self.partial) {
@@ -117,7 +121,7 @@ impl Receiver {
             return Ok(None);
         }
         let Some(head) = self.partial.first_chunk() else { return Ok(None) };
-        let head = checked(Head::parse(*head))?;
+        let head = checked(FrameHeader::parse(*head))?;
         if !self.fill(input, HEAD + head.length) {
             return Ok(None);
         }
@@ -135,7 +139,12 @@ impl Receiver {
         piece.len() == missing
     }
 
-    fn frame(&mut self, head: Head, payload: &[u8], state: &mut State) -> Result<Option<Opened>, Violation> {
+    fn frame(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<Option<Opened>, Violation> {
         if !self.started {
             // RFC 9113, section 3.4.
             if head.kind != frame::SETTINGS || head.has(frame::ACK) {
@@ -181,9 +190,9 @@ impl Receiver {
 
     fn headers(
         &mut self,
-        head: Head,
+        head: FrameHeader,
         payload: &[u8],
-        state: &mut State,
+        state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
         if head.stream.is_multiple_of(2) {
             return Err(Violation::protocol("invalid stream ID: must be odd"));
@@ -212,9 +221,9 @@ impl Receiver {
 
     fn continuation(
         &mut self,
-        head: Head,
+        head: FrameHeader,
         payload: &[u8],
-        state: &mut State,
+        state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
         let Some(mut block) = self.block.take().filter(|block| block.stream == head.stream) else {
             return Err(Violation::protocol("CONTINUATION without a header block"));
@@ -238,11 +247,11 @@ impl Receiver {
         id: u32,
         ends_stream: bool,
         block: &[u8],
-        state: &mut State,
+        state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
         self.blocks += 1;
         let kind = if id > self.newest { Kind::Request } else { Kind::Trailers };
-        let mut fields = Collector::new(kind, self.config.header_bytes as usize);
+        let mut fields = FieldCollector::new(kind, self.config.header_bytes as usize);
         self.decoder
             .decode(block, |field, size| fields.add(field, size))
             .map_err(|_| Violation::new(ErrorCode::COMPRESSION_ERROR, "invalid header block"))?;
@@ -269,7 +278,7 @@ impl Receiver {
         Ok(Some(Opened { key, head, is_complete: ends_stream }))
     }
 
-    fn data(&mut self, head: Head, payload: &[u8], state: &mut State) -> Result<(), Violation> {
+    fn data(&mut self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
         self.check_known(head.stream)?;
         if !state.receive_window.receive(payload.len()) {
             return Err(Violation::new(ErrorCode::FLOW_CONTROL_ERROR, "flow-control window exceeded"));
@@ -324,7 +333,7 @@ impl Receiver {
         Ok(())
     }
 
-    fn reset(&self, head: Head, payload: &[u8], state: &mut State) -> Result<(), Violation> {
+    fn reset(&self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
         self.check_known(head.stream)?;
         let code = number(payload).ok_or(Violation::size("invalid length of RST_STREAM"))?;
         if let Some((key, _)) = state.find(head.stream) {
@@ -333,7 +342,7 @@ impl Receiver {
         Ok(())
     }
 
-    fn ping(&mut self, head: Head, payload: &[u8], state: &mut State) -> Result<(), Violation> {
+    fn ping(&mut self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
         if head.stream != 0 {
             return Err(Violation::protocol("PING with a stream ID"));
         }
@@ -348,7 +357,12 @@ impl Receiver {
         Ok(())
     }
 
-    fn window_update(&self, head: Head, payload: &[u8], state: &mut State) -> Result<(), Violation> {
+    fn window_update(
+        &self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<(), Violation> {
         let growth = number(payload).ok_or(Violation::size("invalid length of WINDOW_UPDATE"))?;
         let growth = growth & (u32::MAX >> 1);
         if head.stream == 0 {
@@ -372,16 +386,16 @@ impl Receiver {
 }
 
 /// Header and payload of a frame, and the input after it.
-type WholeFrame<'a> = (Head, &'a [u8], &'a [u8]);
+type WholeFrame<'a> = (FrameHeader, &'a [u8], &'a [u8]);
 
 /// Returns the first frame of `input` if it is complete.
 fn split_frame(input: &[u8]) -> Result<Option<WholeFrame<'_>>, Violation> {
     let Some((head, rest)) = input.split_first_chunk() else { return Ok(None) };
-    let head = checked(Head::parse(*head))?;
+    let head = checked(FrameHeader::parse(*head))?;
     Ok(rest.split_at_checked(head.length).map(|(payload, rest)| (head, payload, rest)))
 }
 
-fn checked(head: Head) -> Result<Head, Violation> {
+fn checked(head: FrameHeader) -> Result<FrameHeader, Violation> {
     if head.length > MAX_PAYLOAD {
         return Err(Violation::size("frame too large"));
     }
@@ -389,7 +403,7 @@ fn checked(head: Head) -> Result<Head, Violation> {
 }
 
 /// Removes the padding.
-fn unpadded(head: Head, payload: &[u8]) -> Result<&[u8], Violation> {
+fn unpadded(head: FrameHeader, payload: &[u8]) -> Result<&[u8], Violation> {
     if !head.has(frame::PADDED) {
         return Ok(payload);
     }
@@ -401,7 +415,7 @@ fn unpadded(head: Head, payload: &[u8]) -> Result<&[u8], Violation> {
 }
 
 /// Priorities are only validated and otherwise ignored (RFC 9113, section 5.3.2).
-fn priority(head: Head, payload: &[u8], state: &mut State) -> Result<(), Violation> {
+fn priority(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
     if head.stream == 0 {
         return Err(Violation::protocol("PRIORITY without a stream ID"));
     }
@@ -423,14 +437,19 @@ fn number(payload: &[u8]) -> Option<u32> {
 }
 
 /// Handles DATA for a closed stream.
-fn late_data(id: u32, state: &mut State) {
+fn late_data(id: u32, state: &mut Http2State) {
     if !state.is_recently_reset(id) {
         state.reset_for_error(id, ErrorCode::STREAM_CLOSED);
     }
 }
 
 /// Handles a header block for a stream that was already opened.
-fn trailers(id: u32, ends_stream: bool, fields: Collector, state: &mut State) -> Result<(), Violation> {
+fn trailers(
+    id: u32,
+    ends_stream: bool,
+    fields: FieldCollector,
+    state: &mut Http2State,
+) -> Result<(), Violation> {
     let open = state.find(id).filter(|(_, stream)| stream.takes_data());
     let Some((key, stream)) = open else {
         if state.is_recently_reset(id) {

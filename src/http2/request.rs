@@ -31,7 +31,7 @@ pub enum HeadFault {
     TooLarge,
 }
 
-pub struct Collector {
+pub struct FieldCollector {
     kind: Kind,
     method: Option<Method>,
     path: Option<Bytes>,
@@ -53,7 +53,7 @@ pub enum Kind {
     Trailers,
 }
 
-impl Collector {
+impl FieldCollector {
     /// `room` is the maximum size of the fields (RFC 9113, section 6.5.2).
     #[inline]
     pub fn new(kind: Kind, room: usize) -> Self {

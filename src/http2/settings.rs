@@ -1,7 +1,7 @@
 //! SETTINGS frames (RFC 9113, section 6.5).
 
-use super::frame::{self, ErrorCode, Head, Violation};
-use super::state::State;
+use super::frame::{self, ErrorCode, FrameHeader, Violation};
+use super::state::Http2State;
 
 const HEADER_TABLE_SIZE: u16 = 1;
 const ENABLE_PUSH: u16 = 2;
@@ -15,7 +15,7 @@ const DEFAULT_WINDOW: u32 = 65_535;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
-    pub limits: Limits,
+    pub limits: ReceiveLimits,
     /// Flow-control windows in bytes, per stream and per connection.
     pub stream_window: u32,
     pub connection_window: u32,
@@ -23,7 +23,7 @@ pub struct Config {
 
 /// Limits for a client.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct ReceiveLimits {
     /// Concurrent streams.
     pub streams: u32,
     /// Total size of the fields in a header block (RFC 9113, section 6.5.2).
@@ -31,7 +31,7 @@ pub struct Limits {
 }
 
 /// Sends the settings of the server.
-pub fn announce(config: &Config, state: &mut State) {
+pub fn announce(config: &Config, state: &mut Http2State) {
     let settings = [
         (MAX_CONCURRENT_STREAMS, config.limits.streams),
         (INITIAL_WINDOW_SIZE, config.stream_window),
@@ -49,7 +49,7 @@ pub fn announce(config: &Config, state: &mut State) {
 }
 
 /// Applies and acknowledges the settings of the client.
-pub fn apply(head: Head, payload: &[u8], state: &mut State) -> Result<(), Violation> {
+pub fn apply(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
     if head.stream != 0 {
         return Err(Violation::protocol("SETTINGS with a stream ID"));
     }

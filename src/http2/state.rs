@@ -24,7 +24,7 @@ const ERRORS: u32 = 1000;
 /// Number of reset streams whose late frames are ignored.
 const RECENT_RESETS: usize = 256;
 
-pub struct State {
+pub struct Http2State {
     pub output: Output,
     pub budget: Budget,
     pub encoder: Encoder,
@@ -48,7 +48,7 @@ pub struct State {
     woken: bool,
 }
 
-impl State {
+impl Http2State {
     pub fn new(stream_window: u32, connection_window: u32, deadlines: &Deadlines) -> Self {
         Self {
             output: Output::default(),

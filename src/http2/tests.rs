@@ -7,7 +7,9 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use proptest::prelude::*;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
-use super::frame::{ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEAD, HEADERS, Head, PADDED};
+use super::frame::{
+    ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, FrameHeader, GOAWAY, HEAD, HEADERS, PADDED,
+};
 use super::frame::{PING, PRIORITY, RST_STREAM, SETTINGS, WINDOW_UPDATE};
 use super::*;
 use crate::net::deadlines::Deadlines;
@@ -16,13 +18,13 @@ use crate::testing::frames::{block, frame, get};
 mod budget;
 
 const CONFIG: Config = Config {
-    limits: Limits { streams: 100, header_bytes: 10_000 },
+    limits: ReceiveLimits { streams: 100, header_bytes: 10_000 },
     stream_window: 100_000,
     connection_window: 150_000,
 };
 
 struct Server {
-    connection: Connection<DuplexStream>,
+    connection: Http2Connection<DuplexStream>,
     client: DuplexStream,
     requests: Vec<Request>,
 }
@@ -43,7 +45,7 @@ impl Server {
     /// The client has sent nothing yet. `room` is the buffer size between client and server.
     fn unstarted(room: usize) -> Self {
         let (client, server) = duplex(room);
-        let connection = Connection::new(server, &CONFIG, &Deadlines::new());
+        let connection = Http2Connection::new(server, &CONFIG, &Deadlines::new());
         Self { connection, client, requests: Vec::new() }
     }
 
@@ -100,7 +102,7 @@ impl Server {
         let mut frames = Vec::new();
         let mut rest = &bytes[..];
         while let Some((head, after)) = rest.split_first_chunk::<HEAD>() {
-            let Head { length, kind, flags, stream } = Head::parse(*head);
+            let FrameHeader { length, kind, flags, stream } = FrameHeader::parse(*head);
             frames.push(Frame { kind, flags, stream, payload: after[..length].to_vec() });
             rest = &after[length..];
         }

@@ -28,8 +28,8 @@ pub enum End {
 }
 
 /// Dropping it closes the connection.
-pub struct Connection {
-    pub quic: quic::Connection,
+pub struct Http3Connection {
+    pub quic: quic::QuicConnection,
     quota: Rc<Quota>,
     /// `None` if the client allows no unidirectional stream.
     control: Option<SendStream>,
@@ -42,9 +42,9 @@ pub struct Connection {
     rejected: Option<u64>,
 }
 
-impl Connection {
+impl Http3Connection {
     /// `header_bytes` is the maximum size of a header block.
-    pub fn new(quic: quic::Connection, header_bytes: usize, deadlines: &Deadlines) -> Self {
+    pub fn new(quic: quic::QuicConnection, header_bytes: usize, deadlines: &Deadlines) -> Self {
         let mut connection = Self {
             control: quic.open_uni(),
             quic,
@@ -152,7 +152,7 @@ impl Connection {
     }
 }
 
-impl Drop for Connection {
+impl Drop for Http3Connection {
     fn drop(&mut self) {
         // No kernel does this for a process that exits. After a panic, the client gets a stateless reset instead.
         if !std::thread::panicking() {

@@ -10,7 +10,7 @@ use super::error::{ErrorCode, Http3Error};
 use super::frame::{self, DATA, FrameReader, HEADERS, Piece};
 use super::qpack;
 use super::quota::Quota;
-use crate::http2::{BlockKind, Collector, HeadFault, RequestHead};
+use crate::http2::{BlockKind, FieldCollector, HeadFault, RequestHead};
 
 const MALFORMED: Http3Error = Http3Error::Stream(ErrorCode::MessageError);
 
@@ -119,7 +119,7 @@ impl MessageReader {
 
     fn decode(&mut self, block: &[u8]) -> Result<Part, Http3Error> {
         let kind = if self.expected == Expected::Head { BlockKind::Request } else { BlockKind::Trailers };
-        let mut fields = Collector::new(kind, self.quota.header_bytes);
+        let mut fields = FieldCollector::new(kind, self.quota.header_bytes);
         qpack::collect(block, self.quota.header_bytes, &mut fields)?;
         if kind == BlockKind::Trailers {
             self.expected = Expected::End;

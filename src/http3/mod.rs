@@ -15,7 +15,7 @@ mod response;
 #[cfg(test)]
 mod tests;
 
-pub use connection::{Connection, End};
+pub use connection::{End, Http3Connection};
 pub use error::{ErrorCode, Violation};
 pub use request::{IncomingRequest, RequestStream};
 pub use response::ResponseStream;

@@ -46,7 +46,7 @@ pub struct Change {
 }
 
 impl Change {
-    pub fn of_setting(change: &settings::Change, at: i64) -> Self {
+    pub fn of_setting(change: &settings::SettingChange, at: i64) -> Self {
         // Longer values, such as URLs and snippets, can contain credentials.
         const MAX_VALUE_LENGTH: usize = 12;
         let (old, new) = (display(&change.old), display(&change.new));
@@ -123,8 +123,12 @@ mod tests {
     #[test]
     fn long_values_of_settings_are_left_out() {
         let detail = |new: &str| {
-            let change =
-                settings::Change { key: "key", class: Class::Dynamic, old: "1m".into(), new: new.into() };
+            let change = settings::SettingChange {
+                key: "key",
+                class: Class::Dynamic,
+                old: "1m".into(),
+                new: new.into(),
+            };
             Change::of_setting(&change, 0).detail
         };
         assert_eq!([detail("5m"), detail("https://user:password@auth.example")], [r#""5m", was "1m""#, ""]);

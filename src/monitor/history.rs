@@ -9,7 +9,7 @@ use super::errors::RecentErrors;
 use super::hosts::ServedHost;
 use super::series::{PER_MINUTE, SAMPLES, STEP, Sample, Series, Totals};
 use crate::names::HostPattern;
-use crate::telemetry::host_events::Handshakes;
+use crate::telemetry::host_events::HandshakeCounts;
 use crate::telemetry::worker_stats::WorkerStats;
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub struct History {
     /// Only hosts that have had traffic.
     hosts: HashMap<HostPattern, HostHistory>,
     unrouted: Totals,
-    handshakes: Handshakes,
+    handshakes: HandshakeCounts,
 }
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ struct HostHistory {
     /// At the last sample.
     totals: Totals,
     /// Since the last sample.
-    handshakes: Handshakes,
+    handshakes: HandshakeCounts,
     /// Freed after 15 minutes without traffic.
     series: Option<Box<Series>>,
     is_configured: bool,
@@ -83,7 +83,7 @@ impl History {
         let before = std::mem::replace(&mut self.handshakes, handshakes_of(workers));
         let completed = self.handshakes.completed.wrapping_sub(before.completed);
         let failed = self.handshakes.failed.wrapping_sub(before.failed);
-        self.gateway.push(Sample::new(&requests, Handshakes { completed, failed }));
+        self.gateway.push(Sample::new(&requests, HandshakeCounts { completed, failed }));
         if self.connections.len() == SAMPLES {
             self.connections.pop_front();
         }
@@ -107,10 +107,10 @@ impl HostHistory {
 }
 
 /// Leaves out connections that close before a ClientHello, such as the health checks of load balancers.
-fn handshakes_of(workers: &[Arc<WorkerStats>]) -> Handshakes {
+fn handshakes_of(workers: &[Arc<WorkerStats>]) -> HandshakeCounts {
     let completed =
         workers.iter().map(|worker| worker.handshakes_full.get() + worker.handshakes_resumed.get());
     let failures = workers.iter().flat_map(|worker| worker.handshakes_failed.iter());
     let failed = failures.filter(|(reason, _)| *reason != "closed").map(|(_, count)| count);
-    Handshakes { completed: completed.sum::<u64>() as u32, failed: failed.sum::<u64>() as u32 }
+    HandshakeCounts { completed: completed.sum::<u64>() as u32, failed: failed.sum::<u64>() as u32 }
 }

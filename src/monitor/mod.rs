@@ -48,7 +48,7 @@ pub struct Monitor {
     /// Locked during a survey.
     observed: Mutex<Observed>,
     /// Locked only briefly, because the control loop uses it.
-    saved: Mutex<SavedState>,
+    saved: Mutex<SavedMonitor>,
     thread: OnceLock<Thread>,
 }
 
@@ -60,7 +60,7 @@ pub struct Observed {
 /// State for the next generation. Versions can differ: never change the meaning of a field.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct SavedState {
+pub struct SavedMonitor {
     changes: ChangeLog,
     onsets: Arc<Onsets>,
 }
@@ -138,11 +138,11 @@ impl Monitor {
         lock(&self.saved).changes.clone()
     }
 
-    pub fn save_state(&self) -> SavedState {
+    pub fn save_state(&self) -> SavedMonitor {
         lock(&self.saved).clone()
     }
 
-    pub fn restore_state(&self, saved: SavedState) {
+    pub fn restore_state(&self, saved: SavedMonitor) {
         *lock(&self.saved) = saved;
     }
 }

@@ -1,7 +1,7 @@
 //! Traffic of the last 15 minutes in 840 bytes.
 
 use crate::telemetry::histogram::DURATION_BOUNDS;
-use crate::telemetry::host_events::Handshakes;
+use crate::telemetry::host_events::HandshakeCounts;
 use crate::telemetry::route_stats::Counters;
 
 /// Seconds between samples.
@@ -113,7 +113,7 @@ pub struct Sample {
 }
 
 impl Sample {
-    pub fn new(requests: &Totals, handshakes: Handshakes) -> Self {
+    pub fn new(requests: &Totals, handshakes: HandshakeCounts) -> Self {
         Self {
             classes: requests.classes.map(Count::new),
             handshakes: Count::new(handshakes.completed),

@@ -40,7 +40,7 @@ pub enum UrlError {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Host {
+pub enum ResponderHost {
     /// Lower-case ASCII.
     Name(String),
     Address(IpAddr),
@@ -49,7 +49,7 @@ pub enum Host {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResponderUrl {
     pub https: bool,
-    pub host: Host,
+    pub host: ResponderHost,
     pub port: u16,
     /// Starts with a slash.
     pub path: String,
@@ -82,15 +82,15 @@ impl ResponderUrl {
     /// Without brackets, for DNS and TLS.
     pub fn host(&self) -> String {
         match &self.host {
-            Host::Name(name) => name.clone(),
-            Host::Address(address) => address.to_string(),
+            ResponderHost::Name(name) => name.clone(),
+            ResponderHost::Address(address) => address.to_string(),
         }
     }
 
     /// For URLs and the Host header: IPv6 in brackets, no default port.
     pub fn authority(&self) -> String {
         let host = match &self.host {
-            Host::Address(IpAddr::V6(address)) => format!("[{address}]"),
+            ResponderHost::Address(IpAddr::V6(address)) => format!("[{address}]"),
             _ => self.host(),
         };
         let usual = if self.https { 443 } else { 80 };
@@ -140,13 +140,13 @@ fn parse_port(text: &str) -> Result<u16, UrlError> {
     }
 }
 
-fn parse_host(text: &str) -> Result<Host, UrlError> {
+fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
     if let Some(inner) = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')) {
         let address: Ipv6Addr = inner.parse().map_err(|_| UrlError::Host)?;
-        return Ok(Host::Address(address.into()));
+        return Ok(ResponderHost::Address(address.into()));
     }
     if let Ok(address) = text.parse::<Ipv4Addr>() {
-        return Ok(Host::Address(address.into()));
+        return Ok(ResponderHost::Address(address.into()));
     }
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
     let is_label = |label: &str| {
@@ -160,7 +160,7 @@ fn parse_host(text: &str) -> Result<Host, UrlError> {
     if last.starts_with("0x") || last.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(UrlError::NumericHost);
     }
-    Ok(Host::Name(name))
+    Ok(ResponderHost::Name(name))
 }
 
 fn parse_path(text: &str) -> Result<String, UrlError> {

@@ -37,7 +37,7 @@ pub struct ChangeCounts {
 
 impl ChangeCounts {
     /// Counts the changes to settings.
-    pub fn add(&mut self, changes: &[Change]) {
+    pub fn add(&mut self, changes: &[SettingChange]) {
         for change in changes {
             match change.class {
                 Class::Dynamic => self.dynamic += 1,
@@ -84,7 +84,7 @@ impl Field {
 
 /// Difference between two [`Settings`].
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Change {
+pub struct SettingChange {
     pub key: &'static str,
     #[serde(flatten)]
     pub class: Class,

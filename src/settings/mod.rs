@@ -25,5 +25,5 @@ mod snippet;
 pub mod traces;
 pub mod value;
 
-pub use field::{Change, ChangeCounts, Class};
+pub use field::{ChangeCounts, Class, SettingChange};
 pub use schema::Settings;

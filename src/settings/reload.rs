@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::load::{ConfigMapSettings, Inputs, LoadError, Loaded, Notice};
-use super::{Change, Class, Settings};
+use super::{Class, SettingChange, Settings};
 
 #[derive(Debug)]
 pub enum Reload {
@@ -27,9 +27,9 @@ pub struct Applied {
     /// Settings of the running workers: the new dynamic ones, with the others unchanged.
     pub settings: Arc<Settings>,
     /// Differences to the last valid settings. Can be empty, for example if an error was corrected.
-    pub changes: Vec<Change>,
+    pub changes: Vec<SettingChange>,
     /// Settings that require a restart and differ from those of the running workers.
-    pub pending: Vec<Change>,
+    pub pending: Vec<SettingChange>,
     pub notices: Vec<Notice>,
 }
 

@@ -14,7 +14,7 @@ use super::choices::{
     AcmeChallenge, ForwardClientCert, HttpVersion, LoadBalance, LogFormat, LogLevel, NextUpstream,
     RestartMode, Sampler, Source, TlsVersion,
 };
-use super::field::{Change, Class, Field, Unit, kebab_case};
+use super::field::{Class, Field, SettingChange, Unit, kebab_case};
 use super::gateway_addresses::{GatewayAddresses, PortMapping};
 use super::log_line::LogLineFormat;
 use super::map_pattern::MapPattern;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use aws_lc_rs::digest;
 
 use super::SharedMap;
-use super::endpoint_health::{EndpointHealth, Failure, HealthCheck, Moment, SavedState};
+use super::endpoint_health::{EndpointHealth, Failure, HealthCheck, Moment, SavedHealth};
 use crate::names::object::{ObjectName, ServicePortRef};
 use crate::telemetry::worker_stats::Counter;
 
@@ -60,7 +60,7 @@ impl ClusterMap {
     }
 
     /// State of the unhealthy endpoints by identity, for the next generation.
-    pub fn save_state(&self) -> Vec<(u64, SavedState)> {
+    pub fn save_state(&self) -> Vec<(u64, SavedHealth)> {
         let now = Moment::now();
         let all = self.0.values().flat_map(|cluster| (0..).zip(&cluster.health).map(move |it| (cluster, it)));
         all.filter_map(|(cluster, (at, health)): (_, (usize, _))| {
@@ -71,7 +71,7 @@ impl ClusterMap {
     }
 
     /// Restores the state that the previous generation exported `age` ago.
-    pub fn restore_state(&self, known: &[(u64, SavedState)], age: Duration) {
+    pub fn restore_state(&self, known: &[(u64, SavedHealth)], age: Duration) {
         let (known, now): (HashMap<_, _>, _) = (known.iter().copied().collect(), Moment::now());
         for cluster in self.0.values().filter(|_| !known.is_empty()) {
             for (id, health) in cluster.ids().iter().zip(&cluster.health) {

@@ -60,7 +60,7 @@ impl FailureKind {
 
 /// An unhealthy state, exported for the next generation. Versions can differ: never change the meaning of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedState {
+pub struct SavedHealth {
     check_failed: bool,
     /// Consecutive failed connections.
     failures: u8,
@@ -190,16 +190,16 @@ impl EndpointHealth {
     }
 
     /// State for the next generation; `None` while healthy.
-    pub fn save_state(&self, now: Moment) -> Option<SavedState> {
+    pub fn save_state(&self, now: Moment) -> Option<SavedHealth> {
         let bits = self.state.load(Ordering::Relaxed);
         let State { check_failed, failures, retry_at } = State::unpack(bits);
         let (pause, since) = (retry_at.0.saturating_sub(now.0), self.since.load(Ordering::Relaxed));
-        (bits != State::HEALTHY).then_some(SavedState { check_failed, failures, pause, since })
+        (bits != State::HEALTHY).then_some(SavedHealth { check_failed, failures, pause, since })
     }
 
     /// Restores the state that the previous generation exported `age` ago. A failed health check is dropped unless
     /// `is_checked`, because no later check could clear it.
-    pub fn restore_state(&self, known: SavedState, age: Duration, is_checked: bool, now: Moment) {
+    pub fn restore_state(&self, known: SavedHealth, age: Duration, is_checked: bool, now: Moment) {
         let pause = Duration::from_millis(known.pause).min(MAX_PAUSE).saturating_sub(age);
         let state = State {
             check_failed: known.check_failed && is_checked,

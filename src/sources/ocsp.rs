@@ -97,7 +97,7 @@ pub async fn run(
     updates: mpsc::UnboundedReceiver<Update>,
     events: mpsc::Sender<Event>,
 ) {
-    task::Task::new(environment, cache, settings).run(updates, events).await;
+    task::OcspTask::new(environment, cache, settings).run(updates, events).await;
 }
 
 /// Jitter must only differ between processes. Without entropy, there is none.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::channel::{AsyncChannel, Channel, ChannelError, MAX_DESCRIPTORS};
 use super::handover_state::HandoverState;
 use super::lifecycle::Ended;
-use super::messages::{FromGeneration, Listener, Start, ToGeneration};
+use super::messages::{FromGeneration, SocketRequest, Start, ToGeneration};
 use super::progress::SharedProgress;
 use super::quic_sockets::Lease;
 use crate::settings::Settings;
@@ -22,7 +22,7 @@ pub struct Generation {
     /// Written by the generation, read by the supervisor.
     pub progress: SharedProgress,
     /// The sockets it requested.
-    pub listeners: Vec<Listener>,
+    pub listeners: Vec<SocketRequest>,
     /// The settings it runs with, once reported.
     pub settings: Option<Box<Settings>>,
     /// Why it is not ready yet.
@@ -100,7 +100,7 @@ impl Generation {
     /// Sends the sockets of each listener, in as many messages as needed.
     pub fn send_sockets<'a>(
         &self,
-        listeners: impl Iterator<Item = (&'a Listener, &'a [std::net::TcpListener])>,
+        listeners: impl Iterator<Item = (&'a SocketRequest, &'a [std::net::TcpListener])>,
     ) -> Result<(), ChannelError> {
         let mut listeners = listeners.peekable();
         while let Some((listener, sockets)) = listeners.next() {

@@ -10,7 +10,7 @@ use rustix::net::sockopt::socket_type;
 
 use super::channel::{AsyncChannel, Channel, ChannelError, Received};
 use super::handover_state::HandoverState;
-use super::messages::{FromGeneration, Listener, Start, ToGeneration};
+use super::messages::{FromGeneration, SocketRequest, Start, ToGeneration};
 use super::progress::{Progress, SharedProgress};
 use crate::net::quic::EndpointSocket;
 
@@ -52,7 +52,7 @@ impl Link {
     }
 
     /// Requests sockets for `listeners` and waits for them. Returns them in the same order.
-    pub fn listen(&self, listeners: Vec<Listener>) -> Result<Vec<Vec<TcpListener>>, LinkError> {
+    pub fn listen(&self, listeners: Vec<SocketRequest>) -> Result<Vec<Vec<TcpListener>>, LinkError> {
         let mut sockets: Vec<Vec<TcpListener>> = listeners.iter().map(|_| Vec::new()).collect();
         self.channel.send(&FromGeneration::Listen { listeners: listeners.clone() }, &[])?;
         loop {

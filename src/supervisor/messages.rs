@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
 pub use crate::net::drain::Closing;
-use crate::net::quic::Secret;
+use crate::net::quic::GroupSecret;
 use crate::settings::{ChangeCounts, Settings};
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "says", rename_all = "kebab-case")]
 pub enum FromGeneration {
     /// Requests sockets. The reply is one or more [`ToGeneration::Sockets`], or [`ToGeneration::Refused`].
-    Listen { listeners: Vec<Listener> },
+    Listen { listeners: Vec<SocketRequest> },
     /// Requests UDP sockets for HTTP/3, if [`Start::has_quic`]. The reply is one or more
     /// [`ToGeneration::QuicSockets`], or [`ToGeneration::Refused`].
     ListenQuic { address: SocketAddr, sockets: u16 },
@@ -58,9 +58,9 @@ pub enum ToGeneration {
     /// the certificates of the previous one, if any.
     Start(Start),
     /// Sockets of one listener, as file descriptors. `more`: further messages with sockets follow.
-    Sockets { listener: Listener, more: bool },
+    Sockets { listener: SocketRequest, more: bool },
     /// UDP sockets, as file descriptors. `first` is the number in its group of the first one in this message.
-    QuicSockets { first: u16, secret: Secret },
+    QuicSockets { first: u16, secret: GroupSecret },
     /// The requested sockets are not available. Replies to [`FromGeneration::Listen`], or to
     /// [`FromGeneration::Ready`] if another process has listened on a port since; older generations ignore the
     /// latter.
@@ -99,7 +99,7 @@ pub struct Start {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Listener {
+pub struct SocketRequest {
     /// The setting with the port.
     pub port: Port,
     /// As in the settings; with port 0 the system chooses one.

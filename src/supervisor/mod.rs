@@ -38,12 +38,12 @@ use self::handover_state::HandoverState;
 use self::image::{Image, NextImage};
 use self::lifecycle::{Action, Exit, Lifecycle, Role};
 use self::messages::{
-    Closing, Crash, FromGeneration, GenerationState, GenerationStatus, Listener, Start, Status, TicketKeys,
-    ToGeneration,
+    Closing, Crash, FromGeneration, GenerationState, GenerationStatus, SocketRequest, Start, Status,
+    TicketKeys, ToGeneration,
 };
 use self::progress::{Progress, SharedProgress};
 use self::quic_sockets::QuicSockets;
-use self::retry::Retry;
+use self::retry::RestartRetry;
 use self::sockets::Sockets;
 use self::systemd::SystemdNotifier;
 use crate::clock;
@@ -86,7 +86,7 @@ pub fn run(arguments: Vec<OsString>, logging: Rc<Logging>) -> anyhow::Result<Exi
             last_crash: None,
             replace_at: None,
             successor: None,
-            retry: Retry::default(),
+            retry: RestartRetry::default(),
             systemd: SystemdNotifier::default(),
             sender,
         };
@@ -118,7 +118,7 @@ struct Supervisor {
     /// The generation that is ready and waits for the traffic state, and until when.
     successor: Option<(u64, Instant)>,
     /// For changed settings that require a new generation.
-    retry: Retry,
+    retry: RestartRetry,
     systemd: SystemdNotifier,
     sender: mpsc::UnboundedSender<(u64, GenerationEvent)>,
 }
@@ -129,7 +129,7 @@ struct LastGood {
     settings: Box<Settings>,
     /// Whether a generation has reported its settings; otherwise they are the defaults.
     is_reported: bool,
-    listeners: Vec<Listener>,
+    listeners: Vec<SocketRequest>,
     tickets: Option<TicketKeys>,
     certificates: Option<HandoverState>,
     traffic_state: Option<HandoverState>,
@@ -301,7 +301,7 @@ impl Supervisor {
         if !serves {
             return Vec::new();
         }
-        self.retry = Retry::default();
+        self.retry = RestartRetry::default();
         if self.last_good.settings.restart != RestartMode::Automatic {
             return Vec::new();
         }
@@ -312,7 +312,7 @@ impl Supervisor {
                 NextImage::Waiting(_) | NextImage::Trying(..) => self.lifecycle.restart(),
             };
         }
-        self.retry = Retry::wanted();
+        self.retry = RestartRetry::wanted();
         tracing::info!(
             settings = keys.join(", "),
             "changed settings require a restart: starting a new generation"
@@ -320,7 +320,7 @@ impl Supervisor {
         self.lifecycle.restart()
     }
 
-    fn provide_sockets(&mut self, number: u64, listeners: Vec<Listener>) {
+    fn provide_sockets(&mut self, number: u64, listeners: Vec<SocketRequest>) {
         let opened = if self.lifecycle.is_stopping() { return } else { self.sockets.open(&listeners) };
         let Some(generation) = self.generations.get_mut(&number) else { return };
         let refusal = match opened {
@@ -461,7 +461,7 @@ impl Supervisor {
         if let Some(generation) = self.generations.get(&number) {
             generation.send_with(&ToGeneration::Serve, self.last_good.traffic_state.as_ref());
         }
-        self.retry = Retry::default();
+        self.retry = RestartRetry::default();
         self.remember_state(number);
         // Makes `send_status` send the status to this generation as well.
         self.status = Status::default();

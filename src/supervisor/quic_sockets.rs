@@ -7,7 +7,7 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::ops::Range;
 
-use crate::net::quic::{Secret, steering};
+use crate::net::quic::{GroupSecret, steering};
 
 #[derive(Debug, Default)]
 pub struct QuicSockets {
@@ -22,14 +22,14 @@ struct Group {
     leases: BTreeMap<u64, Range<u16>>,
     /// The first socket of the generation that served last, even if it has crashed. `None` if that has none here.
     accepting: Option<u16>,
-    secret: Secret,
+    secret: GroupSecret,
 }
 
 pub struct Lease<'a> {
     /// Number of the first socket.
     pub first: u16,
     pub sockets: &'a [UdpSocket],
-    pub secret: &'a Secret,
+    pub secret: &'a GroupSecret,
 }
 
 impl QuicSockets {
@@ -88,7 +88,7 @@ impl Group {
             sockets: vec![first],
             leases: BTreeMap::new(),
             accepting: None,
-            secret: Secret::generate()?,
+            secret: GroupSecret::generate()?,
         })
     }
 

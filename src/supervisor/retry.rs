@@ -11,13 +11,13 @@ const FIRST: Duration = Duration::from_secs(10);
 const MAX_DELAY: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
-pub struct Retry {
+pub struct RestartRetry {
     wanted: bool,
     failures: u32,
     at: Option<Instant>,
 }
 
-impl Retry {
+impl RestartRetry {
     /// Schedules retries until the restart succeeds.
     pub fn wanted() -> Self {
         Self { wanted: true, ..Self::default() }
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn retries_back_off() {
-        let mut retry = Retry::wanted();
+        let mut retry = RestartRetry::wanted();
         let now = Instant::now();
         assert_eq!(retry.at(), None);
         let mut pauses = Vec::new();
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn other_restarts_are_not_retried() {
-        let mut retry = Retry::default();
+        let mut retry = RestartRetry::default();
         retry.failed(Instant::now());
         assert_eq!(retry.at(), None);
     }

@@ -13,7 +13,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use rustix::net::sockopt::{socket_acceptconn, socket_reuseport};
 
-use super::messages::{Listener, Port};
+use super::messages::{Port, SocketRequest};
 use crate::net::listen::{bind, claim, reserve, start};
 use crate::net::socket_activation::ActivatedSocket;
 
@@ -59,7 +59,7 @@ impl Sockets {
 
     /// Binds the sockets of `wanted` that are not open yet. After an error, those already bound stay open until
     /// [`Sockets::keep`].
-    pub fn open(&mut self, wanted: &[Listener]) -> Result<(), OpenError> {
+    pub fn open(&mut self, wanted: &[SocketRequest]) -> Result<(), OpenError> {
         for listener in wanted {
             self.open_one(listener).map_err(|source| OpenError::new(listener, source))?;
         }
@@ -68,19 +68,19 @@ impl Sockets {
 
     /// Listens on the first socket of each listener, which reserves the port. The generation that serves listens on the
     /// others, because it must accept from exactly the sockets that it was given.
-    pub fn listen<'a>(&self, wanted: impl IntoIterator<Item = &'a Listener>) -> Result<(), OpenError> {
+    pub fn listen<'a>(&self, wanted: impl IntoIterator<Item = &'a SocketRequest>) -> Result<(), OpenError> {
         wanted.into_iter().try_for_each(|listener| {
             self.listen_one(listener).map_err(|source| OpenError::new(listener, source))
         })
     }
 
     /// The sockets of `listener`: at least one, but possibly more or fewer than requested.
-    pub fn of(&self, listener: &Listener) -> &[TcpListener] {
+    pub fn of(&self, listener: &SocketRequest) -> &[TcpListener] {
         self.groups.iter().find(|group| group.is(listener)).map_or(&[], |group| &group.sockets)
     }
 
     /// Closes the sockets that no listener in `wanted` uses.
-    pub fn keep(&mut self, wanted: &[Listener]) {
+    pub fn keep(&mut self, wanted: &[SocketRequest]) {
         self.groups.retain_mut(|group| {
             let wanted = wanted.iter().filter(|listener| group.is(listener)).map(|listener| listener.sockets);
             let Some(most) = wanted.max() else { return false };
@@ -98,7 +98,7 @@ impl Sockets {
         self.activated.clear();
     }
 
-    fn open_one(&mut self, wanted: &Listener) -> std::io::Result<()> {
+    fn open_one(&mut self, wanted: &SocketRequest) -> std::io::Result<()> {
         if let Some(group) = self.groups.iter_mut().find(|group| group.is(wanted)) {
             return group.grow(wanted.sockets);
         }
@@ -116,7 +116,7 @@ impl Sockets {
         Ok(())
     }
 
-    fn listen_one(&self, wanted: &Listener) -> std::io::Result<()> {
+    fn listen_one(&self, wanted: &SocketRequest) -> std::io::Result<()> {
         let Some(first) = self.of(wanted).first() else { return Ok(()) };
         if socket_acceptconn(first)? {
             return Ok(());
@@ -137,13 +137,13 @@ impl Sockets {
 }
 
 impl OpenError {
-    fn new(listener: &Listener, source: std::io::Error) -> Self {
+    fn new(listener: &SocketRequest, source: std::io::Error) -> Self {
         Self { port: listener.port, address: listener.address, source }
     }
 }
 
 impl Group {
-    fn is(&self, listener: &Listener) -> bool {
+    fn is(&self, listener: &SocketRequest) -> bool {
         // Several listeners may request port 0; they are distinguished by their setting.
         self.address == listener.address && (self.address.port() != 0 || self.port == listener.port)
     }
@@ -160,7 +160,7 @@ impl Group {
 }
 
 /// Matches by the name of the socket unit if it is a port setting, otherwise by address.
-fn is_for(activated: &ActivatedSocket, wanted: &Listener) -> bool {
+fn is_for(activated: &ActivatedSocket, wanted: &SocketRequest) -> bool {
     let ports = [
         Port::HttpPort,
         Port::HttpsPort,
@@ -185,13 +185,13 @@ mod tests {
     use super::*;
     use crate::net::listen::start;
 
-    fn listener(port: Port, address: SocketAddr, sockets: usize) -> Listener {
-        Listener { port, address, sockets }
+    fn listener(port: Port, address: SocketAddr, sockets: usize) -> SocketRequest {
+        SocketRequest { port, address, sockets }
     }
 
     const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-    fn local(sockets: &Sockets, listener: &Listener) -> SocketAddr {
+    fn local(sockets: &Sockets, listener: &SocketRequest) -> SocketAddr {
         sockets.of(listener)[0].local_addr().unwrap()
     }
 

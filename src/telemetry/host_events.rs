@@ -55,7 +55,7 @@ impl HostError {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Handshakes {
+pub struct HandshakeCounts {
     pub completed: u32,
     pub failed: u32,
 }
@@ -64,10 +64,10 @@ pub struct Handshakes {
 #[derive(Debug, Default)]
 pub struct HostEvents {
     pub errors: HashMap<(HostPattern, HostError), u64>,
-    pub handshakes: HashMap<HostPattern, Handshakes>,
+    pub handshakes: HashMap<HostPattern, HandshakeCounts>,
 }
 
-impl Handshakes {
+impl HandshakeCounts {
     pub fn add(&mut self, other: Self) {
         self.completed = self.completed.wrapping_add(other.completed);
         self.failed = self.failed.wrapping_add(other.failed);
@@ -89,7 +89,7 @@ impl HostEvents {
         if !is_completed {
             self.add_errors(host.clone(), HostError::new(HostError::HANDSHAKE, None), 1);
         }
-        let handshake = Handshakes { completed: is_completed.into(), failed: (!is_completed).into() };
+        let handshake = HandshakeCounts { completed: is_completed.into(), failed: (!is_completed).into() };
         self.handshakes.entry(host).or_default().add(handshake);
     }
 }

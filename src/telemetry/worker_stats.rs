@@ -89,7 +89,7 @@ pub struct WorkerStats {
     pub upstream_idle: Gauge,
     pub policies: PolicyStats,
     pub host_events: SharedHostEvents,
-    pub tunnels: Tunnels,
+    pub tunnels: TunnelStats,
     /// TLS passthrough connections.
     pub passed_through: Relayed,
     pub tcp_services: Relayed,
@@ -125,7 +125,7 @@ pub struct Relayed {
 
 /// Tunnels of the HBONE port.
 #[derive(Debug, Default)]
-pub struct Tunnels {
+pub struct TunnelStats {
     pub open: Gauge,
     pub opened: Counter,
     /// Denied by an authorization policy (401).

@@ -89,14 +89,14 @@ pub fn chunked_body(bytes: &[u8]) {
 
 /// Frames of a client after the preface. The server responds to each request with its headers and body.
 pub fn http2_frames(bytes: &[u8]) {
-    let limits = http2::Limits { streams: 10, header_bytes: 4096 };
+    let limits = http2::ReceiveLimits { streams: 10, header_bytes: 4096 };
     let config = http2::Config { limits, stream_window: 4096, connection_window: 100_000 };
     let (mut client, server) = tokio::io::duplex(1 << 20);
     let cx = &mut Context::from_waker(Waker::noop());
     let settings = frame(SETTINGS, 0, 0, b"");
     let input = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &settings[..], bytes].concat();
     assert!(Pin::new(&mut client).poll_write(cx, &input).is_ready());
-    let mut connection = http2::Connection::new(server, &config, &Deadlines::new());
+    let mut connection = http2::Http2Connection::new(server, &config, &Deadlines::new());
     let mut requests = Vec::new();
     // Each poll reads up to 64 KiB.
     for _ in 0..4 {

@@ -29,7 +29,7 @@ mod backend;
 pub(crate) mod tests;
 
 /// A connection to a backend under TLS.
-pub type ClientStream = tokio_rustls::client::TlsStream<TcpStream>;
+pub type BackendTlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 
 pub use backend::{BackendTlsOptions, BackendTrust, ExpectedName};
 
@@ -158,7 +158,7 @@ impl ClientTls {
         name: &str,
         address: IpAddr,
         alpn: Alpn,
-    ) -> Result<ClientStream, ClientTlsError> {
+    ) -> Result<BackendTlsStream, ClientTlsError> {
         let server = match ServerName::try_from(name) {
             Ok(server) => server.to_owned(),
             // Without a valid name, only unverified connections are possible.

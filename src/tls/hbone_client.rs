@@ -14,7 +14,7 @@ use rustls::{CertificateError, ClientConfig, Error};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::client::{ClientStream, ClientTlsError, explain};
+use super::client::{BackendTlsStream, ClientTlsError, explain};
 use super::keys::KeyPair;
 use super::mesh::MeshTrust;
 use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
@@ -73,7 +73,7 @@ impl HboneClient {
 
 impl Via {
     /// Performs the handshake. Cancel-safe.
-    pub async fn connect(&self, tcp: TcpStream, address: IpAddr) -> Result<ClientStream, ClientTlsError> {
+    pub async fn connect(&self, tcp: TcpStream, address: IpAddr) -> Result<BackendTlsStream, ClientTlsError> {
         let name = ServerName::IpAddress(address.into());
         let connector = TlsConnector::from(self.client.config(&self.peer));
         let stream = connector.connect(name, tcp).await.map_err(explain)?;

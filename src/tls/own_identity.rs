@@ -37,7 +37,7 @@ struct Material {
 
 /// The identity in serialized form for the next generation. Existing fields never change their meaning.
 #[derive(Serialize, Deserialize)]
-pub struct SavedState {
+pub struct SavedIdentity {
     /// DER in base64.
     chain: Vec<String>,
     key: SecretText,
@@ -80,10 +80,10 @@ impl OwnIdentity {
         Ok(())
     }
 
-    pub fn save_state(&self) -> Option<SavedState> {
+    pub fn save_state(&self) -> Option<SavedIdentity> {
         let material = self.current.load_full()?;
         let bundle = material.trust.bundle();
-        Some(SavedState {
+        Some(SavedIdentity {
             chain: material.certified.cert.iter().map(|certificate| BASE64.encode(certificate)).collect(),
             key: BASE64.encode(&*material.key).into(),
             roots: bundle.roots.clone(),
@@ -93,7 +93,7 @@ impl OwnIdentity {
     }
 
     /// Uses the identity of the previous generation if its SPIFFE ID is `id`.
-    pub fn restore_state(&self, known: &SavedState, id: &SpiffeId, now: i64) {
+    pub fn restore_state(&self, known: &SavedIdentity, id: &SpiffeId, now: i64) {
         let material = Material::restore_state(known, now);
         let material = material.filter(|material| material.id().is_some_and(|known| known == *id));
         self.current.store(material.map(Arc::new));
@@ -124,7 +124,7 @@ impl Material {
     }
 
     /// `None` if any part is invalid.
-    fn restore_state(known: &SavedState, now: i64) -> Option<Self> {
+    fn restore_state(known: &SavedIdentity, now: i64) -> Option<Self> {
         let chain = known
             .chain
             .iter()

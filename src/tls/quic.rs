@@ -21,7 +21,7 @@ use super::accept::{Certificate, HandshakeError, HandshakeParameters, Hello, Ser
 use super::client_auth::{ClientCertificate, Verification, continue_verification};
 use super::policy::TlsPolicy;
 use crate::names::HostName;
-use crate::net::quic::Connection;
+use crate::net::quic::QuicConnection;
 
 /// Maximum size of a ClientHello: one TLS record.
 const MAX_HELLO: usize = 16 * 1024;
@@ -45,7 +45,7 @@ pub struct Established {
 }
 
 /// Completes the handshake of a connection whose endpoint uses [`QuicTls`].
-pub async fn accept(connection: &mut Connection) -> Result<Box<Established>, HandshakeError> {
+pub async fn accept(connection: &mut QuicConnection) -> Result<Box<Established>, HandshakeError> {
     let established = connection.handshake().await?.and_then(|data| data.downcast().ok());
     established.ok_or(HandshakeError::NotTls)
 }

@@ -15,7 +15,7 @@ use super::path::{ListError, PathVerifier, RevocationLists};
 use super::peer_verifier::PeerVerifier;
 
 /// Server side of a connection after the handshake.
-pub type Accepted = server::TlsStream<TcpStream>;
+pub type ServiceStream = server::TlsStream<TcpStream>;
 /// Client side of a connection after the handshake.
 pub type Connected = client::TlsStream<TcpStream>;
 
@@ -104,13 +104,13 @@ impl ServiceTls {
     ///
     /// # Errors
     /// The client closed the connection, or the handshake failed.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<ServiceStream> {
         TlsAcceptor::from(self.0.clone()).accept(stream).await
     }
 }
 
 /// The verified certificate chain of the client, leaf first.
-pub fn peer_chain(stream: &Accepted) -> Option<Arc<[CertificateDer<'static>]>> {
+pub fn peer_chain(stream: &ServiceStream) -> Option<Arc<[CertificateDer<'static>]>> {
     let chain = stream.get_ref().1.peer_certificates()?;
     Some(chain.iter().map(|link| link.clone().into_owned()).collect())
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::tls::client::{Alpn, ClientStream, ClientTls};
+use portcullis::tls::client::{Alpn, BackendTlsStream, ClientTls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -77,7 +77,7 @@ async fn rotate(site: &Site, serials: std::ops::RangeInclusive<u64>, issue: impl
     }
 }
 
-async fn connect(address: std::net::SocketAddr) -> ClientStream {
+async fn connect(address: std::net::SocketAddr) -> BackendTlsStream {
     // A new configuration prevents session resumption.
     let tcp = TcpStream::connect(address).await.expect("a connection");
     let tls = ClientTls::unverified();
@@ -85,7 +85,7 @@ async fn connect(address: std::net::SocketAddr) -> ClientStream {
     timeout(TEST_TIMEOUT, handshake).await.expect("a handshake in time").expect("a handshake")
 }
 
-fn serial_of(stream: &ClientStream) -> u64 {
+fn serial_of(stream: &BackendTlsStream) -> u64 {
     let leaf = &stream.get_ref().1.peer_certificates().expect("a certificate")[0];
     let (_, certificate) = X509Certificate::from_der(leaf).unwrap();
     certificate.raw_serial().iter().fold(0, |number, byte| (number << 8) | u64::from(*byte))
@@ -130,7 +130,7 @@ async fn keep_talking(address: std::net::SocketAddr, tally: Arc<Tally>) {
     }
 }
 
-async fn ask(stream: &mut ClientStream) {
+async fn ask(stream: &mut BackendTlsStream) {
     stream.write_all(b"GET / HTTP/1.1\r\nHost: a.test\r\n\r\n").await.expect("an open connection");
     let head = read_head(stream).await;
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
@@ -139,7 +139,7 @@ async fn ask(stream: &mut ClientStream) {
     assert_eq!(&body, b"ok");
 }
 
-async fn read_head(stream: &mut ClientStream) -> String {
+async fn read_head(stream: &mut BackendTlsStream) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         let byte = timeout(TEST_TIMEOUT, stream.read_u8()).await.expect("an answer in time");

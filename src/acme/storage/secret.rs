@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use super::{Document, State, Written};
+use super::{AcmeState, Document, Written};
 use crate::api_server::{Api, ApiError, ApiObject, Collection, List, Watch, WatchEvent};
 use crate::names::object::ObjectName;
 
@@ -26,7 +26,7 @@ pub struct StateSecret {
 }
 
 /// Hosts without a certificate count too: their errors must not take the room that renewals need.
-pub fn has_room(state: &State) -> bool {
+pub fn has_room(state: &AcmeState) -> bool {
     let certificates = state.hosts.values().map(|host| host.certificate.as_ref());
     certificates.map(|it| it.map_or(FAILURE_BYTES, |it| it.pem.len())).sum::<usize>() < MAX_CERTIFICATE_BYTES
 }
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn two_hundred_certificates_fit_below_the_limit_of_kubernetes() {
-        let mut state = State::default();
+        let mut state = AcmeState::default();
         while has_room(&state) {
             let pem = crate::pem::encode("CERTIFICATE", &[0; 2900]).into();
             let directory = crate::settings::Settings::default().acme_directory;
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn failing_hosts_cannot_fill_the_secret() {
-        let mut state = State::default();
+        let mut state = AcmeState::default();
         while has_room(&state) {
             let host = state.hosts.entry(format!("{:0253}", state.hosts.len())).or_default();
             host.finish("a", Err("e".repeat(600)), i64::MAX);

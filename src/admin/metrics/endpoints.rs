@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use super::exposition::Exposition;
-use super::families::{Family, Kind};
+use super::families::{Family, MetricType};
 use crate::snapshot::Snapshot;
 
 static UNHEALTHY: Family = Family {
     name: "portcullis_endpoint_unhealthy",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     labels: &["namespace", "service", "endpoint", "reason"],
     help: "1 for each unhealthy endpoint, which is skipped while a healthy one exists. Reasons: connect (the connection fails) and health_check.",
 };
 
 static FAILURES: Family = Family {
     name: "portcullis_endpoint_failures_total",
-    kind: Kind::Counter,
+    kind: MetricType::Counter,
     labels: &["namespace", "service"],
     help: "How often an endpoint of a Service became unhealthy.",
 };

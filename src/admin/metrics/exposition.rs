@@ -6,7 +6,7 @@
 
 use std::fmt::{Display, Write};
 
-use super::families::{Family, Kind};
+use super::families::{Family, MetricType};
 
 /// Data of a histogram, in the unit of its family.
 #[derive(Clone, Debug, Default)]
@@ -114,9 +114,9 @@ impl Samples<'_> {
         if !std::mem::replace(&mut self.announced, true) {
             let Family { name, help, kind, .. } = self.family;
             let kind = match kind {
-                Kind::Counter => "counter",
-                Kind::Gauge => "gauge",
-                Kind::Histogram => "histogram",
+                MetricType::Counter => "counter",
+                MetricType::Gauge => "gauge",
+                MetricType::Histogram => "histogram",
             };
             let _ = writeln!(self.out.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
         }
@@ -145,9 +145,13 @@ fn write_label(text: &mut String, name: &str, value: &str) {
 mod tests {
     use super::*;
 
-    static PLAIN: Family = Family { name: "portcullis_x", kind: Kind::Gauge, labels: &[], help: "X." };
-    static LABELLED: Family =
-        Family { name: "nginx_ingress_controller_y", kind: Kind::Histogram, labels: &["path"], help: "Y." };
+    static PLAIN: Family = Family { name: "portcullis_x", kind: MetricType::Gauge, labels: &[], help: "X." };
+    static LABELLED: Family = Family {
+        name: "nginx_ingress_controller_y",
+        kind: MetricType::Histogram,
+        labels: &["path"],
+        help: "Y.",
+    };
 
     #[test]
     fn families_without_samples_are_omitted() {

@@ -5,14 +5,14 @@
 #[derive(Debug)]
 pub struct Family {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: MetricType,
     pub labels: &'static [&'static str],
     /// One line, without characters that the text format would have to escape.
     pub help: &'static str,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricType {
     Counter,
     Gauge,
     Histogram,
@@ -28,7 +28,7 @@ impl Family {
 macro_rules! families {
     ($($constant:ident: $kind:ident $name:literal $labels:tt $help:literal;)+) => {
         $(pub static $constant: Family =
-            Family { name: $name, kind: Kind::$kind, labels: &$labels, help: $help };)+
+            Family { name: $name, kind: MetricType::$kind, labels: &$labels, help: $help };)+
 
          /// All families in output order.
         #[cfg(test)]

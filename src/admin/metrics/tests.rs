@@ -10,7 +10,7 @@ use http::{Method, StatusCode};
 use proptest::prelude::*;
 
 use super::exposition::Exposition;
-use super::families::{FAMILIES, Kind};
+use super::families::{FAMILIES, MetricType};
 use crate::admin::AdminState;
 use crate::admin::fixtures::{Gateway, observe};
 use crate::names::object::ObjectName;
@@ -301,7 +301,7 @@ fn family_names_follow_prometheus_conventions() {
         assert!(["nginx_ingress_controller_", "portcullis_", "process_"].iter().any(|p| name.starts_with(p)));
         assert!(!family.help.contains(['\\', '\n']) && family.help.ends_with('.'), "{name}");
         // ingress-nginx does not follow the convention, and its names are kept.
-        let is_counter = family.kind == Kind::Counter && !name.starts_with("nginx_ingress_controller_");
+        let is_counter = family.kind == MetricType::Counter && !name.starts_with("nginx_ingress_controller_");
         assert_eq!(
             name.ends_with("_total"),
             is_counter

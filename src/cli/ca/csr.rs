@@ -11,7 +11,7 @@ use prost_types::{Struct, Value};
 use rustls_pki_types::CertificateDer;
 
 use super::issue::{IssuedBundle, write_bundle};
-use super::output::{CertificateView, Output};
+use super::output::{CertificateView, Printer};
 use super::{Context, duration, now, read, read_roots};
 use crate::ca::authn::impersonation;
 use crate::ca::certificate::Certificate;
@@ -55,7 +55,7 @@ pub struct CsrArgs {
     out: Option<PathBuf>,
 }
 
-pub async fn csr(context: &Context, args: CsrArgs, output: Output) -> anyhow::Result<ExitCode> {
+pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let roots = match &args.roots {
         Some(path) => read_roots(path)?,
         None => context.authority().await?.roots().clone(),

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use clap::Args;
 use serde::Serialize;
 
-use super::output::{CertificateView, Output};
+use super::output::{CertificateView, Printer};
 use super::{Context, duration, now};
 use crate::ca::authority::TtlPolicy;
 use crate::ca::certificate::Certificate;
@@ -48,7 +48,7 @@ pub struct IssuedBundle {
     pub root_cert: String,
 }
 
-pub async fn issue(context: &Context, args: IssueArgs, output: Output) -> anyhow::Result<ExitCode> {
+pub async fn issue(context: &Context, args: IssueArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let authority = context.authority().await?;
     let id = SpiffeId::parse(&args.spiffe).with_context(|| args.spiffe.clone())?;
     if id.trust_domain() != context.trust_domain {
@@ -74,7 +74,7 @@ pub async fn issue(context: &Context, args: IssueArgs, output: Output) -> anyhow
 }
 
 /// Writes the files to `folder` if there is one, and prints the rest.
-pub fn write_bundle(mut bundle: IssuedBundle, folder: Option<&Path>, output: Output) -> anyhow::Result<()> {
+pub fn write_bundle(mut bundle: IssuedBundle, folder: Option<&Path>, output: Printer) -> anyhow::Result<()> {
     let Some(folder) = folder else {
         return output.print(&bundle, |bundle| {
             format!("{}{}{}", bundle.cert_chain, bundle.key.as_deref().unwrap_or_default(), bundle.root_cert)

@@ -10,11 +10,11 @@ use crate::ca::certificate::Certificate;
 use crate::telemetry::causes::with_causes;
 
 #[derive(Clone, Copy)]
-pub struct Output {
+pub struct Printer {
     pub json: bool,
 }
 
-impl Output {
+impl Printer {
     pub fn print<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> String) -> anyhow::Result<()> {
         if self.json {
             println!("{}", serde_json::to_string_pretty(value)?)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 
-use super::output::{CertificateView, Output, rfc3339};
+use super::output::{CertificateView, Printer, rfc3339};
 use super::{Context, duration, now};
 use crate::ca::authority::Authority;
 use crate::ca::distribution;
@@ -75,7 +75,7 @@ struct RolloverView {
     waiting_for: Vec<String>,
 }
 
-pub async fn init(context: &Context, output: Output) -> anyhow::Result<ExitCode> {
+pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode> {
     let plugged = context.plugged().await?.is_some();
     anyhow::ensure!(
         !plugged,
@@ -86,7 +86,7 @@ pub async fn init(context: &Context, output: Output) -> anyhow::Result<ExitCode>
     print(context, output, &root.authority, Some(&root), Vec::new())
 }
 
-pub async fn show(context: &Context, args: ShowArgs, output: Output) -> anyhow::Result<ExitCode> {
+pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow::Result<ExitCode> {
     if let Some(authority) = context.plugged().await? {
         return print(context, output, &authority, None, Vec::new());
     }
@@ -95,7 +95,7 @@ pub async fn show(context: &Context, args: ShowArgs, output: Output) -> anyhow::
     print(context, output, &root.authority, Some(&root), waiting)
 }
 
-pub async fn rotate(context: &Context, args: RotateArgs, output: Output) -> anyhow::Result<ExitCode> {
+pub async fn rotate(context: &Context, args: RotateArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let mut root = context.self_signed().await?;
     if !args.if_due || roots::is_due(root.authority.signer(), context.root.grace_percent, now()) {
         root = roots::rotate(&context.store, &context.root, now()).await?;
@@ -104,7 +104,7 @@ pub async fn rotate(context: &Context, args: RotateArgs, output: Output) -> anyh
     print(context, output, &root.authority, Some(&root), Vec::new())
 }
 
-pub async fn rotate_key(context: &Context, args: RotateKeyArgs, output: Output) -> anyhow::Result<ExitCode> {
+pub async fn rotate_key(context: &Context, args: RotateKeyArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let settle = args.settle.resolve(&context.self_signed().await?);
     let advanced =
         rollover::advance(&context.store, &context.root, &context.maps, settle, args.force, now()).await;
@@ -130,7 +130,7 @@ async fn readiness(context: &Context, settle: Duration) -> anyhow::Result<Vec<St
 
 fn print(
     context: &Context,
-    output: Output,
+    output: Printer,
     authority: &Authority,
     root: Option<&SelfSignedRoot>,
     waiting_for: Vec<String>,

@@ -35,7 +35,7 @@ use crate::telemetry::logging::Logging;
 const DEFAULT_GRPC_ADDRESS: &str = "127.0.0.1:8060";
 
 #[derive(Args)]
-pub struct ServeArgs {
+pub struct CaServeArgs {
     /// Address and port of the CSR service. Default: --grpc-port, otherwise 127.0.0.1:8060.
     #[arg(long, value_name = "ADDRESS")]
     grpc_address: Option<String>,
@@ -109,7 +109,7 @@ pub struct ServeArgs {
     pub unsupported: UnsupportedFlags,
 }
 
-pub async fn serve(context: Context, args: ServeArgs) -> anyhow::Result<ExitCode> {
+pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCode> {
     let log_level = args.citadel.log_output_level.unwrap_or(args.log_level);
     let log_format = if args.citadel.log_as_json { LogFormat::Json } else { args.log_format };
     let _logging = Logging::start(&Settings { log_level, log_format, ..Settings::default() })?;
@@ -169,7 +169,7 @@ fn listen(
     TcpListener::bind(addresses.as_slice()).map(Some).with_context(|| format!("cannot listen on port {port}"))
 }
 
-fn host_identities(context: &Context, args: &ServeArgs) -> Vec<String> {
+fn host_identities(context: &Context, args: &CaServeArgs) -> Vec<String> {
     let namespace = &context.root.storage_namespace;
     let mut names = args.grpc_host_identities.clone();
     if names.is_empty() {
@@ -183,7 +183,7 @@ fn host_identities(context: &Context, args: &ServeArgs) -> Vec<String> {
     names
 }
 
-fn setup(context: &Context, args: &ServeArgs) -> anyhow::Result<InstanceOptions> {
+fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOptions> {
     anyhow::ensure!(
         args.jwt_issuer.len() == args.jwks.len(),
         "each --jwt-issuer needs its own --jwks, in the same order"
@@ -232,7 +232,7 @@ fn setup(context: &Context, args: &ServeArgs) -> anyhow::Result<InstanceOptions>
     })
 }
 
-fn options(context: &Context, args: &ServeArgs) -> anyhow::Result<ControllerOptions> {
+fn options(context: &Context, args: &CaServeArgs) -> anyhow::Result<ControllerOptions> {
     let (dns_names, faults) = CustomDnsNames::parse(&args.custom_dns_names);
     for fault in faults {
         tracing::warn!(%fault, "ignored an entry of --custom-dns-names");

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap::Args;
 use serde::Serialize;
 
-use super::output::{CertificateView, Output};
+use super::output::{CertificateView, Printer};
 use super::{Context, now, read, read_roots};
 use crate::ca::authority;
 use crate::ca::certificate::Certificate;
@@ -29,7 +29,7 @@ struct Verification {
     certificate: CertificateView,
 }
 
-pub async fn verify(context: &Context, args: VerifyArgs, output: Output) -> anyhow::Result<ExitCode> {
+pub async fn verify(context: &Context, args: VerifyArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let chain = Certificate::from_pem(&read(&args.file)?).with_context(|| args.file.display().to_string())?;
     let (leaf, intermediates) =
         chain.split_first().with_context(|| format!("{}: no certificate found", args.file.display()))?;

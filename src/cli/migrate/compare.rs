@@ -19,7 +19,7 @@ use http::HeaderName;
 use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::cli::diff::{Output, print};
+use crate::cli::diff::{DiffFormat, print};
 use crate::cli::table::{Cell, Table, Tone, colors};
 use crate::tls::client::{ClientTls, Roots};
 use gateway::{Gateway, NO_RESPONSE, Parts};
@@ -61,8 +61,8 @@ pub struct CompareArgs {
     #[arg(long)]
     insecure: bool,
     /// Output format
-    #[arg(long, value_enum, default_value_t = Output::Text)]
-    output: Output,
+    #[arg(long, value_enum, default_value_t = DiffFormat::Text)]
+    output: DiffFormat,
 }
 
 /// Response headers that are always compared.
@@ -113,8 +113,8 @@ impl CompareArgs {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(self.replay(&requests, &tls, &mut comparison));
         let text = match self.output {
-            Output::Text => comparison.to_text(),
-            Output::Json => serde_json::to_string_pretty(&comparison)? + "\n",
+            DiffFormat::Text => comparison.to_text(),
+            DiffFormat::Json => serde_json::to_string_pretty(&comparison)? + "\n",
         };
         print(&text)?;
         Ok(if comparison.differences.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -6,7 +6,7 @@ pub(super) mod static_table;
 use http::{HeaderMap, StatusCode};
 
 use super::error::{ErrorCode, Violation};
-use crate::http2::Collector;
+use crate::http2::FieldCollector;
 use crate::http2::hpack::{Name, decode_integer, encode_integer, huffman};
 
 const INVALID: Violation = ErrorCode::DecompressionFailed.because("invalid QPACK header block");
@@ -47,7 +47,7 @@ impl<'a> Decoder<'a> {
 }
 
 /// Decodes a block of a request. Stops once its fields exceed `limit`, because one byte can expand to a hundred.
-pub(super) fn collect(block: &[u8], limit: usize, fields: &mut Collector) -> Result<(), Violation> {
+pub(super) fn collect(block: &[u8], limit: usize, fields: &mut FieldCollector) -> Result<(), Violation> {
     let (mut decoder, mut total) = (Decoder::new(block)?, 0);
     while total <= limit
         && let Some((name, value)) = decoder.next_field()?

@@ -1,5 +1,5 @@
-//! Timers and outgoing datagrams of a connection. Each time its task wakes, it calls [`Connection::update`], then
-//! uses the connection, and ends with [`Connection::flush`].
+//! Timers and outgoing datagrams of a connection. Each time its task wakes, it calls [`QuicConnection::update`], then
+//! uses the connection, and ends with [`QuicConnection::flush`].
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -15,7 +15,7 @@ use quinn_proto::{ConnectionError, ConnectionHandle, Dir, PathStats, Transmit};
 use tokio::time::{Sleep, sleep};
 
 use super::router::Router;
-use super::state::State;
+use super::state::QuicState;
 use super::stream::{RecvStream, SendStream};
 
 /// System calls after which other tasks get a turn.
@@ -23,8 +23,8 @@ const SENDS_PER_TURN: usize = 4;
 /// Pause while the send buffer of the socket is full.
 const BLOCKED_PAUSE: Duration = Duration::from_millis(1);
 
-pub struct Connection {
-    state: Rc<RefCell<State>>,
+pub struct QuicConnection {
+    state: Rc<RefCell<QuicState>>,
     router: Rc<Router>,
     handle: ConnectionHandle,
     /// A timer of the runtime, because loss recovery and pacing need milliseconds.
@@ -33,9 +33,9 @@ pub struct Connection {
     blocked: Option<Box<(Transmit, Vec<u8>)>>,
 }
 
-impl Connection {
+impl QuicConnection {
     pub(super) fn new(router: &Rc<Router>, handle: ConnectionHandle, quic: quinn_proto::Connection) -> Self {
-        let state = Rc::new(RefCell::new(State::new(quic)));
+        let state = Rc::new(RefCell::new(QuicState::new(quic)));
         router.connections.borrow_mut().insert(handle, state.clone());
         Self { state, router: router.clone(), handle, timer: Box::pin(sleep(Duration::MAX)), blocked: None }
     }
@@ -164,7 +164,7 @@ impl Connection {
     }
 }
 
-impl Drop for Connection {
+impl Drop for QuicConnection {
     fn drop(&mut self) {
         self.state.borrow_mut().set_closed(ConnectionError::LocallyClosed);
         self.router.remove(self.handle);

@@ -16,9 +16,9 @@ use quinn_proto::{
 use quinn_udp::RecvMeta;
 use serde::{Deserialize, Serialize};
 
-use super::connection::Connection;
+use super::connection::QuicConnection;
 use super::router::Router;
-use super::socket::{Batch, Socket};
+use super::socket::{DatagramBatch, Socket};
 use super::steering::Ids;
 
 const VERSION_1: u32 = 1;
@@ -29,16 +29,16 @@ const RESET_INTERVAL: Duration = Duration::from_micros(100);
 pub struct EndpointSocket {
     pub socket: UdpSocket,
     pub number: u16,
-    pub secret: Secret,
+    pub secret: GroupSecret,
 }
 
 /// Source of the keys for stateless resets and Retry tokens. Each group has its own: another group with the same
 /// secret would answer a copied packet with the token that closes the connection (RFC 9000, section 21.11).
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Secret([u8; 32]);
+pub struct GroupSecret([u8; 32]);
 
-impl Secret {
+impl GroupSecret {
     pub fn generate() -> io::Result<Self> {
         let mut bytes = [0; 32];
         aws_lc_rs::rand::fill(&mut bytes).map_err(io::Error::other)?;
@@ -50,7 +50,7 @@ impl Secret {
     }
 }
 
-impl fmt::Debug for Secret {
+impl fmt::Debug for GroupSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret")
     }
@@ -66,11 +66,11 @@ pub struct TransportLimits {
     pub idle_timeout: Duration,
 }
 
-pub struct Endpoint {
+pub struct QuicEndpoint {
     router: Rc<Router>,
     config: ServerConfig,
     ids: Ids,
-    batch: Batch,
+    batch: DatagramBatch,
 }
 
 /// Numbers of datagrams that were not handled.
@@ -82,7 +82,7 @@ pub struct Losses {
     pub panicked: u64,
 }
 
-impl Endpoint {
+impl QuicEndpoint {
     pub fn new(socket: EndpointSocket, tls: Arc<dyn crypto::ServerConfig>) -> io::Result<Self> {
         let EndpointSocket { socket, number, secret } = socket;
         let (socket, ids) = (Socket::new(socket)?, Ids(number));
@@ -99,7 +99,7 @@ impl Endpoint {
             quinn_proto::Endpoint::new(endpoint.into(), Some(config.clone().into()), discovers_mtu, None);
         let (connections, buffer) = Default::default();
         let router = Rc::new(Router { socket, quic: RefCell::new(quic), connections, buffer });
-        Ok(Self { router, config, ids, batch: Batch::new() })
+        Ok(Self { router, config, ids, batch: DatagramBatch::new() })
     }
 
     /// Handles the next batch of datagrams. `admit` decides on each new connection.
@@ -148,7 +148,7 @@ impl Endpoint {
 
 /// The first packet of a connection. It must be accepted, retried, refused or ignored.
 pub struct Attempt<'a> {
-    endpoint: &'a Endpoint,
+    endpoint: &'a QuicEndpoint,
     incoming: Incoming,
 }
 
@@ -182,7 +182,7 @@ impl Attempt<'_> {
         self.endpoint.router.quic.borrow_mut().ignore(self.incoming);
     }
 
-    pub fn accept(self, limits: &TransportLimits) -> Result<Connection, ConnectionError> {
+    pub fn accept(self, limits: &TransportLimits) -> Result<QuicConnection, ConnectionError> {
         let mut transport = TransportConfig::default();
         transport
             .max_concurrent_bidi_streams(limits.bidirectional_streams.into())
@@ -197,7 +197,7 @@ impl Attempt<'_> {
             quic.accept(self.incoming, Instant::now(), buffer, Some(config.into())).map_err(Box::new)
         });
         match accepted {
-            Ok((handle, quic)) => Ok(Connection::new(router, handle, quic)),
+            Ok((handle, quic)) => Ok(QuicConnection::new(router, handle, quic)),
             Err(error) => {
                 error.response.iter().for_each(|transmit| router.reply(transmit));
                 Err(error.cause)

@@ -1,8 +1,8 @@
 //! QUIC server (RFC 9000) for a single thread. quinn-proto implements the protocol; this module connects it to a
 //! socket, timers and tasks, without locks or channels.
 //!
-//! One task receives for an [`Endpoint`] and passes each datagram to the state of its connection. The task that owns
-//! the [`Connection`] sends. Streams may be used by other tasks of the thread.
+//! One task receives for an [`QuicEndpoint`] and passes each datagram to the state of its connection. The task that owns
+//! the [`QuicConnection`] sends. Streams may be used by other tasks of the thread.
 
 mod connection;
 mod endpoint;
@@ -13,6 +13,6 @@ mod state;
 pub mod steering;
 mod stream;
 
-pub use connection::Connection;
-pub use endpoint::{Attempt, Endpoint, EndpointSocket, Secret, TransportLimits};
+pub use connection::QuicConnection;
+pub use endpoint::{Attempt, EndpointSocket, GroupSecret, QuicEndpoint, TransportLimits};
 pub use stream::{Aborted, RecvStream, SendStream};

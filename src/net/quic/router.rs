@@ -7,12 +7,12 @@ use ahash::AHashMap;
 use quinn_proto::{ConnectionHandle, EndpointEvent, Transmit};
 
 use super::socket::Socket;
-use super::state::State;
+use super::state::QuicState;
 
 pub struct Router {
     pub socket: Socket,
     pub quic: RefCell<quinn_proto::Endpoint>,
-    pub connections: RefCell<AHashMap<ConnectionHandle, Rc<RefCell<State>>>>,
+    pub connections: RefCell<AHashMap<ConnectionHandle, Rc<RefCell<QuicState>>>>,
     /// For outgoing datagrams, so that connections need no buffer of their own.
     pub buffer: RefCell<Vec<u8>>,
 }

@@ -26,13 +26,13 @@ pub struct Socket {
 /// The send buffer of the socket is full.
 pub struct Blocked;
 
-pub struct Batch {
+pub struct DatagramBatch {
     buffers: Box<[[u8; MAX_DATAGRAM]; BATCH_SIZE]>,
     metadata: [RecvMeta; BATCH_SIZE],
     count: usize,
 }
 
-impl Batch {
+impl DatagramBatch {
     pub fn new() -> Self {
         let buffers = Box::new([[0; MAX_DATAGRAM]; BATCH_SIZE]);
         Self { buffers, metadata: [RecvMeta::default(); BATCH_SIZE], count: 0 }
@@ -76,7 +76,7 @@ impl Socket {
         options::dropped(self.io.get_ref()).map_or(0, |total| total.wrapping_sub(self.dropped.replace(total)))
     }
 
-    pub async fn receive(&self, batch: &mut Batch) -> io::Result<()> {
+    pub async fn receive(&self, batch: &mut DatagramBatch) -> io::Result<()> {
         let mut readiness = self.io.readable().await?;
         let mut buffers = batch.buffers.each_mut().map(|buffer| IoSliceMut::new(buffer));
         batch.count = match self.state.recv(self.io.get_ref().into(), &mut buffers, &mut batch.metadata) {

@@ -10,7 +10,7 @@ use quinn_proto::{ConnectionError, Dir, Event, StreamEvent, StreamId};
 const MIN_SEND_BUFFER: u64 = 256 << 10;
 const MAX_SEND_BUFFER: u64 = 4 << 20;
 
-pub struct State {
+pub struct QuicState {
     pub quic: quinn_proto::Connection,
     /// The task of the connection, while it sleeps.
     pub task: Option<Waker>,
@@ -27,11 +27,11 @@ pub struct State {
 
 pub struct Writer {
     pub waker: Waker,
-    /// [`State::writes`] at the last write of the stream.
+    /// [`QuicState::writes`] at the last write of the stream.
     pub last_write: u64,
 }
 
-impl State {
+impl QuicState {
     pub fn new(quic: quinn_proto::Connection) -> Self {
         let (readers, writers) = Default::default();
         Self {

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quinn_proto::{ReadError, StreamId, WriteError};
 
-use super::state::{State, Writer};
+use super::state::{QuicState, Writer};
 
 /// The data of several packets is merged up to this length, so that it can be forwarded in one system call.
 const MAX_READ: usize = 16 * 1024;
@@ -19,19 +19,19 @@ const MAX_READ: usize = 16 * 1024;
 pub struct Aborted;
 
 pub struct RecvStream {
-    state: Rc<RefCell<State>>,
+    state: Rc<RefCell<QuicState>>,
     id: StreamId,
     is_finished: bool,
 }
 
 pub struct SendStream {
-    state: Rc<RefCell<State>>,
+    state: Rc<RefCell<QuicState>>,
     id: StreamId,
     last_write: u64,
 }
 
 impl RecvStream {
-    pub(super) fn new(state: &Rc<RefCell<State>>, id: StreamId) -> Self {
+    pub(super) fn new(state: &Rc<RefCell<QuicState>>, id: StreamId) -> Self {
         Self { state: state.clone(), id, is_finished: false }
     }
 
@@ -95,7 +95,7 @@ impl Drop for RecvStream {
 }
 
 impl SendStream {
-    pub(super) fn new(state: &Rc<RefCell<State>>, id: StreamId) -> Self {
+    pub(super) fn new(state: &Rc<RefCell<QuicState>>, id: StreamId) -> Self {
         Self { state: state.clone(), id, last_write: 0 }
     }
 

@@ -22,8 +22,8 @@ use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
 use self::detect::{Detected, detect};
-pub use self::refusal::Refusal;
-use self::target::{LocalPorts, PodTarget, ServiceTarget, Target, TargetError};
+pub use self::refusal::TunnelRefusal;
+use self::target::{LocalPorts, PodTarget, ServiceTarget, TargetError, TunnelTarget};
 pub use self::tunnel::Backend;
 use self::tunnel::{Tunnel, TunnelError};
 use super::http1::head::HeadError;
@@ -59,7 +59,7 @@ pub trait Services: 'static {
         &self,
         tunnel: &ServiceTunnel,
         guard: &ExchangeGuard,
-    ) -> impl Future<Output = Result<Self::Backend, Refusal>>;
+    ) -> impl Future<Output = Result<Self::Backend, TunnelRefusal>>;
 
     /// Serves the requests in a tunnel, each with its own authorization.
     fn serve_http(
@@ -144,23 +144,27 @@ impl<S: Services> Hbone<S> {
         }
         let connect = Connect { stream: TunnelStream::new(body, response), record, is_accepted: false };
         match self.target(&request) {
-            Err(error) => self.refuse(connect, Refusal::bad_target(error)),
-            Ok(Target::Pod(pod)) => {
+            Err(error) => self.refuse(connect, TunnelRefusal::bad_target(error)),
+            Ok(TunnelTarget::Pod(pod)) => {
                 let guard = self.register();
                 self.open(connect, &guard, self.connect_pod(pod, &guard)).await;
             }
             // Boxed, to keep tunnels to pods small.
-            Ok(Target::Service(service)) => Box::pin(self.serve_service(connect, service)).await,
+            Ok(TunnelTarget::Service(service)) => Box::pin(self.serve_service(connect, service)).await,
         }
     }
 
-    fn target(&self, request: &Request<()>) -> Result<Target, TargetError> {
+    fn target(&self, request: &Request<()>) -> Result<TunnelTarget, TargetError> {
         if request.method() != Method::CONNECT {
             return Err(TargetError::Method);
         }
         let authority = request.uri().authority().map_or("", |authority| authority.as_str());
         self.worker.with_snapshot(|snapshot| {
-            Target::find(authority, snapshot, LocalPorts { at: self.local, settings: &snapshot.settings })
+            TunnelTarget::find(
+                authority,
+                snapshot,
+                LocalPorts { at: self.local, settings: &snapshot.settings },
+            )
         })
     }
 
@@ -178,12 +182,12 @@ impl<S: Services> Hbone<S> {
         &self,
         PodTarget { address, namespace }: PodTarget,
         guard: &ExchangeGuard,
-    ) -> Result<TcpStream, Refusal> {
+    ) -> Result<TcpStream, TunnelRefusal> {
         if let Err(denial) =
             self.worker.with_snapshot(|snapshot| guard.authorize(snapshot, address, &namespace))
         {
             tracing::info!(client = %self.peer, %address, "tunnel denied: {}", denial.describe());
-            return Err(Refusal::denied(denial.reason));
+            return Err(TunnelRefusal::denied(denial.reason));
         }
         match self
             .worker
@@ -193,9 +197,9 @@ impl<S: Services> Hbone<S> {
         {
             Ok(Ok(backend)) => Ok(backend),
             Ok(Err(error)) => {
-                Err(Refusal::unavailable(format!("cannot connect to the workload: {}", error.kind())))
+                Err(TunnelRefusal::unavailable(format!("cannot connect to the workload: {}", error.kind())))
             }
-            Err(_) => Err(Refusal::unavailable("timeout while connecting to the workload")),
+            Err(_) => Err(TunnelRefusal::unavailable("timeout while connecting to the workload")),
         }
     }
 
@@ -252,12 +256,12 @@ impl<S: Services> Hbone<S> {
         &self,
         mut connect: Connect,
         guard: &ExchangeGuard,
-        connecting: impl Future<Output = Result<B, Refusal>>,
+        connecting: impl Future<Output = Result<B, TunnelRefusal>>,
     ) {
         let mut connecting = pin!(connecting);
         let connected = poll_fn(|cx| {
             if guard.poll_denied(cx).is_ready() {
-                return Poll::Ready(Some(Err(Refusal::policy_changed())));
+                return Poll::Ready(Some(Err(TunnelRefusal::policy_changed())));
             }
             if connect.stream.send.poll_reset(cx).is_ready() {
                 return Poll::Ready(None);
@@ -284,7 +288,7 @@ impl<S: Services> Hbone<S> {
         }
     }
 
-    fn refuse(&self, Connect { mut stream, mut record, is_accepted }: Connect, refusal: Refusal) {
+    fn refuse(&self, Connect { mut stream, mut record, is_accepted }: Connect, refusal: TunnelRefusal) {
         let stats = &self.worker.journal.stats.tunnels;
         match refusal.status {
             StatusCode::UNAUTHORIZED => stats.denied.add_one(),

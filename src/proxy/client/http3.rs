@@ -18,7 +18,7 @@ use super::http2::limits::STREAM_WINDOW;
 use super::http2::open_stream::{OpenStream, ServedConnection};
 use super::http2::{CONNECTION_WINDOW, stream};
 use super::service::Service;
-use crate::http3::{Connection, End, ErrorCode, IncomingRequest, Violation};
+use crate::http3::{End, ErrorCode, Http3Connection, IncomingRequest, Violation};
 use crate::net::drain::DrainWatch;
 use crate::net::quic::{self, TransportLimits};
 use crate::proxy::exchange::in_place::pin_in_place;
@@ -43,17 +43,17 @@ pub fn transport_limits(settings: &Settings) -> TransportLimits {
 }
 
 pub struct Server<S> {
-    connection: Connection,
+    connection: Http3Connection,
     served: Rc<ServedConnection<S>>,
     lifetime: Lifetime,
     header_timeout: Duration,
 }
 
 impl<S: Service + 'static> Server<S> {
-    pub fn new(worker: &Rc<WorkerState>, quic: quic::Connection, service: S, drain: DrainWatch) -> Self {
+    pub fn new(worker: &Rc<WorkerState>, quic: quic::QuicConnection, service: S, drain: DrainWatch) -> Self {
         let (limits, activity) = (service.limits(), Activity::new(drain.connection.clone()));
         Self {
-            connection: Connection::new(quic, limits.head.bytes, &worker.deadlines),
+            connection: Http3Connection::new(quic, limits.head.bytes, &worker.deadlines),
             served: Rc::new(ServedConnection { worker: worker.clone(), service, activity }),
             lifetime: Lifetime::new(&limits, drain, &worker.deadlines),
             header_timeout: limits.header_timeout,

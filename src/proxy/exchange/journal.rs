@@ -18,7 +18,7 @@ pub struct Journal {
     pub stats: Arc<WorkerStats>,
     access_log: AccessLog,
     /// `None` if the access log is off.
-    logging: RefCell<Option<Rc<Logging>>>,
+    logging: RefCell<Option<Rc<AccessLogOptions>>>,
     /// The next tick writes the log.
     deadlines: Deadlines,
     /// Reason for the requests that are currently being aborted, otherwise empty.
@@ -26,7 +26,7 @@ pub struct Journal {
     host_events: RefCell<HostEvents>,
 }
 
-pub struct Logging {
+pub struct AccessLogOptions {
     pub lines: Lines,
     /// Request targets that are not logged.
     skipped: Option<Matcher>,
@@ -55,12 +55,13 @@ impl Journal {
         // The access log uses level info.
         let logged = settings.access_log && settings.log_level >= LogLevel::Info;
         let skipped = || Matcher::new(&settings.skip_access_log_urls);
-        let logging = logged.then(|| Rc::new(Logging { lines: Lines::new(settings), skipped: skipped() }));
+        let logging =
+            logged.then(|| Rc::new(AccessLogOptions { lines: Lines::new(settings), skipped: skipped() }));
         self.logging.replace(logging);
     }
 
     /// Returns `None` if requests for `target` are not logged.
-    pub fn logging(&self, target: &Uri) -> Option<Rc<Logging>> {
+    pub fn logging(&self, target: &Uri) -> Option<Rc<AccessLogOptions>> {
         let logging = self.logging.borrow().clone()?;
         let target = || target.path_and_query().map_or("", |target| target.as_str()).as_bytes();
         let is_skipped = logging.skipped.as_ref().is_some_and(|skipped| skipped.matches(target()));

@@ -39,7 +39,7 @@ pub struct Limiter {
 
 /// Clients above their rate, for the next process.
 #[derive(Serialize, Deserialize)]
-pub struct SavedState {
+pub struct SavedLimits {
     /// If the seeds or the hash function differ, the keys match no client.
     seeds: [u64; 4],
     /// Key, and milliseconds until the client is idle.
@@ -103,7 +103,7 @@ impl Limiter {
     }
 
     /// Restores the result of [`Self::save_state`], which is `age` old.
-    pub fn restore_state(known: &SavedState, age: Duration) -> Self {
+    pub fn restore_state(known: &SavedLimits, age: Duration) -> Self {
         let limiter = Self::with_seeds(known.seeds);
         for (key, ahead) in &known.clients {
             let ahead = nanoseconds(Duration::from_millis(*ahead).saturating_sub(age));
@@ -117,7 +117,7 @@ impl Limiter {
     }
 
     /// Returns the state for the next process, so that a restart does not reset the limits.
-    pub fn save_state(&self, now: Instant) -> Option<SavedState> {
+    pub fn save_state(&self, now: Instant) -> Option<SavedLimits> {
         let now = self.since_start(now);
         let ahead = |client: &Client| {
             let ahead = Duration::from_nanos(client.arrival.saturating_sub(now));
@@ -130,7 +130,7 @@ impl Limiter {
         }
         clients.sort_unstable_by_key(|(_, ahead)| std::cmp::Reverse(*ahead));
         clients.truncate(MAX_SAVED_CLIENTS);
-        (!clients.is_empty()).then_some(SavedState { seeds: self.seeds, clients })
+        (!clients.is_empty()).then_some(SavedLimits { seeds: self.seeds, clients })
     }
 
     /// Counts a request from `client` to `ingress`, or returns the exceeded limit.

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 
-use super::compression::encoder::Encoder;
+use super::compression::encoder::BodyEncoder;
 use crate::proxy::client::body::RequestBody;
 use crate::proxy::client::service::DownloadBody;
 use crate::proxy::exchange::guards::ExchangeGuard;
@@ -32,20 +32,20 @@ impl UploadBody for RequestBody {
 pub enum RecordedBody {
     Response(Box<Recorded>),
     /// Replaces the body of a 101 response. `None` after the server has taken it.
-    Tunnel(Option<Box<Tunnel>>),
+    Tunnel(Option<Box<UpgradeTunnel>>),
 }
 
 pub struct Recorded {
     body: ResponseBody<RequestBody>,
     /// Set if the response is compressed.
-    encoder: Option<Box<Encoder>>,
+    encoder: Option<Box<BodyEncoder>>,
     record: Record,
     /// The body is complete, or the reason for the abort was recorded.
     ended: bool,
 }
 
 /// Connection to a backend after a protocol upgrade, with the resources that the request holds.
-pub struct Tunnel {
+pub struct UpgradeTunnel {
     pub backend: Upgraded,
     /// Closes the tunnel if a policy change denies it.
     pub guard: Option<ExchangeGuard>,
@@ -55,11 +55,15 @@ pub struct Tunnel {
 
 impl RecordedBody {
     /// For a tunnel, the record ends with the response head.
-    pub fn new(body: ResponseBody<RequestBody>, encoder: Option<Box<Encoder>>, mut record: Record) -> Self {
+    pub fn new(
+        body: ResponseBody<RequestBody>,
+        encoder: Option<Box<BodyEncoder>>,
+        mut record: Record,
+    ) -> Self {
         match body {
             ResponseBody::Upgraded(backend) => {
                 let (guard, slot, open) = (record.guard.take(), record.slot.take(), record.open.take());
-                Self::Tunnel(Some(Box::new(Tunnel { backend: *backend, guard, slot, open })))
+                Self::Tunnel(Some(Box::new(UpgradeTunnel { backend: *backend, guard, slot, open })))
             }
             body => {
                 let ended = record.is_without_body();
@@ -114,9 +118,9 @@ impl Drop for Recorded {
 }
 
 impl DownloadBody for RecordedBody {
-    type Tunnel = Box<Tunnel>;
+    type Tunnel = Box<UpgradeTunnel>;
 
-    fn take_tunnel(&mut self) -> Option<Box<Tunnel>> {
+    fn take_tunnel(&mut self) -> Option<Box<UpgradeTunnel>> {
         match self {
             Self::Response(_) => None,
             Self::Tunnel(tunnel) => tunnel.take(),

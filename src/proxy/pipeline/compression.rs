@@ -10,7 +10,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version};
 
-use self::encoder::Encoder;
+use self::encoder::BodyEncoder;
 use crate::settings::Settings;
 
 /// Always compressed, like in nginx.
@@ -80,7 +80,7 @@ impl Compression {
         response: &mut Response<B>,
         coding: Option<Coding>,
         length: Option<u64>,
-    ) -> Option<Box<Encoder>> {
+    ) -> Option<Box<BodyEncoder>> {
         if !matches!(response.status(), StatusCode::OK | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
             return None;
         }
@@ -94,7 +94,7 @@ impl Compression {
             return None;
         }
         let chosen = self.codings.iter().filter(suits).find(|enabled| Some(enabled.coding) == coding);
-        let encoder = chosen.and_then(|enabled| Encoder::new(enabled.coding, enabled.level));
+        let encoder = chosen.and_then(|enabled| BodyEncoder::new(enabled.coding, enabled.level));
         vary(headers);
         let encoder = encoder?;
         headers.remove(CONTENT_LENGTH);

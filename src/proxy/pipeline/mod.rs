@@ -64,7 +64,7 @@ use http::{Request, Response, Version};
 use http_body::Body;
 
 use self::backend::Destination;
-use self::body::{RecordedBody, Tunnel};
+use self::body::{RecordedBody, UpgradeTunnel};
 use self::connection::ClientConnection;
 use self::context::RequestContext;
 use self::error_pages::prepared::ErrorPage;
@@ -337,8 +337,8 @@ impl Service for ClientConnection {
         self.pipeline.worker.journal.stats.panics.add_one();
     }
 
-    async fn upgraded(&self, client: ClientStream, read_ahead: BytesMut, tunnel: Box<Tunnel>) {
-        let Tunnel { backend, guard, slot: _slot, open: _open } = *tunnel;
+    async fn upgraded(&self, client: ClientStream, read_ahead: BytesMut, tunnel: Box<UpgradeTunnel>) {
+        let UpgradeTunnel { backend, guard, slot: _slot, open: _open } = *tunnel;
         let (client, backend_side) =
             ((client, read_ahead.into()), (backend.stream, backend.read_ahead.into()));
         let deadlines = &self.pipeline.worker.deadlines;

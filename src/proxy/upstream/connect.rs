@@ -11,7 +11,7 @@ use tokio::net::{TcpStream, lookup_host};
 
 use super::error::{FailureReason, Retry, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol};
-use super::stream::Stream;
+use super::stream::BackendStream;
 use super::tcp::connect_address;
 use super::tunnel::Tunnels;
 use crate::net::deadlines::{Deadlines, Tick};
@@ -62,23 +62,23 @@ impl Connector {
     }
 
     /// All errors are safe to retry, because no request was sent.
-    pub async fn connect(&self, key: &PoolKey) -> Result<Stream, UpstreamError> {
+    pub async fn connect(&self, key: &PoolKey) -> Result<BackendStream, UpstreamError> {
         if let (Endpoint::Address(address), Some(via)) = (&key.endpoint, &key.via) {
             let tunnel = self.tunnels.open(*address, via).await;
             return tunnel
-                .map(|tunnel| Stream::Tunnel(Box::new(tunnel)))
+                .map(|tunnel| BackendStream::Tunnel(Box::new(tunnel)))
                 .map_err(|error| error.retry(Retry::Safe));
         }
         let (tcp, address) =
             self.connect_tcp(&key.endpoint).await.map_err(|error| error.retry(Retry::Safe))?;
-        let Some(identity) = &key.tls else { return Ok(Stream::Tcp(tcp)) };
+        let Some(identity) = &key.tls else { return Ok(BackendStream::Tcp(tcp)) };
         let alpn = match key.protocol {
             PoolProtocol::Http1 => Alpn::Http1,
             PoolProtocol::Http2 => Alpn::Http2,
             PoolProtocol::Opaque => Alpn::None,
         };
         let tls = identity.tls.connect(tcp, &identity.server_name, address.ip(), alpn).await;
-        tls.map(|tls| Stream::Tls(Box::new(tls)))
+        tls.map(|tls| BackendStream::Tls(Box::new(tls)))
             .map_err(|error| UpstreamError::from(error).retry(Retry::Safe))
     }
 

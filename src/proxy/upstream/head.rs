@@ -7,7 +7,7 @@ use crate::proxy::exchange::interim::Interim;
 use crate::snapshot::hosts::Persistence;
 
 #[derive(Clone, Copy)]
-pub struct RequestHead<'a> {
+pub struct OutgoingHead<'a> {
     pub parts: &'a Parts,
     /// Header fields about the client.
     pub client_fields: &'a ClientFields,

@@ -38,12 +38,12 @@ use self::body::ResponseBody;
 use self::choice::{Attempts, Choice, Preference};
 use self::connect::Connector;
 use self::error::{FailureReason, Retry, SendFailure, UpstreamError};
-use self::head::RequestHead;
-use self::http1::connection::{Check, UpstreamConnection};
+use self::head::OutgoingHead;
+use self::http1::connection::{IdleCheck, UpstreamConnection};
 use self::http2::Http2Pool;
 use self::pool::{Pool, PoolKey, PoolLimits, PoolProtocol, TlsIdentity};
 use self::retries::Retries;
-use self::stream::Stream;
+use self::stream::BackendStream;
 use self::timer::Timeouts;
 use self::upload_body::UploadBody;
 use super::exchange::headers::client_fields::ClientFields;
@@ -144,7 +144,7 @@ impl Upstream {
             return Err(FailureReason::Method.into());
         }
         let head =
-            RequestHead { parts: &parts, client_fields, interim, persistence: backend.policy.persistence };
+            OutgoingHead { parts: &parts, client_fields, interim, persistence: backend.policy.persistence };
         let SelectedBackend { cluster, policy, preference, stats } = backend;
         let mut tried = Attempts::default();
         let started = self.deadlines.now();
@@ -208,7 +208,7 @@ impl Upstream {
         key: &PoolKey,
         choice: &Choice<'_>,
         policy: &RoutePolicy,
-        head: RequestHead<'_>,
+        head: OutgoingHead<'_>,
         body: &mut B,
         fresh: bool,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
@@ -234,7 +234,7 @@ impl Upstream {
         key: &PoolKey,
         choice: &Choice<'_>,
         policy: &RoutePolicy,
-        head: RequestHead<'_>,
+        head: OutgoingHead<'_>,
         body: &mut B,
         fresh: bool,
     ) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
@@ -260,7 +260,7 @@ impl Upstream {
         key: &PoolKey,
         choice: &Choice<'_>,
         policy: &RoutePolicy,
-        head: RequestHead<'_>,
+        head: OutgoingHead<'_>,
         body: &mut B,
     ) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
         let dial = || choice.dial(&self.deadlines, policy.connect_timeout);
@@ -291,7 +291,7 @@ impl Upstream {
         key: &PoolKey,
         choice: &Choice<'_>,
         timeout: Duration,
-    ) -> Result<Stream, UpstreamError> {
+    ) -> Result<BackendStream, UpstreamError> {
         let connect = async {
             let dial = choice.dial(&self.deadlines, timeout);
             dial.conclude(self.connector.connect(key).await)
@@ -305,7 +305,7 @@ impl Upstream {
         endpoint: &Endpoint,
         transport: Transport,
         policy: &RoutePolicy,
-        head: RequestHead<'_>,
+        head: OutgoingHead<'_>,
     ) -> PoolKey {
         let (protocol, secured) = match policy.protocol {
             BackendProtocol::Http1 => (PoolProtocol::Http1, false),
@@ -330,8 +330,8 @@ impl Upstream {
 }
 
 /// The thorough check costs a system call.
-fn check(method: &Method, body: &impl UploadBody) -> Check {
-    if method.is_idempotent() && body.replay().is_some() { Check::Cheap } else { Check::Thorough }
+fn check(method: &Method, body: &impl UploadBody) -> IdleCheck {
+    if method.is_idempotent() && body.replay().is_some() { IdleCheck::Cheap } else { IdleCheck::Thorough }
 }
 
 /// Returns the name for SNI and certificate verification: the host of the request.

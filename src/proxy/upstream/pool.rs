@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ahash::AHashMap;
 
-use super::http1::connection::{Check, UpstreamConnection};
+use super::http1::connection::{IdleCheck, UpstreamConnection};
 use crate::net::deadlines::{Deadlines, Tick};
 use crate::settings::Settings;
 use crate::snapshot::clusters::Endpoint;
@@ -147,11 +147,11 @@ impl Pool {
 }
 
 impl Stack {
-    /// Returns the connection that was used last, and drops dead ones. With [`Check::Thorough`] it returns none that
+    /// Returns the connection that was used last, and drops dead ones. With [`IdleCheck::Thorough`] it returns none that
     /// the backend could be closing.
-    pub fn take(&self, check: Check) -> Option<Box<UpstreamConnection>> {
+    pub fn take(&self, check: IdleCheck) -> Option<Box<UpstreamConnection>> {
         loop {
-            if check == Check::Thorough && self.may_be_closing() {
+            if check == IdleCheck::Thorough && self.may_be_closing() {
                 return None;
             }
             let Idle { mut connection, since, keep_alive } = self.change(Vec::pop)?;
@@ -202,7 +202,7 @@ impl Stack {
                 if age > SHRINK_AFTER {
                     entry.connection.shrink();
                 }
-                age < limits.idle_timeout.min(entry.keep_alive) && entry.connection.is_quiet(Check::Cheap)
+                age < limits.idle_timeout.min(entry.keep_alive) && entry.connection.is_quiet(IdleCheck::Cheap)
             });
         });
     }

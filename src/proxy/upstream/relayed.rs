@@ -9,7 +9,7 @@ use super::choice::Attempts;
 use super::error::{FailureReason, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol, TlsIdentity};
 use super::retries::Retries;
-use super::stream::Stream;
+use super::stream::BackendStream;
 use super::{Admit, Upstream};
 use crate::snapshot::clusters::Cluster;
 use crate::snapshot::hosts::BackendTls;
@@ -23,7 +23,7 @@ impl Upstream {
         timeout: Duration,
         retries: Retries,
         admit: &Admit<'_>,
-    ) -> Result<Stream, UpstreamError> {
+    ) -> Result<BackendStream, UpstreamError> {
         let mut tried = Attempts::default();
         loop {
             let Some(choice) = tried.next(cluster, None) else {

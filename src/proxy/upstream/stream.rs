@@ -10,18 +10,18 @@ use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::tunnel::TunnelStream;
+use super::tunnel::BackendTunnel;
 use crate::net::relay::RelayStream;
-use crate::tls::client::ClientStream;
+use crate::tls::client::BackendTlsStream;
 
-pub enum Stream {
+pub enum BackendStream {
     Tcp(TcpStream),
-    Tls(Box<ClientStream>),
+    Tls(Box<BackendTlsStream>),
     /// HBONE tunnel.
-    Tunnel(Box<TunnelStream>),
+    Tunnel(Box<BackendTunnel>),
 }
 
-impl Stream {
+impl BackendStream {
     pub fn peer(&self) -> Option<IpAddr> {
         let tcp = match self {
             Self::Tcp(tcp) => tcp,
@@ -64,13 +64,13 @@ impl Stream {
     }
 }
 
-impl RelayStream for Stream {
+impl RelayStream for BackendStream {
     fn plain(&self) -> Option<&TcpStream> {
         if let Self::Tcp(tcp) = self { Some(tcp) } else { None }
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for BackendStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -84,7 +84,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for BackendStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_write(cx, data),

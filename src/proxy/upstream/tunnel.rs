@@ -55,7 +55,7 @@ struct Connection {
 }
 
 /// Byte stream through a tunnel.
-pub struct TunnelStream {
+pub struct BackendTunnel {
     send: SendStream<Bytes>,
     receive: RecvStream,
     /// Received, but not yet read.
@@ -76,7 +76,7 @@ impl Tunnels {
     }
 
     /// Opens a tunnel to `target`, an address and port of the pod.
-    pub async fn open(&self, target: SocketAddr, via: &Via) -> Result<TunnelStream, UpstreamError> {
+    pub async fn open(&self, target: SocketAddr, via: &Via) -> Result<BackendTunnel, UpstreamError> {
         let key = Key { proxy: SocketAddr::new(target.ip(), HBONE_PORT), via: via.clone() };
         let connection = match self.find(&key) {
             Some(connection) => connection,
@@ -95,7 +95,7 @@ impl Tunnels {
         match response.status() {
             StatusCode::OK => {
                 let (receive, data) = (response.into_body(), Bytes::new());
-                Ok(TunnelStream { send, receive, data, finished: false, _slot: slot })
+                Ok(BackendTunnel { send, receive, data, finished: false, _slot: slot })
             }
             StatusCode::SERVICE_UNAVAILABLE => Err(FailureReason::ConnectFailed.into()),
             _ => Err(FailureReason::TunnelRefused.into()),
@@ -177,7 +177,7 @@ fn broken(error: h2::Error) -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionReset, error)
 }
 
-impl AsyncRead for TunnelStream {
+impl AsyncRead for BackendTunnel {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -198,7 +198,7 @@ impl AsyncRead for TunnelStream {
     }
 }
 
-impl AsyncWrite for TunnelStream {
+impl AsyncWrite for BackendTunnel {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         if data.is_empty() {
             return Poll::Ready(Ok(0));
@@ -229,7 +229,7 @@ impl AsyncWrite for TunnelStream {
     }
 }
 
-impl Drop for TunnelStream {
+impl Drop for BackendTunnel {
     fn drop(&mut self) {
         // Without a reset, the workload would take the data for complete.
         if !self.finished {

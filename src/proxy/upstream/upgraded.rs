@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::stream::Stream;
+use super::stream::BackendStream;
 
 pub struct Upgraded {
-    pub stream: Stream,
+    pub stream: BackendStream,
     /// Data that the backend sent after its 101.
     pub read_ahead: Bytes,
     /// The tunnel closes after this time without data: `proxy-read-timeout` of the route.

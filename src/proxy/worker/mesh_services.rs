@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::shared::Worker;
-use crate::proxy::client::hbone::{Backend, Refusal, Services};
+use crate::proxy::client::hbone::{Backend, Services, TunnelRefusal};
 use crate::proxy::client::http2::limits::Http2Limits;
 use crate::proxy::client::stream::ClientStream;
 use crate::proxy::client::{http1, http2};
@@ -11,32 +11,36 @@ use crate::proxy::exchange::guards::{ExchangeGuard, ServiceTunnel};
 use crate::proxy::pipeline::connection::ClientConnection;
 use crate::proxy::upstream::admission::admit;
 use crate::proxy::upstream::error::FailureReason;
-use crate::proxy::upstream::stream::Stream;
+use crate::proxy::upstream::stream::BackendStream;
 use crate::snapshot::clusters::Endpoint;
 
-impl Backend for Stream {
+impl Backend for BackendStream {
     fn reset(self) {
         self.abort();
     }
 }
 
 impl Services for Worker {
-    type Backend = Stream;
+    type Backend = BackendStream;
 
-    async fn connect(&self, tunnel: &ServiceTunnel, guard: &ExchangeGuard) -> Result<Stream, Refusal> {
+    async fn connect(
+        &self,
+        tunnel: &ServiceTunnel,
+        guard: &ExchangeGuard,
+    ) -> Result<BackendStream, TunnelRefusal> {
         let cluster = self.state.with_snapshot(|snapshot| {
             Some(snapshot.mesh_services.port(&tunnel.service, tunnel.address.port())?.cluster.clone())
         });
         let cluster =
-            cluster.ok_or_else(|| Refusal::unavailable("the port of the Service no longer exists"))?;
+            cluster.ok_or_else(|| TunnelRefusal::unavailable("the port of the Service no longer exists"))?;
         let admit = |endpoint: &Endpoint| admit(&self.state, guard, &cluster, false, endpoint);
         let settings = self.pipeline.settings();
         let timeout = settings.settings.proxy_connect_timeout;
         let opened =
             self.pipeline.upstream.open_stream(&cluster, None, timeout, settings.retries, &admit).await;
         opened.map_err(|error| match error.reason {
-            FailureReason::Denied(reason) => Refusal::denied(reason),
-            _ => Refusal::unavailable(error.to_string()),
+            FailureReason::Denied(reason) => TunnelRefusal::denied(reason),
+            _ => TunnelRefusal::unavailable(error.to_string()),
         })
     }
 

@@ -15,7 +15,7 @@ use super::shared::Worker;
 use crate::clock;
 use crate::net::deadlines::TICK;
 use crate::net::drain::Closing;
-use crate::net::quic::{Attempt, Connection, Endpoint, EndpointSocket};
+use crate::net::quic::{Attempt, EndpointSocket, QuicConnection, QuicEndpoint};
 use crate::net::subscriber::network_of;
 use crate::proxy::client::http3::{self, Server};
 use crate::proxy::pipeline::connection::ClientConnection;
@@ -39,7 +39,7 @@ pub struct QuicEndpoints {
 impl QuicEndpoints {
     pub fn start(&self, worker: &Rc<Worker>, socket: EndpointSocket, snapshots: Shared) -> io::Result<()> {
         let tls = QuicTls::new(Box::new(move |hello| decide(&snapshots.load(), hello)))?;
-        let endpoint = Endpoint::new(socket, Arc::new(tls))?;
+        let endpoint = QuicEndpoint::new(socket, Arc::new(tls))?;
         self.is_accepting.set(true);
         worker.pipeline.serves_http3.set(true);
         spawn_local(receive_all(worker.clone(), endpoint, self.is_accepting.clone()));
@@ -66,7 +66,7 @@ fn decide(snapshot: &Snapshot, hello: &Hello<'_>) -> Result<HandshakeParameters,
     snapshot.answer(TlsPort::Https, SiteKey::Https, hello, clock::seconds())
 }
 
-async fn receive_all(worker: Rc<Worker>, mut endpoint: Endpoint, is_accepting: Rc<Cell<bool>>) {
+async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_accepting: Rc<Cell<bool>>) {
     let stats = worker.stats();
     loop {
         // The tasks of this batch have not counted their handshakes yet.
@@ -117,7 +117,7 @@ fn admit(worker: &Rc<Worker>, attempt: Attempt<'_>, started: &Cell<u64>) {
 }
 
 /// `peer` stays the client address if the client migrates, because a new address is in use before it is validated.
-async fn serve(worker: Rc<Worker>, mut quic: Connection, peer: SocketAddr, open: CountedConnection) {
+async fn serve(worker: Rc<Worker>, mut quic: QuicConnection, peer: SocketAddr, open: CountedConnection) {
     let counted = open.connection();
     counted.set_task().await;
     let handshake = worker.limit_handshake(pin!(accept(&mut quic)), &worker.state.settings(), counted).await;

@@ -31,7 +31,7 @@ fn applied(reload: Option<Reload>) -> Applied {
     }
 }
 
-fn keys(changes: &[Change]) -> Vec<&'static str> {
+fn keys(changes: &[SettingChange]) -> Vec<&'static str> {
     changes.iter().map(|change| change.key).collect()
 }
 

@@ -41,11 +41,11 @@ macro_rules! settings {
 
         impl Settings {
             /// Returns the differences to `new`.
-            pub fn diff(&self, new: &Self) -> Vec<Change> {
+            pub fn diff(&self, new: &Self) -> Vec<SettingChange> {
                 let Self { $($field,)+ } = self;
                 let differs = [$(*$field != new.$field,)+];
                 let changed = FIELDS.iter().zip(differs).filter(|(_, differs)| *differs);
-                changed.map(|(field, _)| Change {
+                changed.map(|(field, _)| SettingChange {
                     key: field.key,
                     class: field.class,
                     old: (field.get)(self),

@@ -14,7 +14,7 @@ use super::StapleRequest;
 use super::address::is_permitted;
 use super::fetch::{FetchError, Order};
 use super::settings::OcspSettings;
-use crate::names::responder::{Host, ResponderUrl};
+use crate::names::responder::{ResponderHost, ResponderUrl};
 use crate::tls::ocsp::request::Request;
 use crate::tls::ocsp::response::{ResponseError, Staple, verify};
 use crate::tls::ocsp::schedule::{refresh_delay, retry_delay};
@@ -254,7 +254,7 @@ fn responder(url: &str, settings: &OcspSettings) -> Result<(ResponderUrl, bool),
     let target =
         ResponderUrl::parse(url).map_err(|error| format!("the responder URL is not allowed: {error}"))?;
     // An address in the URL can be checked now, also if a proxy would connect to it.
-    if let Host::Address(address) = target.host
+    if let ResponderHost::Address(address) = target.host
         && !is_permitted(address, &settings.allowed_cidrs)
     {
         return Err(format!("the responder URL is not allowed: {}", FetchError::AddressRefused));

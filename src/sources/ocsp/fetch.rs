@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::address::is_permitted;
 use super::settings::OcspSettings;
 use crate::http_exchange::{ExchangeError, MAX_HEAD, exchange};
-use crate::names::responder::{Host, ResponderUrl};
+use crate::names::responder::{ResponderHost, ResponderUrl};
 use crate::tls::ocsp::https;
 use crate::tls::ocsp::request::Request;
 
@@ -124,8 +124,8 @@ impl HttpFetch {
 
     async fn addresses(&self, target: &ResponderUrl) -> Result<Vec<SocketAddr>, FetchError> {
         let name = match &target.host {
-            Host::Address(address) => return Ok(vec![SocketAddr::new(*address, target.port)]),
-            Host::Name(name) => name.clone(),
+            ResponderHost::Address(address) => return Ok(vec![SocketAddr::new(*address, target.port)]),
+            ResponderHost::Name(name) => name.clone(),
         };
         let addresses = (self.resolve)(name, target.port).await.map_err(|_| FetchError::Resolve)?;
         if addresses.is_empty() { Err(FetchError::Resolve) } else { Ok(addresses) }
@@ -168,7 +168,7 @@ async fn connect_any(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpS
 /// Opens a tunnel to an HTTPS responder through the proxy (RFC 9110, section 9.3.6).
 async fn open_tunnel(stream: &mut TcpStream, target: &ResponderUrl) -> Result<(), FetchError> {
     let authority = match &target.host {
-        Host::Address(std::net::IpAddr::V6(address)) => format!("[{address}]:{}", target.port),
+        ResponderHost::Address(std::net::IpAddr::V6(address)) => format!("[{address}]:{}", target.port),
         _ => format!("{}:{}", target.host(), target.port),
     };
     let head = format!("CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n\r\n");

@@ -33,7 +33,7 @@ const MAX_WITHDRAWALS: usize = 10_000;
 
 type Fingerprint = [u8; 32];
 
-pub struct Task {
+pub struct OcspTask {
     environment: Environment,
     cache: Option<Cache>,
     settings: Arc<OcspSettings>,
@@ -76,7 +76,7 @@ enum Job {
     Done,
 }
 
-impl Task {
+impl OcspTask {
     pub fn new(environment: Environment, cache: Option<Cache>, settings: OcspSettings) -> Self {
         Self {
             environment,

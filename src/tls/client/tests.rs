@@ -58,7 +58,7 @@ async fn connect(
     address: SocketAddr,
     name: &str,
     alpn: Alpn,
-) -> Result<ClientStream, ClientTlsError> {
+) -> Result<BackendTlsStream, ClientTlsError> {
     tls.connect(TcpStream::connect(address).await.unwrap(), name, address.ip(), alpn).await
 }
 

@@ -10,14 +10,14 @@ use super::target::TargetError;
 use crate::http2::ResponseStream;
 use crate::snapshot::policies::Reason;
 
-pub struct Refusal {
+pub struct TunnelRefusal {
     pub(super) status: StatusCode,
     /// For the access log.
     pub(super) reason: &'static str,
     message: String,
 }
 
-impl Refusal {
+impl TunnelRefusal {
     pub fn denied(reason: Reason) -> Self {
         Self {
             status: StatusCode::UNAUTHORIZED,

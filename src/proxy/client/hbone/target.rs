@@ -10,7 +10,7 @@ use crate::snapshot::clusters::{Cluster, Endpoint};
 use crate::snapshot::mesh_services::{AppProtocol, MeshServices, Waypoint};
 use crate::snapshot::workloads::{NODE_PROXY_PORTS, Workloads};
 
-pub enum Target {
+pub enum TunnelTarget {
     Pod(PodTarget),
     Service(ServiceTarget),
 }
@@ -76,7 +76,7 @@ impl LocalPorts<'_> {
     }
 }
 
-impl Target {
+impl TunnelTarget {
     pub fn find(
         authority: &str,
         snapshot: &Snapshot,

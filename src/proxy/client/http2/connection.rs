@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::abuse::Abuse;
 use super::activity::Activity;
-use crate::http2::{self, Config, Connection, ErrorCode, Request, Violation};
+use crate::http2::{self, Config, ErrorCode, Http2Connection, Request, Violation};
 use crate::net::deadlines::Deadline;
 use crate::net::drain::DrainWatch;
 use crate::proxy::client::stream::ClientStream;
@@ -51,7 +51,7 @@ pub async fn drive(
     let deadlines = &worker.deadlines;
     let counted = drain.connection.clone();
     let mut driver = Driver {
-        connection: Connection::new(stream, config, deadlines),
+        connection: Http2Connection::new(stream, config, deadlines),
         streams,
         worker,
         timing,
@@ -76,7 +76,7 @@ pub async fn drive(
 }
 
 struct Driver<'a, S> {
-    connection: Connection<ClientStream>,
+    connection: Http2Connection<ClientStream>,
     streams: &'a S,
     worker: &'a WorkerState,
     timing: Timing,

@@ -1,6 +1,6 @@
 //! Limits of an HTTP/2 connection.
 
-use crate::http2::{Config, Limits};
+use crate::http2::{Config, ReceiveLimits};
 use crate::settings::Settings;
 
 /// Flow-control window of a stream, in bytes.
@@ -22,7 +22,7 @@ impl Http2Limits {
 
     /// `connection_window` is in bytes.
     pub fn config(&self, connection_window: u32) -> Config {
-        let limits = Limits { streams: self.streams, header_bytes: self.header_bytes };
+        let limits = ReceiveLimits { streams: self.streams, header_bytes: self.header_bytes };
         Config { limits, stream_window: STREAM_WINDOW, connection_window }
     }
 }

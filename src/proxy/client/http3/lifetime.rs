@@ -3,7 +3,7 @@
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::http3::{Connection, ErrorCode, Violation};
+use crate::http3::{ErrorCode, Http3Connection, Violation};
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::drain::DrainWatch;
 use crate::proxy::client::http2::activity::Activity;
@@ -57,7 +57,7 @@ impl Lifetime {
     /// Ready when the connection must be closed.
     pub fn poll_over(
         &mut self,
-        connection: &mut Connection,
+        connection: &mut Http3Connection,
         activity: &Activity,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Violation>> {
@@ -94,7 +94,7 @@ impl Lifetime {
         self.deadline.poll_passed(cx).map(Ok)
     }
 
-    fn must_end(&mut self, connection: &Connection, activity: &Activity, cx: &mut Context<'_>) -> bool {
+    fn must_end(&mut self, connection: &Http3Connection, activity: &Activity, cx: &mut Context<'_>) -> bool {
         // Clients may not retry a request if the connection that they have opened for it starts with GOAWAY.
         let is_draining = self.drain.poll_started(cx).is_ready()
             && (connection.has_had_requests() || self.transit.poll_passed(cx).is_ready());

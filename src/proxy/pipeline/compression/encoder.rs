@@ -18,7 +18,7 @@ const PIECE: usize = 16 * 1024;
 /// much memory.
 const WINDOW: u32 = 19;
 
-pub struct Encoder {
+pub struct BodyEncoder {
     /// `None` after the end of the body.
     codec: Option<Codec>,
     coding: Coding,
@@ -33,7 +33,7 @@ enum Codec {
     Gzip(GzEncoder<Vec<u8>>),
 }
 
-impl Encoder {
+impl BodyEncoder {
     /// Returns `None` if the library rejects the level.
     pub fn new(coding: Coding, level: u32) -> Option<Self> {
         let codec = match coding {
@@ -187,7 +187,7 @@ mod tests {
                 frames.push_back(Some(Frame::trailers(HeaderMap::new())));
             }
             let mut body = Script(frames);
-            let mut encoder = Encoder::new(coding, 4).unwrap();
+            let mut encoder = BodyEncoder::new(coding, 4).unwrap();
             let mut cx = Context::from_waker(Waker::noop());
             let (mut sent, mut trailers) = (Vec::new(), 0);
             while !encoder.is_end_stream() {
@@ -208,7 +208,7 @@ mod tests {
     fn flushes_each_event() {
         for coding in Coding::ALL {
             let mut body = Script([Some(Frame::data("event".into())), None].into());
-            let mut encoder = Encoder::new(coding, 1).unwrap();
+            let mut encoder = BodyEncoder::new(coding, 1).unwrap();
             let mut cx = Context::from_waker(Waker::noop());
             let Poll::Ready(Some(Ok(frame))) = encoder.poll_frame(&mut cx, &mut body) else {
                 panic!("{coding:?} holds it back")

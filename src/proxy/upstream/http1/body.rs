@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use http_body::{Frame, SizeHint};
 
-use super::exchange::Exchange;
+use super::exchange::Http1Exchange;
 use crate::proxy::exchange::chunked::{ChunkDecoder, Decoded};
 use crate::proxy::upstream::error::{FailureReason, UpstreamError};
 use crate::proxy::upstream::timer::Wait;
@@ -19,8 +19,8 @@ type Item = Result<Decoded, UpstreamError>;
 /// Dropping it before its end closes the connection.
 pub struct Http1ResponseBody<B> {
     /// `None` after the end or an error.
-    exchange: Option<Box<Exchange<B>>>,
-    decoder: Decoder,
+    exchange: Option<Box<Http1Exchange<B>>>,
+    decoder: BodyDecoder,
     keep_alive: Option<Duration>,
     read_ahead: Option<ReadAhead>,
 }
@@ -31,14 +31,14 @@ enum ReadAhead {
     Failure(UpstreamError),
 }
 
-pub enum Decoder {
+pub enum BodyDecoder {
     Length(u64),
     Chunked(ChunkDecoder),
     Close,
 }
 
 impl<B: UploadBody> Http1ResponseBody<B> {
-    pub fn new(exchange: Exchange<B>, decoder: Decoder, keep_alive: Option<Duration>) -> Self {
+    pub fn new(exchange: Http1Exchange<B>, decoder: BodyDecoder, keep_alive: Option<Duration>) -> Self {
         Self { exchange: Some(Box::new(exchange)), decoder, keep_alive, read_ahead: None }
     }
 
@@ -71,7 +71,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
 
     pub fn size_hint(&self) -> SizeHint {
         match self.decoder {
-            Decoder::Length(left) => SizeHint::with_exact(left),
+            BodyDecoder::Length(left) => SizeHint::with_exact(left),
             _ if self.is_end_stream() => SizeHint::with_exact(0),
             _ => SizeHint::default(),
         }
@@ -90,7 +90,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
             }
             match exchange.connection.poll_read(cx) {
                 Poll::Ready(Ok(0)) => {
-                    let complete = matches!(self.decoder, Decoder::Close);
+                    let complete = matches!(self.decoder, BodyDecoder::Close);
                     let end = if complete {
                         Ok(Decoded::End(None))
                     } else {
@@ -129,8 +129,8 @@ impl<B: UploadBody> Http1ResponseBody<B> {
     fn detect_end(&mut self) {
         let Some(exchange) = &mut self.exchange else { return };
         match &mut self.decoder {
-            Decoder::Length(0) => self.finish(),
-            Decoder::Chunked(decoder) => match decoder.decode_end(&mut exchange.connection.input) {
+            BodyDecoder::Length(0) => self.finish(),
+            BodyDecoder::Chunked(decoder) => match decoder.decode_end(&mut exchange.connection.input) {
                 Ok(None) => {}
                 Ok(Some(trailers)) => {
                     self.finish();
@@ -139,7 +139,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
                 }
                 Err(error) => self.read_ahead = Some(ReadAhead::Failure(FailureReason::from(error).into())),
             },
-            Decoder::Length(_) | Decoder::Close => {}
+            BodyDecoder::Length(_) | BodyDecoder::Close => {}
         }
     }
 
@@ -150,7 +150,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
     }
 }
 
-impl Decoder {
+impl BodyDecoder {
     fn decode(&mut self, input: &mut BytesMut) -> Result<Option<Decoded>, FailureReason> {
         match self {
             Self::Chunked(decoder) => Ok(match decoder.decode(input)? {

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use tokio::io::AsyncReadExt;
 
 use super::output::Output;
-use crate::proxy::upstream::stream::Stream;
+use crate::proxy::upstream::stream::BackendStream;
 
 const FIRST_READ: usize = 8 * 1024;
 /// The C allocator uses `mmap` for each buffer above this size.
@@ -17,7 +17,7 @@ const MAX_READ: usize = 120 * 1024;
 
 /// How to check an idle connection before reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Check {
+pub enum IdleCheck {
     /// Uses the state that the runtime knows. Sufficient if the request can be retried.
     Cheap,
     /// Asks the kernel, for requests that cannot be retried.
@@ -25,7 +25,7 @@ pub enum Check {
 }
 
 pub struct UpstreamConnection {
-    pub stream: Stream,
+    pub stream: BackendStream,
     pub input: BytesMut,
     /// Buffer size for the next read. Grows with the amount of data.
     read_size: usize,
@@ -35,7 +35,7 @@ pub struct UpstreamConnection {
 }
 
 impl UpstreamConnection {
-    pub fn new(stream: Stream) -> Self {
+    pub fn new(stream: BackendStream) -> Self {
         Self {
             stream,
             input: BytesMut::new(),
@@ -50,10 +50,10 @@ impl UpstreamConnection {
     }
 
     /// Whether an idle connection is open and has received no data.
-    pub fn is_quiet(&mut self, check: Check) -> bool {
+    pub fn is_quiet(&mut self, check: IdleCheck) -> bool {
         match check {
-            Check::Cheap => self.stream.is_quiet(),
-            Check::Thorough => self.stream.is_quiet_now(),
+            IdleCheck::Cheap => self.stream.is_quiet(),
+            IdleCheck::Thorough => self.stream.is_quiet_now(),
         }
     }
 

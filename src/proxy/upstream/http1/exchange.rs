@@ -10,7 +10,7 @@ use http::{Method, StatusCode};
 
 use super::connection::UpstreamConnection;
 use super::response::{HeadReader, ResponseHead};
-use super::upload::{State, Upload};
+use super::upload::{Http1Upload, UploadState};
 use crate::net::deadlines::Deadline;
 use crate::proxy::exchange::interim::Interim;
 use crate::proxy::upstream::error::{FailureReason, Retry, UpstreamError};
@@ -18,9 +18,9 @@ use crate::proxy::upstream::pool::Stack;
 use crate::proxy::upstream::timer::{ExchangeTimer, Wait};
 use crate::proxy::upstream::upload_body::UploadBody;
 
-pub struct Exchange<B> {
+pub struct Http1Exchange<B> {
     pub connection: Box<UpstreamConnection>,
-    pub upload: Upload<B>,
+    pub upload: Http1Upload<B>,
     pub timer: ExchangeTimer,
     pub stack: Rc<Stack>,
     /// Why the request could not be sent completely. The response is still read, because a backend can reject a
@@ -40,7 +40,7 @@ pub struct PendingHead<'a> {
     pub expectation: Option<Deadline>,
 }
 
-impl<B: UploadBody> Exchange<B> {
+impl<B: UploadBody> Http1Exchange<B> {
     /// Waits for the head of the final response, or of a 101.
     pub fn poll_head(
         &mut self,
@@ -86,9 +86,9 @@ impl<B: UploadBody> Exchange<B> {
         }
         let wait = match self.upload.state() {
             // Without `100 Continue` the body is sent after a short time.
-            State::Client | State::Continue => Wait::Client,
-            State::Backend => Wait::Send,
-            State::Done | State::Failed => Wait::Read,
+            UploadState::Client | UploadState::Continue => Wait::Client,
+            UploadState::Backend => Wait::Send,
+            UploadState::Done | UploadState::Failed => Wait::Read,
         };
         self.timer.poll(wait, cx).map(Err)
     }
@@ -125,7 +125,7 @@ impl<B: UploadBody> Exchange<B> {
     /// Ends the exchange after the response. The connection is reused only if the request was sent completely and no
     /// data follows the response, which would be taken for the next one.
     pub fn finish(self, keep_alive: Option<Duration>) {
-        let at_rest = self.upload.state() == State::Done && self.connection.input.is_empty();
+        let at_rest = self.upload.state() == UploadState::Done && self.connection.input.is_empty();
         if let Some(keep_alive) = keep_alive.filter(|_| at_rest) {
             let mut connection = self.connection;
             connection.rest();

@@ -19,14 +19,14 @@ use std::time::Duration;
 
 use http::{Response, StatusCode};
 
-use self::body::{Decoder, Http1ResponseBody};
+use self::body::{BodyDecoder, Http1ResponseBody};
 use self::connection::UpstreamConnection;
-use self::exchange::{Exchange, PendingHead};
-use self::response::{Framing, HeadReader, ResponseHead};
-use self::upload::{State, Upload};
+use self::exchange::{Http1Exchange, PendingHead};
+use self::response::{HeadReader, ResponseFraming, ResponseHead};
+use self::upload::{Http1Upload, UploadState};
 use super::body::ResponseBody;
 use super::error::{FailureReason, SendFailure, UpstreamError};
-use super::head::RequestHead;
+use super::head::OutgoingHead;
 use super::pool::Stack;
 use super::timer::{CONTINUE_TIMEOUT, ExchangeTimer, Timeouts};
 use super::upgraded::Upgraded;
@@ -42,16 +42,16 @@ use crate::snapshot::hosts::Persistence;
 pub async fn send<B: UploadBody>(
     mut connection: Box<UpstreamConnection>,
     stack: Rc<Stack>,
-    request: RequestHead<'_>,
+    request: OutgoingHead<'_>,
     body: B,
     timeouts: Timeouts,
     deadlines: &Deadlines,
 ) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
-    let framing = request::Framing::of(&body);
+    let framing = request::RequestFraming::of(&body);
     connection.output.reset();
     let expect = request::encode(request, framing, &mut connection.output.head);
-    let mut exchange = Exchange {
-        upload: Upload::new(body, framing, expect, connection.reused),
+    let mut exchange = Http1Exchange {
+        upload: Http1Upload::new(body, framing, expect, connection.reused),
         connection,
         timer: ExchangeTimer::new(deadlines.deadline(timeouts.read), timeouts),
         stack,
@@ -79,15 +79,15 @@ pub async fn send<B: UploadBody>(
     Ok(respond(exchange, head))
 }
 
-fn respond<B: UploadBody>(mut exchange: Exchange<B>, head: ResponseHead) -> Response<ResponseBody<B>> {
+fn respond<B: UploadBody>(mut exchange: Http1Exchange<B>, head: ResponseHead) -> Response<ResponseBody<B>> {
     let ResponseHead { status, headers, framing, keep_alive } = head;
     let input = &mut exchange.connection.input;
     let body = match framing {
-        Framing::Empty => {
+        ResponseFraming::Empty => {
             exchange.finish(keep_alive);
             ResponseBody::Empty
         }
-        Framing::Length(length) => match usize::try_from(length) {
+        ResponseFraming::Length(length) => match usize::try_from(length) {
             Ok(length) if length <= input.len() => {
                 let data = input.split_to(length).freeze();
                 exchange.finish(keep_alive);
@@ -95,14 +95,16 @@ fn respond<B: UploadBody>(mut exchange: Exchange<B>, head: ResponseHead) -> Resp
             }
             _ => {
                 exchange.connection.expect(length);
-                ResponseBody::Http1(Http1ResponseBody::new(exchange, Decoder::Length(length), keep_alive))
+                ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Length(length), keep_alive))
             }
         },
-        Framing::Chunked => {
-            let decoder = Decoder::Chunked(ChunkDecoder::of_response());
+        ResponseFraming::Chunked => {
+            let decoder = BodyDecoder::Chunked(ChunkDecoder::of_response());
             ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, keep_alive))
         }
-        Framing::Close => ResponseBody::Http1(Http1ResponseBody::new(exchange, Decoder::Close, None)),
+        ResponseFraming::Close => {
+            ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Close, None))
+        }
     };
     let mut response = Response::new(body);
     *response.status_mut() = status;
@@ -111,7 +113,7 @@ fn respond<B: UploadBody>(mut exchange: Exchange<B>, head: ResponseHead) -> Resp
 }
 
 fn upgrade<B: UploadBody>(
-    exchange: Exchange<B>,
+    exchange: Http1Exchange<B>,
     head: ResponseHead,
     wants_upgrade: bool,
     idle_timeout: Duration,
@@ -119,7 +121,7 @@ fn upgrade<B: UploadBody>(
     if !wants_upgrade {
         return Err(FailureReason::InvalidResponse("unexpected 101").into());
     }
-    if exchange.upload.state() != State::Done {
+    if exchange.upload.state() != UploadState::Done {
         return Err(FailureReason::InvalidResponse("101 before the end of the request").into());
     }
     let UpstreamConnection { stream, input, .. } = *exchange.connection;

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes};
 use tokio::io::AsyncWrite;
 
-use crate::proxy::upstream::stream::Stream;
+use crate::proxy::upstream::stream::BackendStream;
 
 /// Larger head buffers are released after the request.
 const MAX_KEPT: usize = 16 * 1024;
@@ -41,7 +41,7 @@ impl Output {
         self.data.is_empty() && self.tail.is_empty()
     }
 
-    pub fn poll_write(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub fn poll_write(&mut self, stream: &mut BackendStream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             let head = self.head.get(self.written..).unwrap_or_default();
             let slices = [IoSlice::new(head), IoSlice::new(&self.data), IoSlice::new(self.tail)];

@@ -6,18 +6,18 @@ use http_body::Body;
 
 use crate::proxy::exchange::field_line::write_field;
 use crate::proxy::exchange::original_target::OriginalTarget;
-use crate::proxy::upstream::head::RequestHead;
+use crate::proxy::upstream::head::OutgoingHead;
 use crate::snapshot::hosts::Persistence;
 
 /// Length of the request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Framing {
+pub enum RequestFraming {
     None,
     Length(u64),
     Chunked,
 }
 
-impl Framing {
+impl RequestFraming {
     pub fn of(body: &impl Body) -> Self {
         if body.is_end_stream() {
             return Self::None;
@@ -27,8 +27,8 @@ impl Framing {
 }
 
 /// Appends `head` to `out`. Returns whether it contains `Expect: 100-continue`.
-pub fn encode(head: RequestHead<'_>, framing: Framing, out: &mut Vec<u8>) -> bool {
-    let RequestHead { parts, client_fields, persistence, .. } = head;
+pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>) -> bool {
+    let OutgoingHead { parts, client_fields, persistence, .. } = head;
     out.extend_from_slice(parts.method.as_str().as_bytes());
     out.push(b' ');
     match parts.extensions.get::<OriginalTarget>() {
@@ -67,26 +67,26 @@ pub fn encode(head: RequestHead<'_>, framing: Framing, out: &mut Vec<u8>) -> boo
     }
     match framing {
         // Methods that usually have a body need a Content-Length of 0 (RFC 9110, section 8.6).
-        Framing::None if [Method::POST, Method::PUT, Method::PATCH].contains(&parts.method) => {
+        RequestFraming::None if [Method::POST, Method::PUT, Method::PATCH].contains(&parts.method) => {
             out.extend_from_slice(b"content-length: 0\r\n");
         }
-        Framing::None => {}
-        Framing::Length(length) => {
+        RequestFraming::None => {}
+        RequestFraming::Length(length) => {
             write_field(out, "content-length", itoa::Buffer::new().format(length).as_bytes());
         }
-        Framing::Chunked => out.extend_from_slice(b"transfer-encoding: chunked\r\n"),
+        RequestFraming::Chunked => out.extend_from_slice(b"transfer-encoding: chunked\r\n"),
     }
     out.extend_from_slice(b"\r\n");
     expect
 }
 
-fn needs_http11(headers: &HeaderMap, framing: Framing) -> bool {
-    framing == Framing::Chunked || requests_upgrade(headers) || headers.contains_key(header::EXPECT)
+fn needs_http11(headers: &HeaderMap, framing: RequestFraming) -> bool {
+    framing == RequestFraming::Chunked || requests_upgrade(headers) || headers.contains_key(header::EXPECT)
 }
 
 /// `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
-fn may_expect_continue(version: Version, framing: Framing) -> bool {
-    framing != Framing::None && version >= Version::HTTP_11
+fn may_expect_continue(version: Version, framing: RequestFraming) -> bool {
+    framing != RequestFraming::None && version >= Version::HTTP_11
 }
 
 /// Whether the request allows a 101 response.

@@ -22,14 +22,14 @@ const TRANSIT_MARGIN: Duration = Duration::from_secs(1);
 pub struct ResponseHead {
     pub status: StatusCode,
     pub headers: HeaderMap,
-    pub framing: Framing,
+    pub framing: ResponseFraming,
     /// How long the connection can be reused after the response. `None` if the backend closes it.
     pub keep_alive: Option<Duration>,
 }
 
 /// Length of the response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Framing {
+pub enum ResponseFraming {
     Empty,
     Length(u64),
     Chunked,
@@ -208,12 +208,12 @@ impl Fields {
         let never_has_body = status.is_informational() || status == StatusCode::NO_CONTENT;
         let framing = match self.length {
             _ if never_has_body || status == StatusCode::NOT_MODIFIED || method == Method::HEAD => {
-                Framing::Empty
+                ResponseFraming::Empty
             }
-            Some(0) => Framing::Empty,
-            Some(length) => Framing::Length(length),
-            None if self.chunked => Framing::Chunked,
-            None => Framing::Close,
+            Some(0) => ResponseFraming::Empty,
+            Some(length) => ResponseFraming::Length(length),
+            None if self.chunked => ResponseFraming::Chunked,
+            None => ResponseFraming::Close,
         };
         // A body was announced although none is allowed. If it is sent anyway, it would be taken for the next
         // response.

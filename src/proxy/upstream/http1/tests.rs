@@ -4,23 +4,23 @@ use proptest::prelude::*;
 
 use super::super::tests::Upload;
 use super::response::{HeadReader, ResponseHead};
-use super::{Framing as ResponseFraming, request};
+use super::{ResponseFraming, request};
 use crate::proxy::exchange::chunked::{ChunkDecoder, ChunkError, Decoded};
 use crate::proxy::exchange::headers::client_fields::ClientFields;
 use crate::proxy::upstream::error::FailureReason;
-use crate::proxy::upstream::head::RequestHead;
+use crate::proxy::upstream::head::OutgoingHead;
 use crate::proxy::upstream::trailers::strip_trailers;
 
 fn encoded(request: Request<Upload>) -> String {
     let (parts, body) = request.into_parts();
     let mut out = Vec::new();
-    let head = RequestHead {
+    let head = OutgoingHead {
         parts: &parts,
         client_fields: &ClientFields::default(),
         interim: None,
         persistence: Default::default(),
     };
-    request::encode(head, request::Framing::of(&body), &mut out);
+    request::encode(head, request::RequestFraming::of(&body), &mut out);
     String::from_utf8(out).unwrap()
 }
 

@@ -9,17 +9,17 @@ use http::HeaderMap;
 use http_body::Frame;
 
 use super::output::Output;
-use super::request::Framing;
+use super::request::RequestFraming;
 use crate::proxy::exchange::field_line::write_field;
 use crate::proxy::upstream::error::{FailureReason, Retry, UpstreamError};
-use crate::proxy::upstream::stream::Stream;
+use crate::proxy::upstream::stream::BackendStream;
 use crate::proxy::upstream::trailers::may_trail;
 use crate::proxy::upstream::upload_body::UploadBody;
 
-pub struct Upload<B> {
+pub struct Http1Upload<B> {
     body: B,
-    framing: Framing,
-    state: State,
+    framing: RequestFraming,
+    state: UploadState,
     /// The head was delayed once to wait for the body.
     delayed: bool,
     /// The body waits for `100 Continue`.
@@ -31,7 +31,7 @@ pub struct Upload<B> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum UploadState {
     /// Waits for body data from the client.
     Client,
     /// Waits until the backend reads.
@@ -44,10 +44,18 @@ pub enum State {
     Failed,
 }
 
-impl<B: UploadBody> Upload<B> {
+impl<B: UploadBody> Http1Upload<B> {
     /// `expect` delays the body until [`resume`](Self::resume).
-    pub fn new(body: B, framing: Framing, expect: bool, reused: bool) -> Self {
-        Self { body, framing, state: State::Backend, delayed: false, paused: expect, untouched: true, reused }
+    pub fn new(body: B, framing: RequestFraming, expect: bool, reused: bool) -> Self {
+        Self {
+            body,
+            framing,
+            state: UploadState::Backend,
+            delayed: false,
+            paused: expect,
+            untouched: true,
+            reused,
+        }
     }
 
     pub fn is_paused(&self) -> bool {
@@ -61,7 +69,7 @@ impl<B: UploadBody> Upload<B> {
 
     /// Stops sending. The connection cannot be reused.
     pub fn stop(&mut self) {
-        self.state = State::Failed;
+        self.state = UploadState::Failed;
     }
 
     /// Returns the body if no data was read from it.
@@ -69,7 +77,7 @@ impl<B: UploadBody> Upload<B> {
         self.untouched.then_some(self.body)
     }
 
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> UploadState {
         self.state
     }
 
@@ -77,16 +85,16 @@ impl<B: UploadBody> Upload<B> {
     pub fn poll(
         &mut self,
         output: &mut Output,
-        stream: &mut Stream,
+        stream: &mut BackendStream,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), UpstreamError>> {
-        if matches!(self.state, State::Done | State::Failed) {
+        if matches!(self.state, UploadState::Done | UploadState::Failed) {
             return Poll::Ready(Ok(()));
         }
         let sent = self.poll_send(output, stream, cx);
         match &sent {
-            Poll::Ready(Ok(())) => self.state = State::Done,
-            Poll::Ready(Err(_)) => self.state = State::Failed,
+            Poll::Ready(Ok(())) => self.state = UploadState::Done,
+            Poll::Ready(Err(_)) => self.state = UploadState::Failed,
             Poll::Pending => {}
         }
         sent
@@ -95,7 +103,7 @@ impl<B: UploadBody> Upload<B> {
     fn poll_send(
         &mut self,
         output: &mut Output,
-        stream: &mut Stream,
+        stream: &mut BackendStream,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), UpstreamError>> {
         // The backend closed the connection while the head was delayed. It has received nothing.
@@ -118,7 +126,7 @@ impl<B: UploadBody> Upload<B> {
                 // Polling the body makes the server read from the client. A small body has then arrived at the next
                 // poll, and is sent together with the head.
                 self.delayed = true;
-                self.state = State::Client;
+                self.state = UploadState::Client;
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -132,12 +140,12 @@ impl<B: UploadBody> Upload<B> {
                         .retry(retry)));
                 }
                 Poll::Pending => {
-                    self.state = State::Backend;
+                    self.state = UploadState::Backend;
                     return Poll::Pending;
                 }
             }
             if waits_for_client || self.paused {
-                self.state = if self.paused { State::Continue } else { State::Client };
+                self.state = if self.paused { UploadState::Continue } else { UploadState::Client };
                 return Poll::Pending;
             }
             if !self.wants_body() {
@@ -147,26 +155,26 @@ impl<B: UploadBody> Upload<B> {
     }
 
     fn wants_body(&self) -> bool {
-        !matches!(self.framing, Framing::None | Framing::Length(0))
+        !matches!(self.framing, RequestFraming::None | RequestFraming::Length(0))
     }
 
     fn take(&mut self, frame: Option<Frame<Bytes>>, output: &mut Output) -> Result<(), UpstreamError> {
         match (frame.map(Frame::into_data), self.framing) {
-            (Some(Ok(data)), Framing::Length(left)) => {
+            (Some(Ok(data)), RequestFraming::Length(left)) => {
                 let left = left.checked_sub(data.len() as u64).ok_or(FailureReason::ClientBody)?;
-                self.framing = Framing::Length(left);
+                self.framing = RequestFraming::Length(left);
                 output.data = data;
             }
-            (None, Framing::Length(_)) => return Err(FailureReason::ClientBody.into()),
-            (Some(Ok(data)), Framing::Chunked) if !data.is_empty() => {
+            (None, RequestFraming::Length(_)) => return Err(FailureReason::ClientBody.into()),
+            (Some(Ok(data)), RequestFraming::Chunked) if !data.is_empty() => {
                 output.head.extend_from_slice(format!("{:x}\r\n", data.len()).as_bytes());
                 output.data = data;
                 output.tail = b"\r\n";
             }
-            (Some(Err(frame)), Framing::Chunked) if frame.is_trailers() => {
+            (Some(Err(frame)), RequestFraming::Chunked) if frame.is_trailers() => {
                 self.end_chunks(frame.into_trailers().ok(), output);
             }
-            (None, Framing::Chunked) => self.end_chunks(None, output),
+            (None, RequestFraming::Chunked) => self.end_chunks(None, output),
             // An empty chunk would end the body, and trailers require chunked encoding.
             _ => {}
         }
@@ -181,6 +189,6 @@ impl<B: UploadBody> Upload<B> {
             }
         }
         output.head.extend_from_slice(b"\r\n");
-        self.framing = Framing::None;
+        self.framing = RequestFraming::None;
     }
 }

@@ -8,7 +8,7 @@ use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
 use http_body::{Frame, SizeHint};
 
-use super::exchange::{Exchange, explain};
+use super::exchange::{Http2Exchange, explain};
 use crate::proxy::upstream::error::{Retry, UpstreamError};
 use crate::proxy::upstream::trailers::strip_trailers;
 use crate::proxy::upstream::upload_body::UploadBody;
@@ -17,7 +17,7 @@ use crate::proxy::upstream::upload_body::UploadBody;
 const SMALL_PIECE: usize = 4096;
 
 pub struct Http2ResponseBody<B> {
-    exchange: Exchange<B>,
+    exchange: Http2Exchange<B>,
     receive: RecvStream,
     /// Remaining bytes, if the backend sent a Content-Length. The h2 crate enforces it.
     left: Option<u64>,
@@ -29,7 +29,7 @@ pub struct Http2ResponseBody<B> {
 }
 
 impl<B: UploadBody> Http2ResponseBody<B> {
-    pub fn new(exchange: Exchange<B>, receive: RecvStream, headers: &HeaderMap) -> Self {
+    pub fn new(exchange: Http2Exchange<B>, receive: RecvStream, headers: &HeaderMap) -> Self {
         let left = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         Self { exchange, receive, left, gathered: BytesMut::new(), data_ended: false, failure: None }
     }

@@ -16,7 +16,7 @@ use http::Request;
 use super::cork::Cork;
 use super::upload::SEND_BUFFER;
 use crate::net::deadlines::{Deadline, Deadlines, Tick};
-use crate::proxy::upstream::stream::Stream;
+use crate::proxy::upstream::stream::BackendStream;
 
 /// Upper bound for the stream limit of the backend.
 pub const MAX_STREAMS: usize = 100;
@@ -59,7 +59,7 @@ struct Activity {
 
 impl UpstreamHttp2Connection {
     /// Waits for the SETTINGS frame of the backend, because requests above its stream limit would be refused.
-    pub async fn establish(stream: Stream, deadlines: &Deadlines) -> Result<Rc<Self>, h2::Error> {
+    pub async fn establish(stream: BackendStream, deadlines: &Deadlines) -> Result<Rc<Self>, h2::Error> {
         let peer = stream.peer();
         let cork = Cork::new(stream);
         let (sender, mut connection) = builder().handshake(cork.clone()).await?;

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::proxy::upstream::stream::Stream;
+use crate::proxy::upstream::stream::BackendStream;
 
 /// With this many bytes collected, a write waits until they are sent.
 const FULL: usize = 64 << 10;
@@ -20,12 +20,12 @@ const FULL: usize = 64 << 10;
 pub struct Cork(Rc<RefCell<Corked>>);
 
 struct Corked {
-    stream: Stream,
+    stream: BackendStream,
     collected: BytesMut,
 }
 
 impl Cork {
-    pub fn new(stream: Stream) -> Self {
+    pub fn new(stream: BackendStream) -> Self {
         Self(Rc::new(RefCell::new(Corked { stream, collected: BytesMut::new() })))
     }
 

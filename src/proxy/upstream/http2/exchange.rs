@@ -9,15 +9,15 @@ use h2::client::ResponseFuture;
 use http::{Response, StatusCode};
 
 use super::lease::Lease;
-use super::upload::Upload;
+use super::upload::Http2Upload;
 use crate::net::deadlines::Deadline;
 use crate::proxy::exchange::interim::Interim;
 use crate::proxy::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::proxy::upstream::timer::{ExchangeTimer, Wait};
 use crate::proxy::upstream::upload_body::UploadBody;
 
-pub struct Exchange<B> {
-    pub upload: Upload<B>,
+pub struct Http2Exchange<B> {
+    pub upload: Http2Upload<B>,
     pub timer: ExchangeTimer,
     pub lease: Lease,
 }
@@ -33,7 +33,7 @@ pub struct PendingHead<'a> {
     pub expectation: Option<Deadline>,
 }
 
-impl<B: UploadBody> Exchange<B> {
+impl<B: UploadBody> Http2Exchange<B> {
     pub fn poll_head(
         &mut self,
         pending: &mut PendingHead<'_>,

@@ -4,11 +4,11 @@ use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, Version, header};
 use http_body::Body;
 
-use crate::proxy::upstream::head::RequestHead;
+use crate::proxy::upstream::head::OutgoingHead;
 
 /// Returns `None` if the Host header is not a valid authority.
-pub fn request_for(head: RequestHead<'_>, scheme: Scheme, body: &impl Body) -> Option<Request<()>> {
-    let RequestHead { parts, client_fields, .. } = head;
+pub fn request_for(head: OutgoingHead<'_>, scheme: Scheme, body: &impl Body) -> Option<Request<()>> {
+    let OutgoingHead { parts, client_fields, .. } = head;
     let host = parts.headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let mut uri = http::uri::Parts::default();
     uri.scheme = Some(scheme);

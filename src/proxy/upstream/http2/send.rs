@@ -8,19 +8,19 @@ use http::header::EXPECT;
 use http::uri::Scheme;
 
 use super::body::Http2ResponseBody;
-use super::exchange::{Exchange, PendingHead, explain};
+use super::exchange::{Http2Exchange, PendingHead, explain};
 use super::lease::Lease;
 use super::request::request_for;
-use super::upload::Upload;
+use super::upload::Http2Upload;
 use crate::proxy::upstream::body::ResponseBody;
 use crate::proxy::upstream::error::{FailureReason, Retry, SendFailure};
-use crate::proxy::upstream::head::RequestHead;
+use crate::proxy::upstream::head::OutgoingHead;
 use crate::proxy::upstream::timer::{CONTINUE_TIMEOUT, ExchangeTimer, Timeouts};
 use crate::proxy::upstream::upload_body::UploadBody;
 
 pub async fn send<B: UploadBody>(
     lease: Lease,
-    head: RequestHead<'_>,
+    head: OutgoingHead<'_>,
     scheme: Scheme,
     body: B,
     timeouts: Timeouts,
@@ -42,7 +42,7 @@ pub async fn send<B: UploadBody>(
         expectation: expect.then(|| lease.deadline(CONTINUE_TIMEOUT)),
     };
     let timer = ExchangeTimer::new(lease.deadline(timeouts.read), timeouts);
-    let mut exchange = Exchange { upload: Upload::new(stream, body, expect), timer, lease };
+    let mut exchange = Http2Exchange { upload: Http2Upload::new(stream, body, expect), timer, lease };
     match poll_fn(|cx| exchange.poll_head(&mut pending, cx)).await {
         Ok(response) => Ok(respond(exchange, response)),
         Err(error) => Err(SendFailure { error, unsent: exchange.upload.into_unsent() }),
@@ -50,7 +50,7 @@ pub async fn send<B: UploadBody>(
 }
 
 fn respond<B: UploadBody>(
-    exchange: Exchange<B>,
+    exchange: Http2Exchange<B>,
     response: Response<RecvStream>,
 ) -> Response<ResponseBody<B>> {
     let (parts, receive) = response.into_parts();

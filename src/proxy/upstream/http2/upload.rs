@@ -20,7 +20,7 @@ pub const SEND_BUFFER: usize = 64 * 1024;
 /// head.
 const LAST_PIECE: usize = 16 * 1024;
 
-pub struct Upload<B> {
+pub struct Http2Upload<B> {
     stream: SendStream<Bytes>,
     body: B,
     /// Read from the body, but not yet sent.
@@ -32,7 +32,7 @@ pub struct Upload<B> {
     finished: bool,
 }
 
-impl<B: UploadBody> Upload<B> {
+impl<B: UploadBody> Http2Upload<B> {
     /// `expect` delays the body until [`resume`](Self::resume).
     pub fn new(stream: SendStream<Bytes>, body: B, expect: bool) -> Self {
         let finished = body.is_end_stream();
