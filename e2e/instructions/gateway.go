@@ -34,11 +34,9 @@ type gateway struct {
 	// Process ID of the worker generation.
 	generation int
 	dumps      int
-	// With HTTP/3 and without callgrind.
-	http3 bool
 }
 
-func startGateway(program string, http3 bool) (*gateway, error) {
+func startGateway(program string) (*gateway, error) {
 	program, err := filepath.Abs(program)
 	if err != nil {
 		return nil, err
@@ -51,7 +49,7 @@ func startGateway(program string, http3 bool) (*gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &gateway{folder: folder, roots: x509.NewCertPool(), http3: http3}
+	g := &gateway{folder: folder, roots: x509.NewCertPool()}
 	if err := g.start(program, backend); err != nil {
 		log, _ := os.ReadFile(filepath.Join(folder, "log"))
 		g.stop()
@@ -81,14 +79,10 @@ func (g *gateway) start(program string, backend int) error {
 		return err
 	}
 	g.address = "127.0.0.1:" + ports[1]
-	command := []string{"valgrind", "--tool=callgrind", "--trace-children=yes", "--separate-threads=yes",
-		"--instr-atstart=no", "--callgrind-out-file=" + filepath.Join(g.folder, "callgrind.%p")}
-	if g.http3 {
-		command = []string{"env", "PORTCULLIS_USE_HTTP3=true"}
-	}
-	command = append(command, program, "serve", "--manifests", manifests, "--bind-address", "127.0.0.1", "--workers", "1",
+	g.process = exec.Command("valgrind", "--tool=callgrind", "--trace-children=yes", "--separate-threads=yes",
+		"--instr-atstart=no", "--callgrind-out-file="+filepath.Join(g.folder, "callgrind.%p"),
+		program, "serve", "--manifests", manifests, "--bind-address", "127.0.0.1", "--workers", "1",
 		"--http-port", ports[0], "--https-port", ports[1], "--admin-port", ports[2])
-	g.process = exec.Command(command[0], command[1:]...)
 	g.process.Env = append(os.Environ(), "PORTCULLIS_ACCESS_LOG=false", "PORTCULLIS_WORKER_SHUTDOWN_TIMEOUT=1s")
 	g.process.Stdout, g.process.Stderr = log, log
 	if err := g.process.Start(); err != nil {
@@ -121,10 +115,6 @@ func (g *gateway) stop() {
 	if g.process != nil && g.process.Process != nil {
 		_ = g.process.Process.Signal(syscall.SIGTERM)
 		_ = g.process.Wait()
-	}
-	if *keep {
-		fmt.Println("profiles:", g.folder)
-		return
 	}
 	_ = os.RemoveAll(g.folder)
 }

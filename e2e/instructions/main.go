@@ -3,8 +3,6 @@
 //
 // Instruction counts do not depend on the load of the machine, so they show changes of 1 % that times cannot. One
 // worker runs under callgrind; client and backend are part of this program.
-//
-// With -http3 it compares the CPU time and memory of HTTP/3 with HTTP/2 instead, which needs a quiet machine.
 package main
 
 import (
@@ -25,8 +23,6 @@ const (
 // repeatable.
 const measurements = 3
 
-var keep = flag.Bool("keep", false, "keep the profiles for callgrind_annotate")
-
 type operation struct {
 	name  string
 	limit int
@@ -37,20 +33,8 @@ type operation struct {
 
 func main() {
 	program := flag.String("program", "../../target/release/portcullis", "gateway, built with --release")
-	compares := flag.Bool("http3", false, "compare the cost of HTTP/3 and HTTP/2")
-	requests := flag.Int("requests", 100_000, "with -http3: requests in each measurement")
-	address := flag.String("address", "", "with -http3: another server, with 1 KiB at https://"+host+path)
-	pid := flag.Int("pid", 0, "process of the server at -address")
 	flag.Parse()
-	withinLimits, err := true, error(nil)
-	switch {
-	case !*compares:
-		withinLimits, err = measure(*program)
-	case *address == "":
-		err = compareGateway(*program, *requests)
-	default:
-		err = server{*address, *pid}.compare(*requests)
-	}
+	withinLimits, err := measure(*program)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
 		os.Exit(2)
@@ -61,7 +45,7 @@ func main() {
 }
 
 func measure(program string) (bool, error) {
-	gateway, err := startGateway(program, false)
+	gateway, err := startGateway(program)
 	if err != nil {
 		return false, err
 	}

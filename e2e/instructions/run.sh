@@ -5,4 +5,4 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 cargo build --release --locked
 program=$(realpath "${CARGO_TARGET_DIR:-target}/release/portcullis")
-go run -C e2e/instructions . -program "$program" "$@"
+go run -C e2e/instructions . -program "$program"
