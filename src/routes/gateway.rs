@@ -23,8 +23,8 @@ use crate::snippets::header_rules::HeaderRules;
 /// The API group of the Gateway API.
 pub const GROUP: &str = "gateway.networking.k8s.io";
 
-pub const ROUTE_KINDS: [Kind; 5] =
-    [Kind::HttpRoute, Kind::GrpcRoute, Kind::TlsRoute, Kind::TcpRoute, Kind::UdpRoute];
+pub const ROUTE_KINDS: &[Kind] =
+    &[Kind::HttpRoute, Kind::GrpcRoute, Kind::TlsRoute, Kind::TcpRoute, Kind::UdpRoute];
 
 pub type ObjectKey = (Kind, ObjectName);
 

@@ -214,7 +214,7 @@ impl GatewayObjects {
 
     /// Routes that refer to a parent, a Service or another object.
     pub fn routes_using(&self, object: &ObjectKey) -> Vec<ObjectKey> {
-        self.dependents(object, &ROUTE_KINDS)
+        self.dependents(object, ROUTE_KINDS)
     }
 
     /// Whether `from` may refer to `to`. References within a namespace need no grant.

@@ -34,8 +34,8 @@ use crate::proxy::client::http1::serve;
 use crate::proxy::client::service::{ClientLimits, DownloadBody, Service};
 use crate::proxy::client::stream::ClientStream;
 use crate::proxy::exchange::body_error::RequestBodyError;
+use crate::settings::Settings;
 use crate::snapshot::clusters::ClusterKey;
-use crate::snapshot::hosts::HttpsRedirect;
 
 /// Request body. It can be retried unless `once` is set, and is delayed until the signal in `awaited`.
 #[derive(Default)]

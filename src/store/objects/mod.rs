@@ -32,6 +32,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use super::table::Table;
+use crate::diagnostics::quoted;
 pub use crate::names::kind::Kind;
 pub use crate::names::object::{ObjectName, PortProtocol, ServicePortRef, is_label, is_subdomain};
 pub use crate::node::Node;
