@@ -33,7 +33,7 @@ pub struct GatewayRoute {
     pub owner: Owner,
     /// `metadata.generation`.
     pub generation: i64,
-    pub parents: Box<[ParentRef]>,
+    pub parents: Box<[Arc<ParentRef>]>,
     /// `spec.hostnames`; empty for all hosts of a listener.
     pub hosts: Box<[HostPattern]>,
     pub rules: Box<[GatewayRule]>,

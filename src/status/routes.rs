@@ -110,8 +110,10 @@ impl RouteStatus {
             others.chain(own).take(MAX_ANCESTORS).collect()
         } else {
             let verdict = verdicts.routes.get(&(kind, record.name.clone()))?;
-            let own =
-                verdict.parents.iter().map(|it| entry(it.parent.clone(), &it.conditions, verdict.generation));
+            let own = verdict
+                .parents
+                .iter()
+                .map(|it| entry((*it.parent).clone(), &it.conditions, verdict.generation));
             others.chain(own).collect()
         };
         Some(Cow::Owned(Self { is_policy, entries }))

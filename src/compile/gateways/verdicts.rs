@@ -132,6 +132,6 @@ pub struct RouteVerdict {
 pub struct ParentVerdict {
     /// Index in `spec.parentRefs`.
     pub index: usize,
-    pub parent: ParentRef,
+    pub parent: Arc<ParentRef>,
     pub conditions: Vec<Condition>,
 }

@@ -47,7 +47,7 @@ impl RouteObject {
             annotated: annotated::read(&owner, &metadata),
             owner,
             generation: generation(object),
-            parents: parents.into(),
+            parents: parents.into_iter().map(Into::into).collect(),
             hosts: hosts.into(),
             rules: rules.into(),
         };
