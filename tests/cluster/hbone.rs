@@ -23,7 +23,7 @@ const HOST: &str = "mesh.example.com";
 /// Port of node proxies.
 const HBONE: u16 = 15008;
 
-/// A gateway, a CA and the pod `mesh/web-0` behind a node proxy.
+/// A gateway, a CA and the pod `mesh/web-0`.
 struct Mesh {
     // Dropped before the control plane.
     gateway: Gateway,
@@ -38,7 +38,7 @@ struct Mesh {
 }
 
 impl Mesh {
-    fn start() -> Option<Self> {
+    fn start(pod_annotation: &str) -> Option<Self> {
         let plane = ControlPlane::start()?;
         for namespace in ["istio-system", "ingress", "mesh"] {
             plane.namespace(namespace);
@@ -56,7 +56,7 @@ impl Mesh {
             &ingress("mesh", "web", HOST, "none")
                 .replace("  tls: [{ hosts: [mesh.example.com], secretName: none }]\n", ""),
         );
-        apply_pod(&plane, "ambient.istio.io/redirection: enabled", web.address());
+        apply_pod(&plane, pod_annotation, web.address());
         let [port] = ports::free();
         let gateway =
             Gateway::start(&plane.kubeconfig(), &[&settings(&plane, port, "ingress/istio.gateway")]);
@@ -133,7 +133,7 @@ impl Mesh {
 
 #[test]
 fn tunnels_follow_policy_changes() {
-    let Some(mesh) = Mesh::start() else { return };
+    let Some(mesh) = Mesh::start("") else { return };
     let (client, other) = (mesh.identity("client"), mesh.identity("web"));
     let (_connection, mut tunnel) = mesh.expect(&client, 200);
     mesh.echoes(&mut tunnel, "there and back");
@@ -169,9 +169,12 @@ fn tunnels_follow_policy_changes() {
 
 #[test]
 fn connects_to_pods_through_their_node_proxy() {
-    let Some(mesh) = Mesh::start() else { return };
+    let Some(mesh) = Mesh::start("ambient.istio.io/redirection: enabled") else { return };
     // Without a node proxy, the pod is not contacted directly.
     mesh.gateway.expect_http(HOST, 502);
+    let client = mesh.identity("client");
+    mesh.expect(&client, 503);
+    assert_eq!(mesh.echo.accepted(), 0);
     let node = node_proxy(&mesh.plane, mesh.web.address());
     let answer = eventually("the pod is not reached", || match mesh.gateway.http(HOST)? {
         answer if answer.status == 200 => Ok(answer),
@@ -183,6 +186,8 @@ fn connects_to_pods_through_their_node_proxy() {
         metrics.contains("portcullis_hbone_tunnels_total{result=\"opened\"} 1\n")
     };
     assert!(opened(&node), "the request went through one tunnel");
+    let (_connection, mut tunnel) = mesh.expect(&client, 200);
+    mesh.echoes(&mut tunnel, "through both tunnels");
 
     // The node proxy verifies the gateway, because the client has no identity. The open tunnel closes, and no new one
     // is allowed.

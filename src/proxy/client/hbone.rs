@@ -18,7 +18,6 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, Method, Request, StatusCode, Version};
-use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
 use self::detect::{Detected, detect};
@@ -35,7 +34,6 @@ use super::http2::request::read_head;
 use super::stream::ClientStream;
 use super::tunnel_stream::TunnelStream;
 use crate::http2::{self, ErrorCode};
-use crate::net::connect::connect;
 use crate::net::drain::DrainWatch;
 use crate::proxy::exchange::guards::{ExchangeGuard, Peer, ServiceTunnel};
 use crate::proxy::exchange::record::Record;
@@ -50,9 +48,12 @@ const CONNECTION_WINDOW: u32 = 4 * 1024 * 1024;
 /// How long protocol detection delays a client that waits for the server to speak first.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The parts of a worker that serve tunnels to Services.
+/// The parts of a worker that connect tunnels to pods and Services.
 pub trait Services: 'static {
     type Backend: Backend;
+
+    /// The caller has authorized the client.
+    fn connect_pod(&self, address: SocketAddr) -> impl Future<Output = Result<Self::Backend, Refusal>>;
 
     /// Connects to an endpoint that `guard` authorizes.
     fn connect(
@@ -68,13 +69,6 @@ pub trait Services: 'static {
         stream: ClientStream,
         is_http2: bool,
     ) -> impl Future<Output = ()>;
-}
-
-impl Backend for TcpStream {
-    fn reset(self) {
-        // Fails only if the connection is already closed.
-        let _ = self.set_zero_linger();
-    }
 }
 
 /// Connection from a node proxy.
@@ -178,25 +172,15 @@ impl<S: Services> Hbone<S> {
         &self,
         PodTarget { address, namespace }: PodTarget,
         guard: &ExchangeGuard,
-    ) -> Result<TcpStream, Refusal> {
+    ) -> Result<S::Backend, Refusal> {
         if let Err(denial) =
             self.worker.with_snapshot(|snapshot| guard.authorize(snapshot, address, &namespace))
         {
             tracing::info!(client = %self.peer, %address, "tunnel denied: {}", denial.describe());
             return Err(Refusal::denied(denial.reason));
         }
-        match self
-            .worker
-            .deadlines
-            .timeout(self.worker.settings().proxy_connect_timeout, connect(address))
-            .await
-        {
-            Ok(Ok(backend)) => Ok(backend),
-            Ok(Err(error)) => {
-                Err(Refusal::unavailable(format!("cannot connect to the workload: {}", error.kind())))
-            }
-            Err(_) => Err(Refusal::unavailable("timeout while connecting to the workload")),
-        }
+        // Boxed, so that an open tunnel does not keep the memory of a handshake.
+        Box::pin(self.services.connect_pod(address)).await
     }
 
     async fn serve_service(

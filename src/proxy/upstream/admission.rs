@@ -35,7 +35,7 @@ pub fn admit(
 }
 
 /// Returns the tunnel if the workload accepts HBONE and the gateway has an identity.
-fn tunnel(snapshot: &Snapshot, address: SocketAddr) -> Option<Via> {
+pub fn tunnel(snapshot: &Snapshot, address: SocketAddr) -> Option<Via> {
     let client = snapshot.hbone_client.as_ref()?;
     let peer = snapshot.workloads.tunnel_to(address.ip())?;
     Some(Via { client: client.clone(), peer: peer.clone() })

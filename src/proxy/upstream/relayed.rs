@@ -11,8 +11,9 @@ use super::pool::{PoolKey, PoolProtocol, TlsIdentity};
 use super::retries::Retries;
 use super::stream::Stream;
 use super::{Admit, Upstream};
-use crate::snapshot::clusters::Cluster;
+use crate::snapshot::clusters::{Cluster, Endpoint};
 use crate::snapshot::hosts::BackendTls;
+use crate::tls::hbone_client::Via;
 
 impl Upstream {
     /// Opens a connection to an endpoint of `cluster`, with retries. `timeout` applies to each attempt.
@@ -46,6 +47,20 @@ impl Upstream {
             tracing::debug!(endpoint = %choice.endpoint, %error, "trying another endpoint");
         }
     }
+
+    /// Opens a connection to an address that belongs to no cluster.
+    pub async fn open_address(
+        &self,
+        address: SocketAddr,
+        via: Option<Via>,
+        timeout: Duration,
+    ) -> Result<Stream, UpstreamError> {
+        let key =
+            PoolKey { endpoint: Endpoint::Address(address), tls: None, protocol: PoolProtocol::Opaque, via };
+        let connected = self.deadlines.timeout(timeout, self.connector.connect(&key)).await;
+        connected.map_err(|_| FailureReason::ConnectTimeout)?
+    }
+
     /// Opens a UDP socket for the next endpoint of `cluster`.
     pub async fn open_datagrams(
         &self,

@@ -1,5 +1,6 @@
-//! Connects HBONE tunnels for Services to the load balancer and the request pipeline of a worker.
+//! Connects HBONE tunnels to the backend connections and the request pipeline of a worker.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use super::shared::Worker;
@@ -9,7 +10,7 @@ use crate::proxy::client::stream::ClientStream;
 use crate::proxy::client::{http1, http2};
 use crate::proxy::exchange::guards::{ExchangeGuard, ServiceTunnel};
 use crate::proxy::pipeline::connection::ClientConnection;
-use crate::proxy::upstream::admission::admit;
+use crate::proxy::upstream::admission::{self, admit};
 use crate::proxy::upstream::error::FailureReason;
 use crate::proxy::upstream::stream::Stream;
 use crate::snapshot::clusters::Endpoint;
@@ -22,6 +23,17 @@ impl Backend for Stream {
 
 impl Services for Worker {
     type Backend = Stream;
+
+    async fn connect_pod(&self, address: SocketAddr) -> Result<Stream, Refusal> {
+        let via = self.state.with_snapshot(|snapshot| {
+            // With the identity of the pod, the gateway may be its node proxy, and would open tunnels to itself.
+            let own = snapshot.hbone.as_ref().and_then(|own| own.identity.as_ref());
+            admission::tunnel(snapshot, address).filter(|via| Some(&via.peer) != own)
+        });
+        let timeout = self.state.settings().proxy_connect_timeout;
+        let opened = self.pipeline.upstream.open_address(address, via, timeout).await;
+        opened.map_err(|error| Refusal::unavailable(error.to_string()))
+    }
 
     async fn connect(&self, tunnel: &ServiceTunnel, guard: &ExchangeGuard) -> Result<Stream, Refusal> {
         let cluster = self.state.with_snapshot(|snapshot| {

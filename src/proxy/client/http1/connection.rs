@@ -129,8 +129,8 @@ impl Http1Connection {
     }
 
     pub async fn shutdown(&self) -> io::Result<()> {
-        if self.io.borrow().eof {
-            // Dropping the socket sends the FIN without another system call.
+        if self.io.borrow().eof && self.io.borrow().stream.tcp().is_some() {
+            // Dropping the socket sends the FIN without another system call. Dropping a tunnel would reset it.
             self.io.borrow_mut().stream.queue_close_notify();
             return self.flush().await;
         }
