@@ -44,6 +44,20 @@ impl RootBundle {
         other.roots.iter().all(|root| self.contains(root))
     }
 
+    /// Whether this is `other`, except for missing roots that were renewed with the same subject and key.
+    pub fn can_replace(&self, other: &Self) -> bool {
+        let is_renewed = |old: &Certificate| {
+            self.iter().any(|new| {
+                new.subject == old.subject
+                    && new.public_key_info == old.public_key_info
+                    && new.not_after >= old.not_after
+            })
+        };
+        other.contains_all(self)
+            && other.roots.first().is_some_and(|current| self.contains(current))
+            && other.iter().all(|root| self.contains(root) || is_renewed(root))
+    }
+
     pub fn without_expired(self, now: OffsetDateTime) -> Self {
         Self { roots: self.roots.into_iter().filter(|root| root.not_after >= now).collect() }
     }

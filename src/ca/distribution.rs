@@ -81,6 +81,14 @@ pub fn missing_writes(
     let roots = authority.roots().to_pem();
     let mut entries: Vec<(ObjectName, &str, String)> = root_map_names(namespaces, storage_namespace, maps)
         .into_iter()
+        // istiod writes the same ConfigMaps, in its own format and without the predecessors of a renewed root.
+        .filter(|name| {
+            let bundle = existing
+                .get(name)
+                .filter(|map| map.data.get(ROOT_KEY) != Some(&roots))
+                .and_then(parse_bundle);
+            !bundle.is_some_and(|bundle| bundle.can_replace(authority.roots()))
+        })
         .map(|name| match &*name.name {
             LEGACY_MAP => (name, LEGACY_KEY, STANDARD.encode(&roots)),
             _ => (name, ROOT_KEY, roots.clone()),

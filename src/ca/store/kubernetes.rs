@@ -224,7 +224,9 @@ impl Store for Kubernetes {
         if let Some(mirror) = self.mirrors().and_then(|mirrors| mirrors.holding(secret))
             && let Some(now) = kinds::secret(&written)
         {
-            mirror.put(secret.name.clone(), now);
+            mirror.put_written(secret.name.clone(), now, |known| {
+                known.and_then(|it| it.version.as_ref()) == secret.version.as_ref()
+            });
         }
         Ok(())
     }
@@ -265,7 +267,9 @@ impl Store for Kubernetes {
             self.mirrors().and_then(|mirrors| mirrors.config_maps(&map.name.name)?.of(&map.name.namespace))
             && let Some(now) = kinds::config_map(&written)
         {
-            mirror.put(map.name.clone(), now);
+            mirror.put_written(map.name.clone(), now, |known| {
+                known.and_then(|it| it.version.as_ref()) == map.version.as_ref()
+            });
         }
         Ok(())
     }

@@ -35,9 +35,17 @@ impl<T: Clone + PartialEq> Mirror<T> {
         self.items().is_some()
     }
 
-    /// Also called after writes of the CA, so that they are visible before the watch reports them. Counts as a change
-    /// only if the value differs.
-    pub fn put(&self, name: ObjectName, value: T) {
+    /// Makes a write of the CA visible before the watch reports it, if the copy still has the state that the write
+    /// replaced. The watch can be faster than the response, and would not report a later change again.
+    pub fn put_written(&self, name: ObjectName, value: T, is_replaced: impl FnOnce(Option<&T>) -> bool) {
+        if let Some(items) = self.items().as_mut().filter(|items| is_replaced(items.get(&name))) {
+            items.insert(name, value);
+        }
+        self.changes.send_modify(|count| *count += 1);
+    }
+
+    /// Counts as a change only if the value differs.
+    fn put(&self, name: ObjectName, value: T) {
         if let Some(items) = self.items().as_mut() {
             let before = items.insert(name.clone(), value);
             if before.is_some() && before.as_ref() == items.get(&name) {
@@ -170,6 +178,17 @@ mod tests {
         assert!(count(&mirror) > listed);
         mirror.replace(items(&[("b", "3")]));
         assert!(count(&mirror) > listed + 1, "different content is a change");
+    }
+
+    #[test]
+    fn the_response_to_a_write_does_not_hide_a_later_change() {
+        for (watched, expected) in [("read", "written"), ("later", "later")] {
+            let mirror = mirror();
+            mirror.replace(items(&[("a", watched)]));
+            let name = ObjectName::new("shop", "a");
+            mirror.put_written(name, "written".to_owned(), |known| known.is_some_and(|it| it == "read"));
+            assert_eq!(mirror.all().unwrap(), [expected]);
+        }
     }
 
     fn object(name: &str, keep: Option<&str>) -> ApiObject<'static> {
