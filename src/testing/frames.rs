@@ -4,6 +4,8 @@ use std::net::{SocketAddr, TcpStream};
 
 use super::wire::Wire;
 
+pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
 pub const DATA: u8 = 0;
 pub const HEADERS: u8 = 1;
 pub const PRIORITY: u8 = 2;
@@ -95,7 +97,7 @@ impl Frames {
         let wire = Wire::client(tcp, Some(sni), &["h2"]).expect("a handshake");
         assert_eq!(wire.alpn().as_deref(), Some("h2"));
         let mut frames = Self { wire, polite: true };
-        let _ = frames.wire.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+        let _ = frames.wire.send(PREFACE);
         // Without a dynamic table, each header block can be decoded independently.
         let mut payload = vec![0, 1, 0, 0, 0, 0];
         for (id, value) in settings {

@@ -42,14 +42,6 @@ impl NodeProxy {
     }
 
     pub async fn over(tcp: TcpStream, pair: Option<&PemPair>) -> io::Result<Self> {
-        Self::with_settings(tcp, pair, h2::client::Builder::new().initial_window_size(64 * 1024)).await
-    }
-
-    pub async fn with_settings(
-        tcp: TcpStream,
-        pair: Option<&PemPair>,
-        builder: &h2::client::Builder,
-    ) -> io::Result<Self> {
         tcp.set_nodelay(true)?;
         let mut config = match pair {
             Some(pair) => mutual_config(&pair.certificates_pem(), &pair.key_pem)?,
@@ -59,7 +51,8 @@ impl NodeProxy {
         config.enable_sni = false;
         let name = ServerName::try_from("none.invalid").map_err(io::Error::other)?;
         let tls = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
-        let (sender, connection) = builder.handshake(tls).await.map_err(io::Error::other)?;
+        let handshake = h2::client::Builder::new().initial_window_size(64 * 1024).handshake(tls);
+        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         Ok(Self { sender, driver: tokio::spawn(connection) })
     }
 
@@ -77,10 +70,6 @@ impl NodeProxy {
     pub async fn ask(&mut self, method: Method, uri: Uri) -> Result<ConnectResponse, h2::Error> {
         let mut request = Request::new(());
         (*request.method_mut(), *request.uri_mut(), *request.version_mut()) = (method, uri, Version::HTTP_2);
-        self.request(request).await
-    }
-
-    pub async fn request(&mut self, request: Request<()>) -> Result<ConnectResponse, h2::Error> {
         let asked = async {
             std::future::poll_fn(|cx| self.sender.poll_ready(cx)).await?;
             let (response, send) = self.sender.send_request(request, false)?;

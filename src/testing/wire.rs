@@ -39,7 +39,14 @@ impl Wire {
 
     /// Accepts any server certificate. Sends no SNI if `sni` is `None`.
     pub fn client(tcp: TcpStream, sni: Option<&str>, alpn: &[&str]) -> io::Result<Self> {
-        let mut config = client_config(alpn);
+        Self::with_config(tcp, sni, client_config(alpn))
+    }
+
+    pub(super) fn with_config(
+        tcp: TcpStream,
+        sni: Option<&str>,
+        mut config: ClientConfig,
+    ) -> io::Result<Self> {
         config.enable_sni = sni.is_some();
         let name =
             ServerName::try_from(sni.unwrap_or("none.invalid").to_owned()).map_err(io::Error::other)?;

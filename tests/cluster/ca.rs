@@ -4,6 +4,7 @@
 //! so all changes in time come from watches.
 
 mod agents;
+mod citadel_state;
 mod installing;
 mod takeover;
 mod waypoint;
@@ -40,7 +41,7 @@ fn cluster() -> Option<&'static Cluster> {
         plane.namespace("istio-system");
         plane.apply(RBAC);
         let kubeconfig = kubeconfig(&plane);
-        let agents = ["--trusted-node-accounts", "mesh/agent,ambient/ztunnel"];
+        let agents = ["--trusted-node-accounts", "nodes/agent,mesh/ztunnel"];
         let service = Service::start(&plane, &kubeconfig, &agents);
         let address = service.address.clone();
         Some(Cluster { plane, kubeconfig, service, address })
@@ -208,6 +209,33 @@ fn roots_are_distributed_to_all_namespaces_and_manual_edits_reverted() {
 }
 
 #[test]
+fn a_bundle_of_istiod_stays_if_it_has_the_renewed_root() {
+    let Some(plane) = ControlPlane::start() else { return };
+    let kubeconfig = plane.kubeconfig();
+    let run = |namespace: &str, verb| {
+        json(&command(&kubeconfig, &["--storage-namespace", namespace, verb]).output().unwrap());
+        let root = r#"-o=go-template={{index .data "ca-cert.pem" | base64decode}}"#;
+        plane.kubectl(&["-n", namespace, "get", "secret/istio-ca-secret", root]) + "\n"
+    };
+    plane.namespace("istio-system");
+    let (old, renewed) = (run("istio-system", "init"), run("istio-system", "rotate"));
+    let with_foreign = renewed.clone() + &run("default", "init");
+    // The CA writes in this order.
+    let bundles = [("default", &renewed), ("istio-system", &old), ("kube-system", &with_foreign)];
+    let map = "istio-ca-root-cert";
+    for (namespace, bundle) in bundles {
+        let patch = serde_json::json!({ "data": { "root-cert.pem": bundle } }).to_string();
+        plane.kubectl(&["-n", namespace, "patch", "configmap", map, "-p", &patch]);
+    }
+    let service = Service::start(&plane, &kubeconfig, &[]);
+    let cluster = Cluster { plane, kubeconfig, address: service.address.clone(), service };
+    for (namespace, bundle) in &bundles[1..] {
+        cluster.expect(namespace, "configmap", map, |it| it["data"]["root-cert.pem"] != bundle.as_str());
+    }
+    assert_eq!(cluster.get("default", "configmap", map).unwrap()["data"]["root-cert.pem"], renewed.as_str());
+}
+
+#[test]
 fn secrets_are_created_and_deleted_with_their_accounts() {
     let Some(cluster) = cluster() else { return };
     cluster.plane.namespace("accounts");
@@ -274,13 +302,14 @@ fn a_node_agent_gets_certificates_only_for_workloads_on_its_node() {
              spec: {{ serviceAccountName: {account}, nodeName: {node}, containers: [{{ name: c, image: i }}] }}\n"
         ));
     };
-    for (namespace, account, node) in [("mesh", "agent", "n1"), ("near", "web", "n1"), ("far", "web", "n2")] {
+    for (namespace, account, node) in [("nodes", "agent", "n1"), ("near", "web", "n1"), ("far", "web", "n2")]
+    {
         cluster.plane.namespace(namespace);
         cluster.account(namespace, account);
         pod(namespace, account, node);
     }
     let bound = ["--audience=istio-ca", "--bound-object-kind=Pod", "--bound-object-name=agent"];
-    let token = cluster.token("mesh", "agent", &bound);
+    let token = cluster.token("nodes", "agent", &bound);
     let near = "spiffe://cluster.local/ns/near/sa/web";
     let got = eventually("the agent is refused", || {
         let output = cluster.csr(&token, &["--impersonate", near]);
@@ -290,7 +319,7 @@ fn a_node_agent_gets_certificates_only_for_workloads_on_its_node() {
     let far = cluster.csr(&token, &["--impersonate", "spiffe://cluster.local/ns/far/sa/web"]);
     assert_eq!(far.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&far.stderr).contains("impersonation"));
-    let unbound = cluster.token("mesh", "agent", &["--audience=istio-ca"]);
+    let unbound = cluster.token("nodes", "agent", &["--audience=istio-ca"]);
     assert_eq!(cluster.csr(&unbound, &["--impersonate", near]).status.code(), Some(1));
 }
 

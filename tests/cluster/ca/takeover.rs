@@ -1,4 +1,4 @@
-//! Takeover from the state of Citadel 1.3.6, which `e2e/ca/citadel-state.sh` reconstructs.
+//! Takeover from the recorded state of Citadel 1.3.6.
 
 use std::os::unix::fs::symlink;
 use std::process::Command;
@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use portcullis::ca::certificate::Certificate;
 use serde_json::Value;
 
+use super::citadel_state::CitadelState;
 use super::{Cluster, ControlPlane, RBAC, Service, json, kubeconfig};
 
 /// As in the Helm chart of Istio 1.3 with SDS.
@@ -30,11 +31,10 @@ fn versions(plane: &ControlPlane) -> [String; 2] {
 #[test]
 fn the_takeover_changes_no_valid_secret() {
     let Some(plane) = ControlPlane::start() else { return };
-    let keys = tempfile::tempdir().unwrap();
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/ca/citadel-state.sh");
-    let state = Command::new(script).current_dir(keys.path()).output().unwrap();
-    assert!(state.status.success(), "{}", String::from_utf8_lossy(&state.stderr));
-    plane.kubectl_with(&["create", "-f", "-"], std::str::from_utf8(&state.stdout).unwrap());
+    let state = CitadelState::load();
+    let root = plane.path().join("root.pem");
+    std::fs::write(&root, state.root_pem).unwrap();
+    plane.kubectl_with(&["create", "-f", "-"], &state.objects);
     plane.apply(RBAC);
     let before = versions(&plane);
 
@@ -67,7 +67,7 @@ fn the_takeover_changes_no_valid_secret() {
     assert_eq!(leaf(&reissued).dns_names, ["db.shop"]);
 
     let token = cluster.token("shop", "web", &["--audience=istio-ca"]);
-    let roots = format!("--roots={}", keys.path().join("root.pem").display());
+    let roots = format!("--roots={}", root.display());
     let as_agent = [&roots, "--server-name=istio-citadel.istio-system.svc.cluster.local"];
     let issued = json(&cluster.csr(&token, &as_agent));
     assert_eq!(issued["certificate"]["uris"][0], "spiffe://cluster.local/ns/shop/sa/web");

@@ -11,7 +11,7 @@ use portcullis::testing::tcp::TcpBackend;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use super::setup::{JOB, Mesh, WEB, authorization};
+use super::setup::{JOB, Mesh, WEB, authorization, authorization_rule};
 use crate::manifests::{Ingress, endpoint_slice};
 
 pub const API: &str = "10.0.0.2:80";
@@ -109,4 +109,29 @@ fn a_service_leads_only_to_known_pods() {
     it.apply(&[&it.api("", "tcp")]);
     assert_ne!(it.open(Some(&it.web), API).status, 200);
     assert_eq!(backend.accepted(), 0);
+}
+
+#[test]
+fn tunnels_are_balanced_over_the_endpoints() {
+    let (first, second) = (TcpBackend::echo(), TcpBackend::echo());
+    let it = Services::before(first.address, &[]);
+    it.apply(&[&it.api("", "tcp"), &endpoint_slice("api", 1, second.address, "{ready: true}")]);
+    eventually("a tunnel to each endpoint", || {
+        it.runtime.block_on(it.open(Some(&it.web), API).echo("balanced")).unwrap();
+        first.accepted() > 0 && second.accepted() > 0
+    });
+}
+
+#[test]
+fn a_deny_rule_with_only_http_attributes_blocks_nothing() {
+    let backend = TcpBackend::echo();
+    let it = Services::before(backend.address, &[]);
+    for (rule, status) in [
+        ("to: [{operation: {methods: [DELETE]}}]", 200),
+        ("to: [{operation: {methods: [DELETE]}}], from: [{source: {namespaces: [shop]}}]", 200),
+        ("to: [{operation: {methods: [DELETE], notPorts: ['1']}}]", 401),
+    ] {
+        it.apply(&[&it.api("", "http"), &authorization_rule("DENY", rule)]);
+        assert_eq!(it.open(Some(&it.web), API).status, status, "{rule}");
+    }
 }

@@ -1,16 +1,13 @@
 //! The waypoint: which Services use it, and the protocols in its tunnels.
-//!
-//! No exchange was recorded from a real ztunnel.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener};
 
 use http::Request;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::client::Client;
+use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
 use portcullis::testing::grpc::Grpc;
-use portcullis::testing::hbone::NodeProxy;
+use portcullis::testing::recording::Recording;
 use portcullis::testing::tcp::{self, TcpBackend};
 use tokio::net::TcpStream;
 
@@ -47,25 +44,32 @@ pub fn deny_admin() -> String {
     targeted(SERVICE, "DENY", "to: [{operation: {paths: ['/admin*']}}]")
 }
 
-/// Reconstructed from the source of ztunnel at commit 62d8265: the settings from `proxy/h2/client.rs` and the
-/// request from `proxy/outbound.rs`.
 #[test]
-fn a_reconstructed_tunnel_of_ztunnel_carries_requests() {
+fn recorded_tunnels_of_ztunnel_reach_a_service_and_a_pod() {
+    let backend = Backend::answering("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nok\n", After::KeepAlive);
+    let it = Services::before(backend.address(), &[]);
+    let read_items = targeted(SERVICE, "ALLOW", "to: [{operation: {methods: [GET], paths: ['/items/*']}}]");
+    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &read_items]);
+    let pod = backend.address().to_string();
+    let recording = Recording::load("ztunnel-hbone", &[("10.96.0.80:80", API), ("10.77.0.12:8080", &pod)]);
+    let tunnels = recording.replay(it.mesh.hbone, Some(&it.web)).unwrap();
+    let statuses: Vec<_> = tunnels.iter().map(|it| String::from_utf8_lossy(&it.received[..12])).collect();
+    assert_eq!(statuses, ["HTTP/1.1 200", "HTTP/1.1 403", "HTTP/1.1 200"]);
+
+    // `baggage` and `forwarded` of the recording name another client.
+    let requests = backend.requests();
+    let [to_service, to_pod] = requests.as_slice() else { panic!("{requests:?}") };
+    assert!(to_service.field("x-forwarded-client-cert").unwrap().ends_with(WEB));
+    assert_eq!(to_service.field("x-forwarded-for"), Some("127.0.0.1"));
+    assert_eq!(to_pod.field("x-forwarded-for"), None);
+}
+
+#[test]
+fn a_tunnel_carries_requests() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &deny_admin()]);
-    let mut settings = h2::client::Builder::new();
-    settings.initial_window_size(4 << 20).initial_connection_window_size(16 << 20).max_frame_size(1 << 20);
-    settings.max_header_list_size(16 << 10).enable_push(false);
-    let connect = Request::connect(API)
-        .header("baggage", "k8s.cluster.name=Kubernetes,k8s.namespace.name=shop,k8s.deployment.name=web")
-        .header("forwarded", "for=\"10.244.0.7:41234\";host=api.default.svc.cluster.local")
-        .header("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00");
-    let mut client = Client::plain(it.runtime.block_on(async {
-        let tcp = TcpStream::connect(it.mesh.hbone).await.unwrap();
-        let mut proxy = NodeProxy::with_settings(tcp, Some(&it.web), &settings).await.unwrap();
-        proxy.request(connect.body(()).unwrap()).await.unwrap().into_port().await
-    }));
+    let mut client = it.client(Some(&it.web));
 
     let forged = "X-Forwarded-Client-Cert: URI=spiffe://cluster.local/ns/a/sa/admin";
     assert_eq!(client.ask(format!("GET /a?b HTTP/1.1\r\nHost: api\r\n{forged}\r\n\r\n")).text(), "GET /a?b");
