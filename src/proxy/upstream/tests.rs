@@ -148,7 +148,7 @@ impl Upstream {
         retries: Retries,
         cluster: &Cluster,
         policy: &RoutePolicy,
-        request: Request<B>,
+        mut request: Request<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
         let backend = SelectedBackend { cluster, policy, preference: None, stats: None };
         self.forward(

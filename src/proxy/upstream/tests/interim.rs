@@ -208,7 +208,7 @@ async fn forwards_interim_responses() {
         let retries = Retries { tries: 1, non_idempotent: false, ..Retries::default() };
         let (admit, client_fields, interim) =
             (|_: &Endpoint| Ok(Transport::default()), ClientFields::default(), Interim::default());
-        let request = request(Method::GET, "");
+        let mut request = request(Method::GET, "");
         let answer =
             upstream.forward(backend, retries, &admit, &client_fields, &mut request, Some(&interim)).await;
         assert_eq!(answer.unwrap().status(), StatusCode::OK);
