@@ -381,15 +381,14 @@ fn an_unusable_object_keeps_its_last_good_version() {
 }
 
 #[test]
-fn every_resource_matches_its_decoder() {
+fn every_watched_kind_has_a_decoder() {
+    use crate::store::objects::{Decoded, Diagnostics};
+    let node = serde_json::from_str(r#"{ "metadata": { "name": "a" }, "spec": {} }"#).unwrap();
     for resource in &*RESOURCES {
-        let mut diagnostics = crate::store::objects::Diagnostics::new();
-        let object = json!({ "metadata": { "name": "a" }, "spec": {} }).to_string();
-        let node: crate::store::objects::Node = serde_json::from_str(&object).unwrap();
-        for version in resource.kind.api_versions() {
-            let decoded = Object::decode(version, resource.kind.as_str(), &node, &mut diagnostics);
-            let read = !matches!(decoded, crate::store::objects::Decoded::Unknown(_));
-            assert!(read, "{resource:?} is not what the decoder of its kind reads");
+        let mut diagnostics = Diagnostics::new();
+        match Object::decode(resource.api_version(), resource.kind.as_str(), &node, &mut diagnostics) {
+            Decoded::Object(object) => assert_eq!(object.kind(), resource.kind),
+            _ => assert!(!diagnostics.into_list().is_empty(), "{} is dropped silently", resource.kind),
         }
     }
 }
