@@ -14,6 +14,7 @@ const UNUSED: &[&str] = &[
     "enable-real-ip",
     "enable-underscores-in-headers",
     "enable-zstd",
+    "exclude-socket-metrics",
     "forward",
     "generate-request-id",
     "gzip-",
@@ -63,7 +64,9 @@ mod tests {
     #[test]
     fn no_part_of_the_compiler_reads_them() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let code = ["annotations", "compile", "routes", "tls"].map(|part| sources(&root.join(part))).concat();
+        let code = ["annotations", "compile", "routes", "snapshot/route_policy.rs", "tls"]
+            .map(|part| sources(&root.join(part)))
+            .concat();
         let is_read = |key: &str| code.contains(&format!("settings.{}", key.replace('-', "_")));
         assert!(is_read("proxy-body-size"));
         for field in FIELDS.iter().filter(|field| is_unused(field.key)) {

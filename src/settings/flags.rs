@@ -61,6 +61,7 @@ pub const FLAGS: &[&str] = &[
     "default-backend-service",
     "default-ssl-certificate",
     "enable-ssl-passthrough",
+    "exclude-socket-metrics",
     "ssl-session-ticket-secret",
     "update-status",
     "publish-status-address",
