@@ -1,7 +1,8 @@
 //! Text encodings, secret text and line wrapping.
 
-use std::fmt;
 use std::ops::Deref;
+use std::path::Path;
+use std::{fmt, fs, io, mem};
 
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, Zeroizing};
@@ -35,6 +36,32 @@ impl fmt::Debug for SecretText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("SecretText")
     }
+}
+
+/// Reads a file that a person may have saved: converts UTF-16, and removes a byte-order mark. Binary content, such as
+/// DER, stays as it is.
+pub fn read(file: &Path) -> io::Result<Vec<u8>> {
+    fs::read(file).map(to_utf8)
+}
+
+/// Like [`read`], for text only.
+pub fn read_to_string(file: &Path) -> io::Result<String> {
+    decode(fs::read(file)?)
+}
+
+pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
+    let message = "expected text in UTF-8, or in UTF-16 with a byte-order mark";
+    String::from_utf8(to_utf8(bytes)).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, message))
+}
+
+fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
+    const MARK: &[u8] = "\u{feff}".as_bytes();
+    let bytes = Zeroizing::new(bytes);
+    let mut bytes = from_utf16(&bytes).unwrap_or(bytes);
+    if bytes.starts_with(MARK) {
+        bytes.drain(..MARK.len());
+    }
+    mem::take(&mut bytes)
 }
 
 /// Converts UTF-16 with a byte-order mark, as written by PowerShell, to UTF-8. Returns `None` for any other input. The

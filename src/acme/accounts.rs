@@ -1,6 +1,5 @@
 //! Configuration of ACME accounts, from the settings and the file `acme-accounts`.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -81,9 +80,7 @@ fn read(file: &Path) -> anyhow::Result<Vec<AccountConfig>> {
 }
 
 fn read_text(file: &Path) -> anyhow::Result<Zeroizing<String>> {
-    let bytes = Zeroizing::new(fs::read(file)?);
-    let bytes = text::from_utf16(&bytes).unwrap_or(bytes);
-    Ok(str::from_utf8(&bytes)?.trim_start_matches('\u{feff}').to_owned().into())
+    Ok(text::read_to_string(file)?.into())
 }
 
 impl AccountConfig {

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::http_exchange;
 use crate::names::responder::ResponderUrl;
+use crate::text;
 use crate::tls::client::{Alpn, ClientTls, Roots};
 
 /// In bytes. The largest responses are certificate chains.
@@ -28,7 +29,7 @@ impl Transport {
     pub fn new(roots: Option<&Path>) -> anyhow::Result<Self> {
         let Some(file) = roots else { return Ok(Self(ClientTls::verified(Roots::WebPki)?)) };
         let context = || format!("root certificates in {}", file.display());
-        let pem = std::fs::read(file).with_context(context)?;
+        let pem = text::read(file).with_context(context)?;
         Ok(Self(ClientTls::verified(Roots::Pem(&pem)).with_context(context)?))
     }
 }

@@ -37,6 +37,7 @@ use crate::pod::PodIdentity;
 use crate::settings::Settings;
 use crate::settings::choices::Source;
 use crate::telemetry::causes::with_causes;
+use crate::text;
 use crate::tls::own_identity::{OwnIdentity, SavedIdentity};
 use crate::tls::spiffe::SpiffeId;
 
@@ -247,7 +248,7 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
     };
     let issuer_roots = match &settings.ca_jwks_roots {
         Some(path) => {
-            let pem = std::fs::read(path).with_context(|| path.display().to_string())?;
+            let pem = text::read(path).with_context(|| path.display().to_string())?;
             Some(RootBundle::from_pem(&pem).with_context(|| path.display().to_string())?)
         }
         None => None,

@@ -18,6 +18,7 @@ use super::certificate::Certificate;
 use super::key::PrivateKey;
 use super::store::{CaStore, RawSecret, SecretBytes, StoreError};
 use crate::names::object::ObjectName;
+use crate::text;
 
 /// In the storage namespace.
 pub const SECRET_NAME: &str = "cacerts";
@@ -352,7 +353,7 @@ fn read_file(path: &Path) -> Result<Option<Vec<u8>>, PluggedInCaError> {
     if size > MAX_FILE_BYTES {
         return Err(unreadable(format!("{size} bytes, more than the limit of {MAX_FILE_BYTES}")));
     }
-    match fs::read(path) {
+    match text::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some).map_err(|error| unreadable(error.to_string())),
     }

@@ -35,6 +35,7 @@ use crate::ca::store::any::AnyStore;
 use crate::ca::store::directory::DirectoryStore;
 use crate::ca::store::kubernetes::KubernetesStore;
 use crate::settings::value::parse_duration_up_to;
+use crate::text;
 
 #[derive(Args)]
 pub struct CaArgs {
@@ -249,7 +250,7 @@ fn read_roots(path: &std::path::Path) -> anyhow::Result<RootBundle> {
 
 fn read(path: &std::path::Path) -> anyhow::Result<Vec<u8>> {
     use anyhow::Context as _;
-    std::fs::read(path).with_context(|| path.display().to_string())
+    text::read(path).with_context(|| path.display().to_string())
 }
 
 /// The syntax of the settings, with a limit that suits root certificates.

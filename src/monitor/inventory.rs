@@ -1,6 +1,7 @@
 //! Facts from the store that explain a problem, but that the data plane does not need. The cost of an update depends
 //! on the size of the change.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ pub struct Inventory {
     secrets: SharedMap<HostPattern, ObjectName>,
     grpc_routes: imbl::HashSet<ObjectName>,
     /// By the ID of the listener.
-    listeners: SharedMap<String, ListenerSource>,
+    listeners: Arc<BTreeMap<String, ListenerSource>>,
 }
 
 /// Where a listener of the Gateway API is defined.
@@ -67,7 +68,7 @@ impl Inventory {
         let sets = objects.gateways().into_iter().flat_map(|it| objects.sets_of(&it.metadata.name));
         let gateways = objects.gateways().into_iter().map(|it| (Kind::Gateway, &it.metadata, &it.listeners));
         let sets = sets.map(|it| (Kind::ListenerSet, &it.metadata, &it.listeners));
-        self.listeners.clear();
+        let mut sources = Vec::new();
         for (kind, metadata, listeners) in gateways.chain(sets) {
             for (index, listener) in listeners.iter().enumerate() {
                 let source = ListenerSource {
@@ -78,9 +79,10 @@ impl Inventory {
                         .as_ref()
                         .and_then(|tls| Some(tls.certificates.first()?.name.clone())),
                 };
-                self.listeners.insert(format!("{}/{}", source.owner, listener.name), source);
+                sources.push((format!("{}/{}", source.owner, listener.name), source));
             }
         }
+        self.listeners = Arc::new(sources.into_iter().collect());
     }
 
     pub fn not_ready(&self, key: &ClusterKey) -> &[SocketAddr] {

@@ -2,6 +2,8 @@
 //!
 //! Messages of the YAML parser can quote Secrets, so errors have texts of their own.
 
+use std::path::Path;
+
 use serde_saphyr::{Error, Options};
 
 use super::Node;
@@ -18,6 +20,10 @@ pub struct ManifestError {
     pub line: u64,
     pub reason: &'static str,
     pub problem: &'static str,
+}
+
+pub fn has_manifest_extension(file: &Path) -> bool {
+    file.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|it| end.eq_ignore_ascii_case(it)))
 }
 
 /// Documents of a YAML or JSON text, without empty ones.

@@ -6,7 +6,6 @@
 
 mod document;
 pub mod report;
-pub(crate) mod text;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,6 +20,7 @@ use super::schema::{FIELDS, field};
 use super::value::Raw;
 use crate::diagnostics::Severity;
 use crate::names::object::ObjectName;
+use crate::text;
 pub use report::{LoadError, Notice, Origin, SettingError, SettingProblem};
 
 #[derive(Clone, Debug, Default)]
@@ -76,7 +76,8 @@ impl Inputs {
             }
         }
         if let Some(file) = &self.file {
-            let text = text::read(file).map_err(|source| LoadError::Read { file: file.clone(), source })?;
+            let text = text::read_to_string(file)
+                .map_err(|source| LoadError::Read { file: file.clone(), source })?;
             let name = Arc::new(file.clone());
             let document = document::parse(file, &text)?;
             let origin = if document.is_manifest { Origin::Manifest } else { Origin::File };

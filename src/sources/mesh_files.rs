@@ -21,6 +21,7 @@ use crate::settings::Settings;
 use crate::settings::places::{KeyPairLocation, TrustLocation, object_of};
 use crate::store::Event;
 use crate::store::objects::{Authorities, Kind, Metadata, Object, PairFields, Secret, SecretOrigin};
+use crate::text;
 use crate::tls::keys::KeyPair;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -192,7 +193,7 @@ fn read(path: &Path) -> io::Result<Option<Bytes>> {
         Ok(metadata) if metadata.len() > MAX_FILE_SIZE => {
             Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file is larger than 1 MiB"))
         }
-        Ok(_) => fs::read(path).map(|bytes| Some(Zeroizing::new(bytes))),
+        Ok(_) => text::read(path).map(|bytes| Some(Zeroizing::new(bytes))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

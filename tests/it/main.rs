@@ -74,3 +74,4 @@ mod tls;
 mod traces;
 mod udp_services;
 mod verdicts;
+mod windows_files;

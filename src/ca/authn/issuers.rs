@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::https::{self, FetchError};
 use super::jwt::{Jwks, JwksError, JwtIssuer};
 use crate::ca::bundle::RootBundle;
+use crate::text;
 
 /// Interval of reading files and checking which fetches are due.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -228,7 +229,7 @@ impl IssuerState {
 
     fn read(&mut self, path: &Path) -> Result<bool, KeysError> {
         let path_text = || path.display().to_string();
-        let bytes = std::fs::read(path)
+        let bytes = text::read(path)
             .map_err(|error| KeysError::File { path: path_text(), reason: error.to_string() })?;
         self.take(&bytes).map_err(|reason| KeysError::FileKeys { path: path_text(), reason })
     }

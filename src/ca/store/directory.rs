@@ -34,6 +34,7 @@ use super::{
 };
 use crate::ca::{accounts, hosts};
 use crate::names::object::ObjectName;
+use crate::text;
 
 /// In bytes; somewhat more than the API server accepts for one object.
 const MAX_FILE_BYTES: u64 = 2 * 1024 * 1024;
@@ -420,7 +421,7 @@ fn read(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
     if size > MAX_FILE_BYTES {
         return Err(malformed(path, format!("{size} bytes, more than the limit of {MAX_FILE_BYTES}")));
     }
-    match fs::read(path) {
+    match text::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Zeroizing::new).map(Some).map_err(|error| failed(path, &error)),
     }

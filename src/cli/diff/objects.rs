@@ -7,8 +7,10 @@ use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::DiffError;
+use crate::node::documents::has_manifest_extension;
 use crate::sources::directory::content::SETTINGS_FILES;
 use crate::store::objects::ObjectName;
+use crate::text;
 
 #[derive(Debug, Default)]
 pub(super) struct Folder {
@@ -86,9 +88,14 @@ impl Folder {
     }
 
     fn read_file(&mut self, root: &Path, path: &Path) -> Result<(), DiffError> {
-        let read = || std::fs::read(path).map_err(|source| DiffError::Read { path: path.to_owned(), source });
-        match path.extension().and_then(|extension| extension.to_str()) {
-            Some("yaml" | "yml" | "json") => self.add_documents(path, &read()?),
+        let read = || text::read(path).map_err(|source| DiffError::Read { path: path.to_owned(), source });
+        match path
+            .extension()
+            .and_then(|extension| extension.to_str())
+            .map(str::to_ascii_lowercase)
+            .as_deref()
+        {
+            _ if has_manifest_extension(path) => self.add_documents(path, &read()?),
             Some("pem" | "crt" | "cer" | "key") => {
                 let inside = path.strip_prefix(root).unwrap_or(path);
                 self.pem.insert(inside.display().to_string(), read()?);
@@ -171,7 +178,8 @@ fn missing_field(file: &Path, missing: &'static str) -> DiffError {
     DiffError::MissingField { file: file.to_owned(), missing }
 }
 
-const CLUSTER_SCOPED: &[&str] = &["IngressClass", "Namespace", "ClusterRole", "ClusterRoleBinding"];
+const CLUSTER_SCOPED: &[&str] =
+    &["GatewayClass", "IngressClass", "Namespace", "ClusterRole", "ClusterRoleBinding"];
 
 fn is_compiled_policy(document: &Json) -> bool {
     let kind = document.get("kind");

@@ -10,7 +10,7 @@ use super::controller::{Controller, difference, string, strings};
 use crate::diagnostics::Diagnostic;
 use crate::node::documents::documents;
 use crate::settings::Settings;
-use crate::settings::load::text;
+use crate::text;
 
 /// Values without an effect, each with its alternative. The chart prints the same after the installation.
 const WITHOUT_EFFECT: &str = include_str!("../../../config/helm/portcullis/files/ingress-nginx.yaml");
@@ -62,7 +62,7 @@ pub(super) struct Values(Value);
 impl Values {
     pub fn read(file: &Path) -> anyhow::Result<Self> {
         let context = || format!("cannot read the chart values in {}", file.display());
-        let text = text::read(file).with_context(context)?;
+        let text = text::read_to_string(file).with_context(context)?;
         let Some(document) = documents(&text).into_iter().next() else { return Ok(Self::default()) };
         // This parser never quotes the file in its errors, but does not keep decimal numbers.
         document.content.with_context(context)?;

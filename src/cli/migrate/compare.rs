@@ -21,6 +21,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::cli::diff::{DiffFormat, print};
 use crate::cli::table::{Cell, Table, Tone, colors};
+use crate::text;
 use crate::tls::client::{ClientTls, Roots};
 use gateway::{Gateway, NO_RESPONSE, Parts};
 use requests::{Line, SafeRequest};
@@ -125,7 +126,7 @@ impl CompareArgs {
             let verified = || ClientTls::verified(Roots::WebPki);
             return Ok(if self.insecure { ClientTls::unverified() } else { verified()? });
         };
-        let roots = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+        let roots = text::read(file).with_context(|| format!("cannot read {}", file.display()))?;
         let unusable = || format!("{}: no certificates in PEM", file.display());
         ClientTls::verified(Roots::Pem(&roots)).with_context(unusable)
     }

@@ -1,6 +1,5 @@
 //! `portcullis policy evaluate`.
 
-use std::fs;
 use std::io::{BufWriter, Write};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -11,6 +10,7 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::input::read_text;
 use super::workload::WorkloadArgs;
 use super::{Output, PolicyInput, print, print_json, report, wrong_usage};
 use crate::snapshot::policies::{ConnectionAttributes, WorkloadPolicies};
@@ -108,12 +108,7 @@ fn print_decision(policies: &WorkloadPolicies, connection: &ConnectionAttributes
 /// Prints one decision per line, in the order of the connections. Invalid lines are denied, so that the line numbers
 /// match.
 fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<ExitCode> {
-    let text = if path.as_os_str() == "-" {
-        std::io::read_to_string(std::io::stdin().lock())
-    } else {
-        fs::read_to_string(path)
-    };
-    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut out = BufWriter::new(std::io::stdout().lock());
     let mut code = ExitCode::SUCCESS;
     for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {

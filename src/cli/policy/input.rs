@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,11 +12,13 @@ use serde_json::Value;
 
 use crate::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
 use crate::node::Node;
+use crate::node::documents::has_manifest_extension;
 use crate::snapshot::policies::{Authorization, Scope};
 use crate::store::objects::{
     AuthorizationPolicy, Decoded, Diagnostics, Kind, Metadata, Object, ObjectName, PeerAuthentication,
     document,
 };
+use crate::text;
 
 #[derive(Debug, Default)]
 pub(super) struct Documents {
@@ -59,6 +62,16 @@ pub(super) fn read(paths: &[PathBuf], default_namespace: &str) -> anyhow::Result
     Ok(reading.finish())
 }
 
+/// `-` is standard input.
+pub(super) fn read_text(path: &Path) -> io::Result<String> {
+    if path.as_os_str() != "-" {
+        return text::read_to_string(path);
+    }
+    let mut bytes = Vec::new();
+    io::stdin().read_to_end(&mut bytes)?;
+    text::decode(bytes)
+}
+
 /// Returns the file itself, or all manifests below the directory, sorted by path.
 fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !path.is_dir() {
@@ -70,10 +83,10 @@ fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     paths.sort();
     for path in paths {
         let hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        let manifest = path.extension().is_some_and(|e| e == "yaml" || e == "yml" || e == "json");
+
         if !hidden && !path.is_symlink() && path.is_dir() {
             files.extend(self::files(&path)?);
-        } else if !hidden && manifest {
+        } else if !hidden && has_manifest_extension(&path) {
             files.push(path);
         }
     }
@@ -93,12 +106,8 @@ struct Reading<'a> {
 
 impl Reading<'_> {
     fn file(&mut self, path: &Path) -> anyhow::Result<()> {
-        let (name, text) = if path.as_os_str() == "-" {
-            (PathBuf::from("stdin"), std::io::read_to_string(std::io::stdin().lock()))
-        } else {
-            (path.to_owned(), fs::read_to_string(path))
-        };
-        let text = text.with_context(|| format!("cannot read {}", name.display()))?;
+        let name = if path.as_os_str() == "-" { PathBuf::from("stdin") } else { path.to_owned() };
+        let text = read_text(path).with_context(|| format!("cannot read {}", name.display()))?;
         let values = parse(&text).with_context(|| format!("cannot read {}", name.display()))?;
         self.file = Arc::new(name);
         let before = self.documents.diagnostics.len();

@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use std::hash::{Hash, Hasher};
 use std::path::{Path, PathBuf};
 
+use crate::node::documents::has_manifest_extension;
 use crate::store::objects::PairFields;
 use crate::tls::keys::Part;
 
@@ -78,7 +79,7 @@ impl Unit {
         let pair = |certificate, key| Some(Self { path: certificate, key: Some(key) });
         let pem = |certificate: &str, key: &str| pair(named(certificate, "pem"), named(key, "pem"));
         match (stem, &*extension) {
-            (_, "yaml" | "yml" | "json") => Some(Self { path: path.to_owned(), key: None }),
+            _ if has_manifest_extension(path) => Some(Self { path: path.to_owned(), key: None }),
             // Names of certbot. `chain.pem` and `cert.pem` are parts of `fullchain.pem`.
             ("fullchain" | "privkey", "pem") => pem("fullchain", "privkey"),
             ("cert" | "key", "pem") => pem("cert", "key"),

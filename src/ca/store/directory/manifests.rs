@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{StoreError, list, malformed, read};
 use crate::ca::store::documents::Documents;
+use crate::node::documents::has_manifest_extension;
 
 pub struct Manifests {
     folders: Vec<PathBuf>,
@@ -71,7 +72,5 @@ fn documents(path: &Path) -> Result<Option<Documents>, StoreError> {
 
 pub fn is_manifest(path: &Path) -> bool {
     let hidden = path.file_name().is_none_or(|name| name.as_encoded_bytes().starts_with(b"."));
-    let known =
-        |extension: &std::ffi::OsStr| extension == "yaml" || extension == "yml" || extension == "json";
-    !hidden && path.is_file() && path.extension().is_some_and(known)
+    !hidden && path.is_file() && has_manifest_extension(path)
 }

@@ -1,0 +1,55 @@
+//! Files as PowerShell and Notepad save them, in the commands that do not use the directory source.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use portcullis::ca::store::CaStore;
+use portcullis::ca::store::directory::DirectoryStore;
+use portcullis::testing::certificates::Authority;
+
+const MANIFESTS: &str = "\
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata: {name: closed, namespace: shop}
+spec: {}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: web, namespace: shop}
+";
+
+fn save(file: &Path, text: &str, is_utf16: bool) {
+    let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let bytes =
+        if is_utf16 { text.encode_utf16().flat_map(u16::to_le_bytes).collect() } else { text.into_bytes() };
+    fs::write(file, bytes).unwrap();
+}
+
+#[tokio::test]
+async fn all_commands_read_them() {
+    for is_utf16 in [true, false] {
+        let (folder, empty) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        save(&folder.path().join("SHOP.YAML"), MANIFESTS, is_utf16);
+        let root = Authority::new("shop root");
+        save(&folder.path().join("CA.CRT"), &root.pem(), is_utf16);
+        save(
+            &folder.path().join("WEB.CRT"),
+            &root.workload("spiffe://td/ns/shop/sa/web").issue().certificates_pem(),
+            is_utf16,
+        );
+        let diff = ["diff", empty.path().to_str().unwrap(), "."];
+        for (arguments, expected) in [
+            (&diff[..], "shop/closed"),
+            (&diff, "CA.CRT"),
+            (&["policy", "compile", "-f", "."], "name: closed"),
+            (&["ca", "verify", "WEB.CRT", "--roots", "CA.CRT"], "OK"),
+        ] {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+            let output = command.current_dir(&folder).args(arguments).output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{arguments:?}: {output:?}");
+        }
+        let store = DirectoryStore::new(empty.path().to_owned(), vec![folder.path().to_owned()]);
+        assert_eq!(store.accounts().await.unwrap().list[0].name.to_string(), "shop/web");
+    }
+}
