@@ -43,6 +43,25 @@ fn one_change(criterion: &mut Criterion) {
     group.finish();
 }
 
+/// One of 50 slices changes.
+fn large_service(criterion: &mut Criterion) {
+    let (mut store, settings, mut compiled) = world(1);
+    let part = |number: u8, turn: u8| {
+        let addresses = (0..100).map(|at| [10, turn, number, at]);
+        Event::Apply(slice_of(0, number.into(), addresses))
+    };
+    (0..50).for_each(|number| store.apply(part(number, 0)));
+    let mut turn = 0_u8;
+    criterion.bench_function("compile/a Service with 5000 endpoints", |bencher| {
+        bencher.iter(|| {
+            turn = turn.wrapping_add(1);
+            store.apply(part(0, turn));
+            let changes = store.take_changes();
+            compiled = compile(&store, &changes, &settings, &compiled, 0);
+        });
+    });
+}
+
 fn lookup(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("lookup");
     for size in SIZES {
@@ -96,7 +115,7 @@ fn many(text: impl Fn(usize) -> String) -> Vec<String> {
     (0..100).map(text).collect()
 }
 
-criterion_group!(benches, one_change, lookup, patterns);
+criterion_group!(benches, one_change, large_service, lookup, patterns);
 criterion_main!(benches);
 
 fn world(size: usize) -> (Store, Arc<Settings>, Compiled) {
@@ -156,21 +175,25 @@ fn service(number: usize) -> Object {
 }
 
 fn slice(number: usize, last_octet: u8) -> Object {
-    let address = [10, 0, 0, last_octet].into();
+    slice_of(number, number, [[10, 0, 0, last_octet]].into_iter())
+}
+
+fn slice_of(service: usize, number: usize, addresses: impl Iterator<Item = [u8; 4]>) -> Object {
+    let endpoint = |address: [u8; 4]| SliceEndpoint {
+        addresses: vec![address.into()],
+        ready: true,
+        serving: true,
+        terminating: false,
+    };
     Object::EndpointSlice(EndpointSlice {
         metadata: metadata(number),
-        service: Some(format!("web-{number}")),
+        service: Some(format!("web-{service}")),
         ports: vec![EndpointPort {
             name: None,
             port: Some(8080),
             protocol: PortProtocol::Tcp,
             app_protocol: None,
         }],
-        endpoints: vec![SliceEndpoint {
-            addresses: vec![address],
-            ready: true,
-            serving: true,
-            terminating: false,
-        }],
+        endpoints: addresses.map(endpoint).collect(),
     })
 }

@@ -59,8 +59,11 @@ fn serves_during_an_api_server_outage() {
     gateway.expect_https(&authority, "second.example.com", &second.certificate);
     gateway.expect_http("first.example.com", 404);
     wait_until_up(&gateway, true);
-    let diagnostics = gateway.admin_json("/api/v1/diagnostics").to_string();
-    assert!(!diagnostics.contains("NotWatched"), "{diagnostics}");
+    // While it starts, the API server answers requests for custom resources with `Retry-After: 5`.
+    eventually("a watch still fails", || {
+        let diagnostics = gateway.admin_json("/api/v1/diagnostics").to_string();
+        if diagnostics.contains("NotWatched") { Err(diagnostics) } else { Ok(()) }
+    });
     let log = gateway.log();
     assert!(!log.contains(" ERROR "), "an outage is reported by its source alone: {log}");
 }
