@@ -23,7 +23,7 @@ use crate::proxy::exchange::chunked::{ChunkDecoder, Decoded};
 
 /// Bytes per read: enough for most request heads, and more for bodies.
 const READ_HEAD: usize = 8 * 1024;
-const READ_BODY: usize = 64 * 1024;
+const READ_BODY: usize = 120 * 1024;
 /// Read-ahead limit while a request is being served.
 const READ_AHEAD: usize = 16 * 1024;
 
