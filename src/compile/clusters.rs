@@ -5,7 +5,6 @@
 
 pub mod not_ready;
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -199,10 +198,10 @@ fn find_endpoints(
     key: &ClusterKey,
     protocol: PortProtocol,
 ) -> Result<Vec<Endpoint>, BackendProblem> {
-    let name = quoted(&key.service.name);
+    let name = || quoted(&key.service.name);
     let Some(service) = store.service(&key.service) else {
         let message =
-            format!("Service {name} does not exist in namespace {}.", quoted(&key.service.namespace));
+            format!("Service {} does not exist in namespace {}.", name(), quoted(&key.service.namespace));
         return Err(BackendProblem::error("ServiceNotFound", "the Service does not exist", message));
     };
     let port = find_port(service, &key.port, protocol).ok_or_else(|| {
@@ -212,15 +211,18 @@ fn find_endpoints(
             ServicePortRef::First => "at all".into(),
         };
         let message =
-            format!("Service {name} has no port {port}; its ports are: {}.", ports_of(service, protocol));
+            format!("Service {} has no port {port}; its ports are: {}.", name(), ports_of(service, protocol));
         BackendProblem::error("ServicePortNotFound", "the Service has no such port", message)
     })?;
     match &service.kind {
         ServiceKind::ExternalName(target) => {
             let port = port.number_of_external_name();
             let endpoint = external_names::endpoint(target, port, settings).map_err(|error| {
-                let message =
-                    format!("The externalName {} of Service {name} is not allowed: {error}.", quoted(target));
+                let message = format!(
+                    "The externalName {} of Service {} is not allowed: {error}.",
+                    quoted(target),
+                    name()
+                );
                 BackendProblem::error(
                     "ExternalNameRefused",
                     "the externalName of the Service is not allowed",
@@ -297,8 +299,8 @@ fn addresses<'a>(
     slices: impl Iterator<Item = &'a Arc<EndpointSlice>>,
     port: &Port,
     guarded: bool,
-) -> BTreeSet<SocketAddr> {
-    let (mut ready, mut terminating) = (BTreeSet::new(), BTreeSet::new());
+) -> Vec<SocketAddr> {
+    let (mut ready, mut terminating) = (Vec::new(), Vec::new());
     for slice in slices {
         let ports = slice_ports(slice, port);
         for endpoint in &slice.endpoints {
@@ -312,7 +314,10 @@ fn addresses<'a>(
                 .extend(usable.flat_map(|address| ports.iter().map(|port| SocketAddr::new(*address, *port))));
         }
     }
-    if ready.is_empty() { terminating } else { ready }
+    let mut all = if ready.is_empty() { terminating } else { ready };
+    all.sort();
+    all.dedup();
+    all
 }
 
 /// Container ports of a Service port in a slice, which has them under the name of the Service port.
@@ -369,11 +374,8 @@ fn problem_of(
     problem: &BackendProblem,
 ) -> Option<Diagnostic> {
     let field = match mention(set, key, settings)? {
-        Mention::Fallback => {
-            annotations::field_of("default-backend", &set.own_annotations, &settings.annotations_prefix)
-        }
-        Mention::Login => {
-            annotations::field_of("auth-url", &set.own_annotations, &settings.annotations_prefix)
+        Mention::Annotation(name) => {
+            annotations::field_of(name, &set.own_annotations, &settings.annotations_prefix)
         }
         Mention::Rule(field @ RuleField::Path { .. }) => format!("{field}.backend.service"),
         Mention::Rule(field @ RuleField::DefaultBackend) => format!("{field}.service"),
@@ -382,8 +384,7 @@ fn problem_of(
 }
 
 enum Mention {
-    Fallback,
-    Login,
+    Annotation(&'static str),
     Rule(RuleField),
 }
 
@@ -391,17 +392,24 @@ enum Mention {
 fn mention(set: &RouteSet, key: &ClusterKey, settings: &Settings) -> Option<Mention> {
     if key.port == ServicePortRef::First {
         let is_it = |rule: &Rule| rule.effects.backend.fallback.as_ref() == Some(&key.service);
-        return (!key.by_service && set.rules().any(is_it)).then_some(Mention::Fallback);
+        return (!key.by_service && set.rules().any(is_it)).then_some(Mention::Annotation("default-backend"));
     }
     let leads_there = |rule: &&Rule| {
         let by_service = rule.effects.backend.by_service.unwrap_or(settings.service_upstream);
         by_service == key.by_service
             && matches!(&rule.answer, RuleAction::Forward(to) if to.service == key.service && to.port == key.port)
     };
-    let authenticates = |rule: &Rule| {
-        let service = rule.effects.login.as_ref().and_then(|login| login.server.service.as_ref());
-        !key.by_service && service.is_some_and(|to| to.service == key.service && to.port == key.port)
+    let annotation = |rule: &Rule| {
+        let login = rule.effects.login.as_ref().map(|login| ("auth-url", &login.server));
+        let mirror = rule.effects.mirror.as_ref().map(|mirror| ("mirror-target", &mirror.server));
+        login.into_iter().chain(mirror).find_map(|(name, server)| {
+            let to = server.service.as_ref()?;
+            (to.service == key.service && to.port == key.port).then_some(Mention::Annotation(name))
+        })
     };
-    let rule = set.rules().find(leads_there).map(|rule| Mention::Rule(rule.field));
-    rule.or_else(|| set.rules().any(authenticates).then_some(Mention::Login))
+    match set.rules().find(leads_there) {
+        Some(rule) => Some(Mention::Rule(rule.field)),
+        None if key.by_service => None,
+        None => set.rules().find_map(annotation),
+    }
 }

@@ -33,7 +33,7 @@ use crate::store::Store;
 use crate::tls::policy::TlsPolicy;
 use claims::{Claimed, PathClaim, PathClaims, serving};
 use paths::Patterns;
-use policies::RoutePolicies;
+use policies::{PolicyDefaults, RoutePolicies};
 
 /// Compiles the hosts of one store. Shared parts are compiled once.
 pub(super) struct Hosts<'a> {
@@ -60,10 +60,11 @@ impl<'a> Hosts<'a> {
         store: &'a Store,
         classes: &'a Classes<'a>,
         settings: &'a Settings,
+        defaults: Arc<PolicyDefaults>,
         tls: Arc<TlsPolicy>,
         now: i64,
     ) -> Self {
-        let policies = RoutePolicies::new(store, settings);
+        let policies = RoutePolicies::new(store, settings, defaults);
         Self { store, classes, settings, policies, patterns: Patterns::default(), tls, now }
     }
 

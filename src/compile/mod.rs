@@ -25,6 +25,7 @@ mod mesh_services;
 pub mod policies;
 mod rechecks;
 pub mod report;
+mod scope;
 pub mod staples;
 mod streams;
 #[cfg(test)]
@@ -36,13 +37,12 @@ mod unused_settings;
 mod waypoints;
 mod workloads;
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
 use crate::names::HostPattern;
 use crate::routes::RouteSet;
+use crate::routes::effects::RouteDefaults;
 use crate::settings::Settings;
 use crate::snapshot::Snapshot;
 use crate::snapshot::certificates::Certificate;
@@ -58,10 +58,12 @@ use certificates::StapleWaits;
 use classes::Classes;
 pub use clusters::not_ready::not_ready_endpoints;
 use hosts::Hosts;
+use hosts::policies::PolicyDefaults;
 use inherited_certificates::InheritedCertificates;
 use policies::Policies;
 use rechecks::Rechecks;
 use report::{Report, Subject};
+use scope::Scope;
 use staples::{Leaves, StapleChanges, StapleDemand};
 pub use workloads::LAST_GOOD_STAYS;
 
@@ -80,6 +82,7 @@ pub struct Compiled {
     inherited_certificates: InheritedCertificates,
     leaves: Leaves,
     rechecks: Rechecks,
+    ingress_defaults: Arc<PolicyDefaults>,
     tickets: Arc<Tickets>,
     /// The default certificate if no Secret provides one.
     generated: Arc<KeyPair>,
@@ -120,6 +123,7 @@ impl Compiled {
             inherited_certificates: InheritedCertificates::default(),
             leaves: Leaves::default(),
             rechecks: Rechecks::default(),
+            ingress_defaults: PolicyDefaults::new(&store, settings, RouteDefaults::of_settings(settings)),
             tickets: tickets.clone(),
             generated,
             closed_backends: closed_hosts::ClosedBackends::default(),
@@ -187,14 +191,19 @@ pub fn compile(
             next.compile_cluster(store, &classes, &key.reached(by_service));
         }
     }
-    let mut hosts = Hosts::new(store, &classes, settings, next.snapshot.tls.clone(), now);
-    for pattern in &scope.hosts {
-        next.compile_host(&mut hosts, pattern);
-    }
-    let is_first = previous.snapshot.generation == 0;
-    if is_first || changes.all_hosts || !Arc::ptr_eq(settings, &previous.snapshot.settings) {
-        next.snapshot.hosts.unmatched = hosts.compile_unmatched(&next.snapshot.clusters);
+    if scope.route_defaults {
+        next.ingress_defaults = PolicyDefaults::new(store, settings, RouteDefaults::of_settings(settings));
         next.report.set(Subject::RouteDefaults, contents::diagnose_defaults(store, settings));
+    }
+    if scope.route_defaults || !scope.hosts.is_empty() {
+        let (defaults, tls) = (next.ingress_defaults.clone(), next.snapshot.tls.clone());
+        let mut hosts = Hosts::new(store, &classes, settings, defaults, tls, now);
+        for pattern in &scope.hosts {
+            next.compile_host(&mut hosts, pattern);
+        }
+        if scope.route_defaults {
+            next.snapshot.hosts.unmatched = hosts.compile_unmatched(&next.snapshot.clusters);
+        }
     }
     for pattern in &scope.certificates {
         next.compile_host_certificates(store, &classes, pattern, &mut staples, now);
@@ -203,14 +212,14 @@ pub fn compile(
     if scope.streams || streams::is_about_datagrams(store, &scope.clusters) {
         next.compile_streams(store);
     }
-    for name in &scope.secrets {
+    for name in &changes.secrets {
         next.compile_secret(store, name);
     }
     if scope.default_certificate {
         next.compile_default_certificate(store, &mut staples, now);
     }
     next.compile_staples(store, staples);
-    next.compile_workloads(store, &scope);
+    next.compile_workloads(store, changes, &scope);
     if scope.trust {
         next.compile_trust(store, now);
     }
@@ -265,16 +274,21 @@ impl Compiled {
     fn compile_cluster(&mut self, store: &Store, classes: &Classes, key: &ClusterKey) {
         let clusters = &mut self.snapshot.clusters.0;
         let before = clusters.get(key).cloned();
+        // Saves a search through all Ingresses of the Service.
+        let may_be_used = || {
+            self.snapshot.settings.service_upstream
+                || store.has_service_upstream()
+                || store.gateways().uses(key)
+        };
+        if key.by_service && before.is_none() && !may_be_used() {
+            return;
+        }
         let (after, found) =
             clusters::compile_cluster(store, classes, &self.snapshot.settings, key, before.as_ref());
         match after {
-            Some(after) if before.is_some_and(|before| Arc::ptr_eq(&before, &after)) => {}
-            Some(after) => {
-                clusters.insert(after.key.clone(), after);
-            }
-            None => {
-                clusters.remove(key);
-            }
+            _ if same(&before, &after) => {}
+            Some(after) => _ = clusters.insert(after.key.clone(), after),
+            None => _ = clusters.remove(key),
         }
         self.report.set(Subject::Cluster(key.clone()), found);
     }
@@ -345,17 +359,17 @@ impl Compiled {
     }
 
     /// Compiles policies first, because workloads depend on them.
-    fn compile_workloads(&mut self, store: &Store, scope: &Scope) {
+    fn compile_workloads(&mut self, store: &Store, changes: &Changes, scope: &Scope) {
         let workloads = &mut self.snapshot.workloads;
         if scope.policies {
             let found = self.policies.recompile(store, &self.snapshot.settings);
             self.policies.compile_all(store, workloads);
             self.report.set(Subject::Policies, found);
         }
-        for address in &scope.pods {
+        for address in &changes.pods {
             self.policies.compile_address(store, workloads, *address);
         }
-        for address in &scope.services {
+        for address in &changes.services {
             workloads::compile_service_address(store, workloads, *address);
         }
     }
@@ -424,142 +438,4 @@ fn same<T>(before: &Option<Arc<T>>, after: &Option<Arc<T>>) -> bool {
 
 pub fn is_served(store: &Store, settings: &Settings, set: &RouteSet) -> bool {
     Classes::new(store, settings).serves(set)
-}
-
-/// The parts to recompile.
-struct Scope {
-    /// Hosts whose routes changed.
-    hosts: BTreeSet<HostPattern>,
-    /// Hosts whose certificates changed.
-    certificates: BTreeSet<HostPattern>,
-    /// Each key also stands for its `service-upstream` variant.
-    clusters: BTreeSet<ClusterKey>,
-    ingresses: BTreeSet<ObjectName>,
-    secrets: BTreeSet<ObjectName>,
-    default_certificate: bool,
-    /// All policies and workloads.
-    policies: bool,
-    pods: BTreeSet<IpAddr>,
-    /// Addresses of Services.
-    services: BTreeSet<IpAddr>,
-    trust: bool,
-    ticket_keys: bool,
-    /// Everything about the Gateway API.
-    gateways: bool,
-    /// TCP and UDP services.
-    streams: bool,
-}
-
-impl Scope {
-    fn new(
-        store: &Store,
-        changes: &Changes,
-        settings: &Arc<Settings>,
-        previous: &Compiled,
-        now: i64,
-    ) -> Self {
-        let same_settings = Arc::ptr_eq(settings, &previous.snapshot.settings)
-            || unused_settings::compile_alike(&previous.snapshot.settings, settings);
-        if changes.all_hosts || !same_settings {
-            return Self::everything(store, changes, settings, previous);
-        }
-        let due: BTreeSet<_> = previous.rechecks.due(now).collect();
-        let certificates_due = due.iter().filter_map(|subject| match subject {
-            Subject::Certificates(pattern) => Some(pattern),
-            _ => None,
-        });
-        let hosts_due = due.iter().filter_map(|subject| match subject {
-            Subject::Host(pattern) => Some(pattern),
-            _ => None,
-        });
-        let default_backend = settings.default_backend_service.as_ref().map(ClusterKey::default_of);
-        let changed = |secret: &Option<ObjectName>| {
-            secret.as_ref().is_some_and(|secret| changes.secrets.contains(secret))
-        };
-        Self {
-            hosts: changes.hosts.iter().chain(hosts_due).cloned().collect(),
-            certificates: changes
-                .hosts
-                .iter()
-                .chain(&changes.certificates)
-                .chain(certificates_due)
-                .chain(previous.inherited_certificates.keys().filter(|host| **host != HostPattern::Any))
-                .cloned()
-                .collect(),
-            clusters: changes.clusters.iter().cloned().chain(default_backend).collect(),
-            ingresses: changes.ingresses.iter().cloned().collect(),
-            secrets: changes.secrets.iter().cloned().collect(),
-            // The first compile must report referenced objects that are missing.
-            policies: changes.policies || previous.snapshot.generation == 0,
-            pods: changes.pods.iter().copied().collect(),
-            services: changes.services.iter().copied().collect(),
-            trust: changes.trust
-                || previous.snapshot.generation == 0
-                || due.contains(&Subject::Trust)
-                || changes.secrets.iter().any(|secret| trust::is_about(settings, secret)),
-            default_certificate: previous.snapshot.generation == 0
-                || due.contains(&Subject::DefaultCertificate)
-                || changed(&settings.default_ssl_certificate),
-            ticket_keys: previous.snapshot.generation == 0 || changed(&settings.ssl_session_ticket_secret),
-            gateways: false,
-            streams: changes.streams || previous.snapshot.generation == 0,
-        }
-    }
-
-    /// All current and all previous objects.
-    fn everything(store: &Store, changes: &Changes, settings: &Settings, previous: &Compiled) -> Self {
-        let snapshot = &previous.snapshot;
-        let mut scope = Self {
-            hosts: store.hosts(),
-            certificates: BTreeSet::new(),
-            clusters: store.clusters().cloned().collect(),
-            ingresses: store.routes().map(|set| set.name().clone()).collect(),
-            // The diagnostics of a Secret depend only on that Secret.
-            secrets: changes.secrets.iter().cloned().collect(),
-            default_certificate: true,
-            policies: changes.policies
-                || previous.snapshot.generation == 0
-                || previous.policies.differs(settings),
-            pods: changes.pods.iter().copied().collect(),
-            services: changes.services.iter().copied().collect(),
-            trust: true,
-            ticket_keys: true,
-            gateways: true,
-            streams: true,
-        };
-        scope.hosts.extend(snapshot.hosts.patterns());
-        scope.hosts.extend(snapshot.certificates.patterns());
-        scope.hosts.extend(
-            previous.inherited_certificates.keys().filter(|host| **host != HostPattern::Any).cloned(),
-        );
-        scope.clusters.extend(settings.default_backend_service.as_ref().map(ClusterKey::default_of));
-        scope.clusters.extend(snapshot.clusters.0.keys().map(|key| key.reached(false)));
-        for subject in previous.report.subjects() {
-            match subject {
-                Subject::Host(pattern) | Subject::Certificates(pattern) => {
-                    scope.hosts.insert(pattern.clone());
-                }
-                Subject::Cluster(key) => {
-                    scope.clusters.insert(key.reached(false));
-                }
-                Subject::Object(object) if object.kind == Kind::Ingress => {
-                    scope.ingresses.insert(ObjectName::new(object.namespace.clone(), object.name.clone()));
-                }
-                Subject::Object(_)
-                | Subject::Settings
-                | Subject::RouteDefaults
-                | Subject::DefaultCertificate
-                | Subject::Policies
-                | Subject::ClosedHosts
-                | Subject::Waypoints
-                | Subject::MeshService(_)
-                | Subject::Staple(_)
-                | Subject::Trust
-                | Subject::TicketKeys
-                | Subject::GatewayHost(_) => {}
-            }
-        }
-        scope.certificates.clone_from(&scope.hosts);
-        scope
-    }
 }

@@ -99,7 +99,7 @@ pub struct Cluster {
     pub failures: Arc<Counter>,
     /// `None` without active health checks.
     pub check: Option<Arc<HealthCheck>>,
-    tag: u32,
+    tag: OnceLock<u32>,
     next: AtomicUsize,
 }
 
@@ -117,12 +117,9 @@ impl Cluster {
     /// Replaces the endpoints. Those that remain keep their health.
     #[must_use]
     pub fn with_endpoints(&self, endpoints: Vec<Endpoint>, unavailable: Option<&'static str>) -> Self {
-        let known = self.endpoints.iter().zip(&self.health);
-        let known: HashMap<&Endpoint, _> =
-            known.map(|(endpoint, health)| (&**endpoint, (endpoint, health))).collect();
-        let keep = |endpoint| match known.get(&endpoint) {
-            Some((endpoint, health)) => (Arc::clone(endpoint), Arc::clone(health)),
-            None => (Arc::new(endpoint), Arc::default()),
+        let keep = |endpoint| match self.endpoints.binary_search_by(|known| (**known).cmp(&endpoint)) {
+            Ok(at) => (self.endpoints[at].clone(), self.health[at].clone()),
+            Err(_) => (Arc::new(endpoint), Arc::default()),
         };
         let (endpoints, health): (Vec<_>, Vec<_>) = endpoints.into_iter().map(keep).unzip();
         Self::with_health(
@@ -141,8 +138,6 @@ impl Cluster {
         unavailable: Option<&'static str>,
         failures: Arc<Counter>,
     ) -> Self {
-        // Any 32 bits of the hash would do, but they must never change.
-        let tag = (hash(&[&key.to_string()]) >> 32) as u32;
         Self {
             key,
             endpoints,
@@ -151,7 +146,7 @@ impl Cluster {
             health,
             failures,
             check: None,
-            tag,
+            tag: OnceLock::new(),
             next: AtomicUsize::new(0),
         }
     }
@@ -171,7 +166,8 @@ impl Cluster {
 
     /// Identifies the backend in all versions and replicas of the gateway.
     pub fn tag(&self) -> u32 {
-        self.tag
+        // Any 32 bits of the hash would do, but they must never change.
+        *self.tag.get_or_init(|| (hash(&[&self.key.to_string()]) >> 32) as u32)
     }
 
     /// Index of the next endpoint (round robin over all workers).
@@ -212,7 +208,7 @@ pub fn hash(texts: &[&str]) -> u64 {
     digest.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Endpoint {
     Address(SocketAddr),
     /// Target of an ExternalName Service, resolved for each new connection.

@@ -93,6 +93,8 @@ pub struct Store {
     config_maps: Table<ConfigMap>,
     endpoint_slices: Table<EndpointSlice>,
     routes: Table<RouteSet>,
+    /// Number of those with `service-upstream`.
+    routes_by_service: usize,
     ingress_classes: Table<IngressClass>,
     plain: PlainObjects,
     peer_authentications: PolicyTable<PeerAuthentication>,
@@ -220,6 +222,10 @@ impl Store {
     /// Names of the Services with this ClusterIP: at most one in a cluster, but files can have duplicates.
     pub fn services_at(&self, address: &IpAddr) -> impl Iterator<Item = &ObjectName> {
         self.services_by_address.get(address)
+    }
+
+    pub fn has_service_upstream(&self) -> bool {
+        self.routes_by_service > 0
     }
 
     pub fn plain(&self) -> &PlainObjects {

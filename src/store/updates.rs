@@ -182,10 +182,15 @@ impl Store {
     }
 
     fn set_endpoint_slice(&mut self, name: &ObjectName, new: Option<Arc<EndpointSlice>>) {
-        for (slice, entry) in self.endpoint_slices.replace(name, new) {
-            if let Some(service) = service_of(&slice) {
-                self.touch_service(&service);
-                self.gateways.touch((Kind::EndpointSlice, service.clone()), &mut self.changes);
+        let after = new.as_deref().and_then(service_of);
+        let old = self.endpoint_slices.replace(name, new).find(|(_, entry)| *entry == IndexUpdate::Out);
+        let before = old.and_then(|(old, _)| service_of(&old));
+        let has_moved = before != after;
+        for (service, entry) in [(before.filter(|_| has_moved), IndexUpdate::Out), (after, IndexUpdate::In)] {
+            let Some(service) = service else { continue };
+            self.touch_service(&service);
+            self.gateways.touch((Kind::EndpointSlice, service.clone()), &mut self.changes);
+            if has_moved {
                 self.slices_by_service.file(service, name, entry);
             }
         }
@@ -206,6 +211,12 @@ impl Store {
 
     pub(super) fn set_routes(&mut self, name: &ObjectName, new: Option<Arc<RouteSet>>) {
         for (set, entry) in self.routes.replace(name, new) {
+            if set.rules().any(|rule| rule.effects.backend.by_service == Some(true)) {
+                match entry {
+                    IndexUpdate::In => self.routes_by_service += 1,
+                    IndexUpdate::Out => self.routes_by_service -= 1,
+                }
+            }
             let effects = &set.host_effects;
             for host in set.hosts.iter().map(|rules| &rules.host) {
                 let names = aliases_of(&self.aliasing_by_host, &self.routes, host);

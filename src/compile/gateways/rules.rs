@@ -6,7 +6,7 @@ use super::backend_tls::TlsPolicies;
 use super::backends;
 use super::listeners::CheckedListener;
 use super::protocol::Protocol;
-use crate::compile::hosts::policies::{GLOBAL_AUTH, RoutePolicies};
+use crate::compile::hosts::policies::{GLOBAL_AUTH, PolicyDefaults, RoutePolicies};
 use crate::compile::hosts::routes::{fit, shared, starts_with_any};
 use crate::names::HostPattern;
 use crate::names::kind::Kind;
@@ -64,7 +64,8 @@ pub(super) struct RouteBuilder<'a> {
 impl<'a> RouteBuilder<'a> {
     pub fn new(store: &'a Store, snapshot: &'a Snapshot) -> Self {
         let settings = &snapshot.settings;
-        let policies = RoutePolicies::with_defaults(store, settings, RouteDefaults::of_gateway_api(settings));
+        let defaults = PolicyDefaults::new(store, settings, RouteDefaults::of_gateway_api(settings));
+        let policies = RoutePolicies::new(store, settings, defaults);
         Self { store, snapshot, policies, tls: TlsPolicies::default() }
     }
 

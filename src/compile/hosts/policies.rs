@@ -24,12 +24,24 @@ pub(in crate::compile) struct Resolved {
     pub restricts_access: bool,
 }
 
+/// Depends only on the settings and their ConfigMaps, so it is kept between compiles.
+pub(in crate::compile) struct PolicyDefaults {
+    options: RouteDefaults,
+    /// Without any options, as for most routes.
+    plain: Resolved,
+}
+
+impl PolicyDefaults {
+    pub fn new(store: &Store, settings: &Settings, options: RouteDefaults) -> Arc<Self> {
+        let options = RouteDefaults { headers: header_fields::defaults(store, settings), ..options };
+        Arc::new(Self { plain: Resolved::new(Effects::default().over(&options), None, false), options })
+    }
+}
+
 pub(in crate::compile) struct RoutePolicies<'a> {
     store: &'a Store,
     settings: &'a Settings,
-    defaults: RouteDefaults,
-    /// Without any options, as for most routes.
-    plain: Resolved,
+    defaults: Arc<PolicyDefaults>,
     /// The external authentication of all routes that do not refuse it; an error closes them.
     global_auth: Option<Result<Arc<ExternalAuth>, ()>>,
     /// By address; the effects live as long as the store.
@@ -37,17 +49,9 @@ pub(in crate::compile) struct RoutePolicies<'a> {
 }
 
 impl<'a> RoutePolicies<'a> {
-    pub fn new(store: &'a Store, settings: &'a Settings) -> Self {
-        Self::with_defaults(store, settings, RouteDefaults::of_settings(settings))
-    }
-
-    pub fn with_defaults(store: &'a Store, settings: &'a Settings, defaults: RouteDefaults) -> Self {
-        let headers = header_fields::defaults(store, settings);
-        let defaults = RouteDefaults { headers, ..defaults };
-        let policy = Effects::default().over(&defaults);
-        let plain = Resolved::new(policy, None, false);
+    pub fn new(store: &'a Store, settings: &'a Settings, defaults: Arc<PolicyDefaults>) -> Self {
         let global_auth = contents::global_auth(store, settings).map(|auth| auth.map_err(drop));
-        Self { store, settings, defaults, plain, global_auth, resolved: HashMap::new() }
+        Self { store, settings, defaults, global_auth, resolved: HashMap::new() }
     }
 
     /// `policy` for a path in the setting `no-auth-locations`.
@@ -60,7 +64,7 @@ impl<'a> RoutePolicies<'a> {
 
     /// The policy of routes without options.
     pub fn plain(&self) -> &Arc<RoutePolicy> {
-        &self.plain.policy
+        &self.defaults.plain.policy
     }
 
     pub fn of(&mut self, effects: &'a Arc<Effects>) -> &Resolved {
@@ -68,11 +72,14 @@ impl<'a> RoutePolicies<'a> {
             let resolved = self.resolve(effects);
             self.resolved.insert(Arc::as_ptr(effects), resolved);
         }
-        self.resolved.get(&Arc::as_ptr(effects)).unwrap_or(&self.plain)
+        self.resolved.get(&Arc::as_ptr(effects)).unwrap_or(&self.defaults.plain)
     }
 
     fn resolve(&self, effects: &Effects) -> Resolved {
-        let mut policy = effects.over(&self.defaults);
+        if self.global_auth.is_none() && *effects == Effects::default() {
+            return self.defaults.plain.clone();
+        }
+        let mut policy = effects.over(&self.defaults.options);
         let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
         let mut refusal = effects.refusal.or(missing);
         let is_global = effects.login.is_none() && effects.global_login.unwrap_or(true);
@@ -89,10 +96,10 @@ impl<'a> RoutePolicies<'a> {
             || policy.auth.is_some()
             || policy.external_auth.is_some()
             || policy.limits.is_some()
-            || policy.snippet != self.plain.policy.snippet
-            || policy.sources != self.plain.policy.sources;
-        if policy == *self.plain.policy {
-            return Resolved { refusal, restricts_access, ..self.plain.clone() };
+            || policy.snippet != self.defaults.plain.policy.snippet
+            || policy.sources != self.defaults.plain.policy.sources;
+        if policy == *self.defaults.plain.policy {
+            return Resolved { refusal, restricts_access, ..self.defaults.plain.clone() };
         }
         Resolved::new(policy, refusal, restricts_access)
     }

@@ -42,6 +42,22 @@ fn endpoints_of_all_slices_are_merged_and_sorted() {
 }
 
 #[test]
+fn services_in_urls_of_annotations_are_backends() {
+    for name in ["auth-url", "mirror-target"] {
+        let key = format!("nginx.ingress.kubernetes.io/{name}");
+        let world = World::new([
+            ingress("one")
+                .path("a.test", "/", "web")
+                .annotation(&key, "http://side.a.svc.cluster.local/")
+                .object(),
+            Object::Service(service("side")),
+            Object::EndpointSlice(slice("side-1", "side", &["10.0.0.1"])),
+        ]);
+        assert_eq!(world.endpoints("a/side:80"), ["10.0.0.1:8080"], "{name}");
+    }
+}
+
+#[test]
 fn ports_are_found_by_number_name_or_target_port() {
     for port in [number(80), name("http"), name("80"), number(8080)] {
         let key = format!(
