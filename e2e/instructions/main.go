@@ -14,9 +14,9 @@ import (
 
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
-	limitHTTP1     = 41_300
+	limitHTTP1     = 39_900
 	limitHTTP2     = 35_500
-	limitHandshake = 1_147_000
+	limitHandshake = 1_135_000
 )
 
 // Other work of the worker, such as its timers, falls into some measurements: the lowest count is the one that is
