@@ -44,11 +44,15 @@ pub fn read(file: &Path) -> io::Result<Vec<u8>> {
     fs::read(file).map(to_utf8)
 }
 
-/// Like [`read`], for text only.
+/// Reads a file and [`decode`]s it.
 pub fn read_to_string(file: &Path) -> io::Result<String> {
     decode(fs::read(file)?)
 }
 
+/// Returns the text without its byte-order mark.
+///
+/// # Errors
+/// `InvalidData` if the bytes are neither UTF-8 nor UTF-16 with a mark. The error never quotes them.
 pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
     let message = "expected text in UTF-8, or in UTF-16 with a byte-order mark";
     String::from_utf8(to_utf8(bytes)).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, message))

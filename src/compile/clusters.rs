@@ -399,17 +399,11 @@ fn mention(set: &RouteSet, key: &ClusterKey, settings: &Settings) -> Option<Ment
         by_service == key.by_service
             && matches!(&rule.answer, RuleAction::Forward(to) if to.service == key.service && to.port == key.port)
     };
-    let annotation = |rule: &Rule| {
-        let login = rule.effects.login.as_ref().map(|login| ("auth-url", &login.server));
-        let mirror = rule.effects.mirror.as_ref().map(|mirror| ("mirror-target", &mirror.server));
-        login.into_iter().chain(mirror).find_map(|(name, server)| {
-            let to = server.service.as_ref()?;
-            (to.service == key.service && to.port == key.port).then_some(Mention::Annotation(name))
-        })
-    };
-    match set.rules().find(leads_there) {
-        Some(rule) => Some(Mention::Rule(rule.field)),
-        None if key.by_service => None,
-        None => set.rules().find_map(annotation),
+    if let Some(rule) = set.rules().find(leads_there) {
+        return Some(Mention::Rule(rule.field));
     }
+    let mut others = set.rules().flat_map(|rule| rule.effects.other_services());
+    let (name, _) =
+        others.find(|(_, to)| !key.by_service && to.service == key.service && to.port == key.port)?;
+    Some(Mention::Annotation(name))
 }

@@ -17,6 +17,7 @@ thread_local! {
 }
 
 pub struct Spliced {
+    /// Bytes that the sink accepted.
     pub written: usize,
     /// Taken from the source, but not accepted by the sink.
     pub rest: Vec<u8>,

@@ -304,11 +304,11 @@ fn error_statuses(settings: &Settings) -> Box<[StatusCode]> {
 }
 
 impl Effects {
-    /// Services for external authentication and mirroring.
-    pub fn other_services(&self) -> impl Iterator<Item = &ServiceBackend> {
-        let login = self.login.as_ref().map(|login| &login.server);
-        let mirror = self.mirror.as_ref().map(|mirror| &mirror.server);
-        login.into_iter().chain(mirror).filter_map(|server| server.service.as_ref())
+    /// Services for external authentication and mirroring, each with the annotation that names it.
+    pub fn other_services(&self) -> impl Iterator<Item = (&'static str, &ServiceBackend)> {
+        let login = self.login.as_ref().map(|login| ("auth-url", &login.server));
+        let mirror = self.mirror.as_ref().map(|mirror| ("mirror-target", &mirror.server));
+        login.into_iter().chain(mirror).filter_map(|(name, server)| Some((name, server.service.as_ref()?)))
     }
 
     /// Combines the options with `defaults`. `compile` adds the contents of other objects.

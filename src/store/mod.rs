@@ -224,6 +224,7 @@ impl Store {
         self.services_by_address.get(address)
     }
 
+    /// Whether any Ingress enables the annotation `service-upstream`.
     pub fn has_service_upstream(&self) -> bool {
         self.routes_by_service > 0
     }

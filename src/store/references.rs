@@ -10,7 +10,7 @@ use crate::snapshot::clusters::ClusterKey;
 /// Backends of the rules. `by_service` is always `false` here; `compile` decides about it.
 pub(super) fn clusters_of(set: &RouteSet) -> BTreeSet<ClusterKey> {
     let key = |service: &ObjectName, port| ClusterKey { service: service.clone(), port, by_service: false };
-    let others = set.rules().flat_map(|rule| rule.effects.other_services());
+    let others = set.rules().flat_map(|rule| rule.effects.other_services()).map(|(_, backend)| backend);
     let backends = set.backends().chain(others).map(|backend| key(&backend.service, backend.port.clone()));
     let fallbacks = set.rules().filter_map(|rule| rule.effects.backend.fallback.as_ref());
     backends.chain(fallbacks.map(ClusterKey::default_of)).collect()

@@ -13,8 +13,9 @@ use rustls::{ProtocolVersion, ServerConnection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+/// Bytes per system call.
 const MAX_RECEIVE: usize = 128 << 10;
-/// rustls stops reading while it holds more plaintext than this.
+/// rustls stops reading while it holds more bytes of plaintext than this.
 const MAX_UNREAD: usize = 16 << 10;
 /// One read from a backend has up to 120 KiB, which then needs one write.
 const MAX_UNSENT: usize = 128 << 10;

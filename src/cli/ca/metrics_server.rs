@@ -27,7 +27,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn serve(listener: TcpListener, registry: Registry) {
     let registry = Arc::new(registry);
-    let started = time::OffsetDateTime::now_utc().unix_timestamp();
+    let started = crate::clock::now();
     let listener = LimitedListener::new(listener, CONNECTIONS, "admin");
     loop {
         let (stream, place) = listener.accept().await;

@@ -92,7 +92,7 @@ pub(super) fn clusters_of(route: &GatewayRoute) -> BTreeSet<ClusterKey> {
         return BTreeSet::new();
     }
     let effects = route.effects();
-    let others = effects.other_services().map(|backend| ClusterKey {
+    let others = effects.other_services().map(|(_, backend)| ClusterKey {
         service: backend.service.clone(),
         port: backend.port.clone(),
         by_service: false,
