@@ -4,11 +4,15 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use slab::Slab;
 
 use super::connections::OpenConnection;
+
+/// How long an idle connection stays open for one more request after the worker starts to drain.
+pub const LAST_REQUEST: Duration = Duration::from_secs(2);
 
 /// The listening sockets, by local address, that no process accepts from after a drain. Connections in their queues
 /// must be accepted before they are closed.

@@ -40,6 +40,7 @@ function connectByHttp2() {
   };
 }
 
-const failures = await runAll({ fetch: () => sendByFetch, http2: connectByHttp2 });
+// Enough clients that a restart finds some between two requests.
+const failures = await runAll({ fetch: () => sendByFetch, http2: connectByHttp2 }, 40);
 failures.forEach((failure) => console.log(failure));
 process.exit(failures.length > 0 ? 1 : 0);

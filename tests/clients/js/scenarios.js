@@ -180,9 +180,10 @@ async function steady(send) {
 /**
  * Runs everything at the same time over each way to send, then requests during a rotation and a restart.
  * @param {Record<string, () => Send>} clients
+ * @param {number} count how many clients of each kind run during the restart
  * @returns {Promise<string[]>} what failed
  */
-export async function runAll(clients) {
+export async function runAll(clients, count = 1) {
   /** @type {string[]} */
   const failures = [];
   const run = async (/** @type {[string, (send: Send) => Promise<void>][]} */ scenarios) => {
@@ -197,6 +198,6 @@ export async function runAll(clients) {
     await Promise.all(all);
   };
   await run(Object.entries(scenarios));
-  await run([["certificate rotation and restart", steady]]);
+  await run(Array(count).fill(["certificate rotation and restart", steady]));
   return failures;
 }

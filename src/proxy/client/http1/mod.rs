@@ -25,16 +25,13 @@ use super::body::RequestBody;
 use super::service::{ClientLimits, DownloadBody, Service};
 use super::stream::ClientStream;
 use crate::net::deadlines::{Deadline, Deadlines};
-use crate::net::drain::DrainWatch;
+use crate::net::drain::{DrainWatch, LAST_REQUEST};
 use crate::proxy::exchange::in_place::pin_in_place;
 
 /// Maximum size, in bytes, of an unread request body that is discarded to keep the connection open.
 const DISCARD: usize = 256 * 1024;
 /// How long a client may continue to send after the last response on a connection.
 const LINGER: Duration = Duration::from_secs(2);
-
-/// How long an idle connection stays open for one more request after the worker starts to drain.
-const LAST_REQUEST: Duration = Duration::from_secs(2);
 
 /// The start of the HTTP/2 connection preface (RFC 9113, section 3.4), which looks like an HTTP/1 head.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";

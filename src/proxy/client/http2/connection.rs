@@ -9,7 +9,7 @@ use super::abuse::Abuse;
 use super::activity::Activity;
 use crate::http2::{self, Config, ErrorCode, Http2Connection, Request, Violation};
 use crate::net::deadlines::Deadline;
-use crate::net::drain::DrainWatch;
+use crate::net::drain::{DrainWatch, LAST_REQUEST};
 use crate::proxy::client::stream::ClientStream;
 use crate::proxy::exchange::worker_state::WorkerState;
 
@@ -91,6 +91,9 @@ struct Driver<'a, S> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Open,
+    /// The worker drains, and the GOAWAY waits for a request. Between two requests it would fail the one that the
+    /// client has queued but not sent, which Node does not retry.
+    Draining,
     /// GOAWAY was sent, and streams are still open.
     Ending,
     /// Like `Ending`, but because the client cancelled too many requests. New streams are refused, up to this total
@@ -129,7 +132,16 @@ impl<S: StreamHandler> Driver<'_, S> {
         if self.state == State::Open {
             return Poll::Pending;
         }
-        if self.streams.activity().is_open() {
+        let has_streams = self.streams.activity().is_open();
+        if self.state == State::Draining {
+            if has_streams || self.idle.poll_passed(cx).is_ready() {
+                self.end(State::Ending);
+                // The next poll sends the GOAWAY.
+                cx.waker().wake_by_ref();
+            }
+            return Poll::Pending;
+        }
+        if has_streams {
             self.idle.reset(self.last_pause());
             return Poll::Pending;
         }
@@ -160,8 +172,11 @@ impl<S: StreamHandler> Driver<'_, S> {
         if is_idle && !self.connection.has_started() {
             return Some(End::Lost);
         }
-        if is_draining || is_idle {
+        if is_idle {
             self.end(State::Ending);
+        } else if is_draining {
+            self.state = State::Draining;
+            self.idle.reset(self.timing.keep_alive.min(LAST_REQUEST));
         }
         None
     }
