@@ -36,7 +36,7 @@ type gateway struct {
 	dumps      int
 }
 
-func startGateway(program string) (*gateway, error) {
+func startGateway(program string, http3 bool) (*gateway, error) {
 	program, err := filepath.Abs(program)
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func startGateway(program string) (*gateway, error) {
 		return nil, err
 	}
 	g := &gateway{folder: folder, roots: x509.NewCertPool()}
-	if err := g.start(program, backend); err != nil {
+	if err := g.start(program, backend, http3); err != nil {
 		log, _ := os.ReadFile(filepath.Join(folder, "log"))
 		g.stop()
 		return nil, fmt.Errorf("%w; log of the gateway:\n%s", err, log)
@@ -58,7 +58,7 @@ func startGateway(program string) (*gateway, error) {
 	return g, nil
 }
 
-func (g *gateway) start(program string, backend int) error {
+func (g *gateway) start(program string, backend int, http3 bool) error {
 	manifests := filepath.Join(g.folder, "manifests")
 	if err := os.Mkdir(manifests, 0o755); err != nil {
 		return err
@@ -83,7 +83,8 @@ func (g *gateway) start(program string, backend int) error {
 		"--instr-atstart=no", "--callgrind-out-file="+filepath.Join(g.folder, "callgrind.%p"),
 		program, "serve", "--manifests", manifests, "--bind-address", "127.0.0.1", "--workers", "1",
 		"--http-port", ports[0], "--https-port", ports[1], "--admin-port", ports[2])
-	g.process.Env = append(os.Environ(), "PORTCULLIS_ACCESS_LOG=false", "PORTCULLIS_WORKER_SHUTDOWN_TIMEOUT=1s")
+	g.process.Env = append(os.Environ(), "PORTCULLIS_ACCESS_LOG=false", "PORTCULLIS_WORKER_SHUTDOWN_TIMEOUT=1s",
+		"PORTCULLIS_USE_HTTP3="+strconv.FormatBool(http3))
 	g.process.Stdout, g.process.Stderr = log, log
 	if err := g.process.Start(); err != nil {
 		return fmt.Errorf("callgrind is part of valgrind: %w", err)

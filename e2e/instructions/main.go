@@ -1,4 +1,4 @@
-// Counts the instructions that the gateway spends in user space on an HTTP/1.1 request, an HTTP/2 request and a full
+// Counts the instructions that the gateway spends in user space on a request in each version of HTTP and on a full
 // TLS handshake, prints a table and exits with 1 if a count is above its limit.
 //
 // Instruction counts do not depend on the load of the machine, so they show changes of 1 % that times cannot. One
@@ -17,6 +17,8 @@ const (
 	limitHTTP1     = 39_900
 	limitHTTP2     = 35_500
 	limitHandshake = 1_135_000
+	// Has more room, because the number of acknowledgments depends on timing.
+	limitHTTP3 = 70_000
 )
 
 // Other work of the worker, such as its timers, falls into some measurements: the lowest count is the one that is
@@ -24,8 +26,9 @@ const (
 const measurements = 3
 
 type operation struct {
-	name  string
-	limit int
+	gateway *gateway
+	name    string
+	limit   int
 	// Operations in each measurement, and before the first.
 	count int
 	run   func(count int) error
@@ -45,7 +48,7 @@ func main() {
 }
 
 func measure(program string) (bool, error) {
-	gateway, err := startGateway(program)
+	gateway, err := startGateway(program, false)
 	if err != nil {
 		return false, err
 	}
@@ -58,15 +61,22 @@ func measure(program string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	// The other counts are those of a gateway without HTTP/3.
+	quicGateway, err := startGateway(program, true)
+	if err != nil {
+		return false, err
+	}
+	defer quicGateway.stop()
 	operations := []operation{
-		{"HTTP/1.1 request", limitHTTP1, 500, http1.requests},
-		{"HTTP/2 request, 10 streams", limitHTTP2, 1000, http2.requests},
-		{"full handshake and GET", limitHandshake, 40, gateway.handshakes},
+		{gateway, "HTTP/1.1 request", limitHTTP1, 500, http1.requests},
+		{gateway, "HTTP/2 request, 10 streams", limitHTTP2, 1000, http2.requests},
+		{gateway, "full handshake and GET", limitHandshake, 40, gateway.handshakes},
+		{quicGateway, "HTTP/3 request, 1 stream", limitHTTP3, 500, newHTTP3(quicGateway).requests},
 	}
 	withinLimits := true
 	fmt.Printf("%-28s %12s %12s\n", "instructions", "count", "limit")
 	for _, operation := range operations {
-		count, err := operation.lowestCount(gateway)
+		count, err := operation.lowestCount()
 		if err != nil {
 			return false, fmt.Errorf("%s: %w", operation.name, err)
 		}
@@ -79,13 +89,13 @@ func measure(program string) (bool, error) {
 	return withinLimits, nil
 }
 
-func (o operation) lowestCount(gateway *gateway) (int, error) {
+func (o operation) lowestCount() (int, error) {
 	if err := o.run(o.count); err != nil {
 		return 0, err
 	}
 	lowest := math.MaxInt
 	for range measurements {
-		total, err := gateway.count(func() error { return o.run(o.count) })
+		total, err := o.gateway.count(func() error { return o.run(o.count) })
 		if err != nil {
 			return 0, err
 		}

@@ -8,7 +8,6 @@ use http::HeaderMap;
 
 use super::error::{ErrorCode, Http3Error};
 use super::frame::{self, DATA, FrameReader, HEADERS, Piece};
-use super::qpack;
 use super::quota::Quota;
 use crate::http2::{BlockKind, FieldCollector, HeadFault, RequestHead};
 
@@ -120,7 +119,8 @@ impl MessageReader {
     fn decode(&mut self, block: &[u8]) -> Result<Part, Http3Error> {
         let kind = if self.expected == Expected::Head { BlockKind::Request } else { BlockKind::Trailers };
         let mut fields = FieldCollector::new(kind, self.quota.header_bytes);
-        qpack::collect(block, self.quota.header_bytes, &mut fields)?;
+        let add = |field, size| fields.add(field, size);
+        self.quota.recent_fields.borrow_mut().decode(block, self.quota.header_bytes, add)?;
         if kind == BlockKind::Trailers {
             self.expected = Expected::End;
             return fields.trailers().map(Part::Trailers).map_err(|_| MALFORMED);

@@ -1,8 +1,9 @@
-//! Limits that the streams of a connection share.
+//! Limits and state that the streams of a connection share.
 
 use std::cell::{Cell, RefCell};
 
 use super::error::{ErrorCode, Violation};
+use super::qpack::RecentFields;
 use crate::http2::Budget;
 use crate::net::deadlines::Deadlines;
 
@@ -17,6 +18,7 @@ pub struct Quota {
     pub header_bytes: usize,
     pub budget: RefCell<Budget>,
     buffered: Cell<usize>,
+    pub recent_fields: RefCell<RecentFields>,
     /// Set by a request stream, for the task of the connection.
     pub violation: Cell<Option<Violation>>,
 }
@@ -24,7 +26,8 @@ pub struct Quota {
 impl Quota {
     pub fn new(header_bytes: usize, deadlines: &Deadlines) -> Self {
         let budget = RefCell::new(Budget::new(deadlines));
-        Self { header_bytes, budget, buffered: Cell::default(), violation: Cell::default() }
+        let (buffered, recent_fields, violation) = Default::default();
+        Self { header_bytes, budget, buffered, recent_fields, violation }
     }
 
     /// Counts a frame, instruction or stream of `length` bytes that carries no part of a request.

@@ -1,13 +1,13 @@
-//! Header compression (RFC 9204) with the static table only. Without a dynamic table, streams never block each other
-//! and a connection keeps no state between requests.
+//! Header compression (RFC 9204) with the static table only. Without a dynamic table, streams never block each other.
 
+mod recent;
 pub(super) mod static_table;
 
 use http::{HeaderMap, StatusCode};
 
 use super::error::{ErrorCode, Violation};
-use crate::http2::FieldCollector;
-use crate::http2::hpack::{Name, decode_integer, encode_integer, huffman};
+use crate::http2::hpack::{decode_integer, encode_integer, huffman};
+pub use recent::RecentFields;
 
 const INVALID: Violation = ErrorCode::DecompressionFailed.because("invalid QPACK header block");
 /// Indexed field line of `:status: 200`.
@@ -44,19 +44,6 @@ impl<'a> Decoder<'a> {
         };
         Ok(Some((name, string(rest, 7, value)?)))
     }
-}
-
-/// Decodes a block of a request. Stops once its fields exceed `limit`, because one byte can expand to a hundred.
-pub(super) fn collect(block: &[u8], limit: usize, fields: &mut FieldCollector) -> Result<(), Violation> {
-    let (mut decoder, mut total) = (Decoder::new(block)?, 0);
-    while total <= limit
-        && let Some((name, value)) = decoder.next_field()?
-    {
-        let (field, size) = Name::parse(name).with(value);
-        fields.add(field, size);
-        total += size;
-    }
-    Ok(())
 }
 
 fn integer(rest: &mut &[u8], prefix: u32) -> Result<usize, Violation> {

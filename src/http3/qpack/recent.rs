@@ -1,0 +1,105 @@
+//! Decoded fields of the previous header block of a connection.
+//!
+//! Without a dynamic table, clients repeat the same field lines in the same order. Comparing a line is much cheaper
+//! than decoding and validating it again.
+
+use super::Decoder;
+use crate::http2::hpack::{Field, Name};
+use crate::http3::error::Violation;
+
+const MAX_LINES: usize = 24;
+/// Fields that end later in their block, by decoded size, are not kept.
+const MAX_SIZE: usize = 2048;
+
+#[derive(Default)]
+pub struct RecentFields(Vec<Option<Line>>);
+
+struct Line {
+    encoded: Box<[u8]>,
+    field: Field,
+    size: usize,
+}
+
+impl RecentFields {
+    /// Calls `add` with each field and its size. Stops once they exceed `limit`, because one byte can expand to a
+    /// hundred.
+    pub fn decode(
+        &mut self,
+        block: &[u8],
+        limit: usize,
+        mut add: impl FnMut(Field, usize),
+    ) -> Result<(), Violation> {
+        let mut decoder = Decoder::new(block)?;
+        let (mut position, mut total) = (0, 0);
+        while total <= limit
+            && let Some((field, size)) = self.next(&mut decoder, position, total)?
+        {
+            add(field, size);
+            (position, total) = (position + 1, total + size);
+        }
+        self.0.truncate(position);
+        Ok(())
+    }
+
+    fn next(
+        &mut self,
+        decoder: &mut Decoder<'_>,
+        position: usize,
+        total: usize,
+    ) -> Result<Option<(Field, usize)>, Violation> {
+        let input = decoder.rest;
+        // A line contains its lengths, so none is the start of another.
+        if let Some(Some(line)) = self.0.get(position)
+            && total + line.size <= MAX_SIZE
+            && let Some(rest) = input.strip_prefix(&*line.encoded)
+        {
+            decoder.rest = rest;
+            return Ok(Some((line.field.clone(), line.size)));
+        }
+        let Some((name, value)) = decoder.next_field()? else { return Ok(None) };
+        let (field, size) = Name::parse(name).with(value);
+        // The path differs between most requests.
+        let is_kept = position < MAX_LINES && total + size <= MAX_SIZE && !matches!(field, Field::Path(_));
+        let encoded = &input[..input.len() - decoder.rest.len()];
+        let line = is_kept.then(|| Line { encoded: encoded.into(), field: field.clone(), size });
+        match self.0.get_mut(position) {
+            Some(previous) => *previous = line,
+            None if position < MAX_LINES => self.0.push(line),
+            None => {}
+        }
+        Ok(Some((field, size)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::super::encode_field;
+    use super::*;
+
+    fn decode(recent: &mut RecentFields, block: &[u8]) -> Vec<(Field, usize)> {
+        let mut fields = Vec::new();
+        recent.decode(block, 8192, |field, size| fields.push((field, size))).unwrap();
+        fields
+    }
+
+    proptest! {
+        #[test]
+        fn earlier_blocks_have_no_effect_and_take_bounded_memory(
+            blocks in vec(vec((0..4usize, prop_oneof![9 => 0..3usize, 1 => Just(900)]), 0..30), 1..6),
+        ) {
+            let mut recent = RecentFields::default();
+            for lines in blocks {
+                let mut block = vec![0, 0];
+                for (name, length) in lines {
+                    encode_field([":path", "age", "a", "A"][name], &b"v".repeat(length), false, &mut block);
+                }
+                prop_assert_eq!(decode(&mut recent, &block), decode(&mut RecentFields::default(), &block));
+                let kept: usize = recent.0.iter().flatten().map(|line| line.size).sum();
+                prop_assert!(recent.0.len() <= MAX_LINES && kept <= MAX_SIZE);
+            }
+        }
+    }
+}
