@@ -113,6 +113,11 @@ pub async fn serve(
     let peer = proxied.map_or(peer, |proxied| proxied.client);
     connection.set_network(network_of(peer.ip()));
     let drain = worker.drain.watch_for(connection.clone());
+    let destination = proxied.map(|proxied| proxied.destination);
+    let relay = |stream, sent, host| {
+        connection.set_busy();
+        Box::pin(pass_through(&worker.pipeline, (stream, sent), host, peer, destination))
+    };
     let (site, tls) = match kind {
         ListenerKind::Http => (SiteKey::Http, None),
         ListenerKind::Tls(port) => (SiteKey::Https, Some(port)),
@@ -123,24 +128,19 @@ pub async fn serve(
             let Some(found) = found else { return };
             if let Some(host) = found.tcp_backend() {
                 let Some(host) = host else { return };
-                connection.set_busy();
-                let destination = proxied.map(|proxied| proxied.destination);
-                let stream = (ClientStream::Plain(stream), Vec::new());
-                return Box::pin(pass_through(&worker.pipeline, stream, host, peer, destination)).await;
+                return relay(ClientStream::Plain(stream), Vec::new(), host).await;
             }
-            let is_tls = found.is_tls;
-            (site, is_tls.then_some(TlsPort::Https))
+            (site, found.is_tls.then_some(TlsPort::Https))
         }
         ListenerKind::Hbone => return Box::pin(serve_tunnels(&worker, stream, peer, &settings, drain)).await,
         ListenerKind::Tcp(port) => {
             // Without a service the port is about to close.
             let Some(service) = worker.tcp_service(port) else { return };
             connection.set_busy();
-            let destination = proxied.map(|proxied| proxied.destination);
             return Box::pin(serve_tcp(&worker.pipeline, stream, peer, destination, (port, service))).await;
         }
     };
-    let port = proxied.map(|proxied| proxied.destination.port());
+    let port = destination.map(|destination| destination.port());
     let Some(tls) = tls else {
         let mut client = ClientConnection::new(worker.pipeline.clone(), peer, port, None).at(site);
         // If the client connected to port 443 of the load balancer, TLS was terminated there.
@@ -154,45 +154,32 @@ pub async fn serve(
         }
         return;
     };
-    let outcome = Box::pin(worker.handshake(stream, tls, site, &settings, connection)).await;
-    match outcome {
-        Ok(AcceptOutcome::Passthrough(passed)) => {
-            connection.set_busy();
-            let destination = proxied.map(|proxied| proxied.destination);
-            let PassthroughConnection { stream, sent, to } = passed;
-            let connection = (ClientStream::Plain(stream), sent);
-            Box::pin(pass_through(&worker.pipeline, connection, to, peer, destination)).await;
-        }
-        Ok(AcceptOutcome::Challenged) => {}
-        Ok(AcceptOutcome::Accepted(accepted)) => {
-            worker.count_handshake(&accepted.identity, accepted.resumed, accepted.stapled);
-            if let Some(host) = worker.backend_without_http(site, &accepted) {
-                connection.set_busy();
-                let destination = proxied.map(|proxied| proxied.destination);
-                let stream = ClientStream::Tls(accepted.stream);
-                return Box::pin(pass_through(
-                    &worker.pipeline,
-                    (stream, Vec::new()),
-                    host,
-                    peer,
-                    destination,
-                ))
-                .await;
+    // The future reserves space for each variable that is in scope, even after a move.
+    let (stream, mesh_client, client, is_http2) =
+        match Box::pin(worker.handshake(stream, tls, site, &settings, connection)).await {
+            Ok(AcceptOutcome::Accepted(accepted)) => {
+                worker.count_handshake(&accepted.identity, accepted.resumed, accepted.stapled);
+                if let Some(host) = worker.backend_without_http(site, &accepted) {
+                    return relay(ClientStream::Tls(accepted.stream), Vec::new(), host).await;
+                }
+                let mesh_client = accepted.identity.client.clone();
+                let client =
+                    ClientConnection::new(worker.pipeline.clone(), peer, port, Some(accepted.identity));
+                (ClientStream::Tls(accepted.stream), mesh_client, client.at(site), accepted.http2)
             }
-            let mesh_client = accepted.identity.client.clone();
-            let client = ClientConnection::new(worker.pipeline.clone(), peer, port, Some(accepted.identity));
-            let (client, stream) = (client.at(site), ClientStream::Tls(accepted.stream));
-            // Pinned here, because the future of an `async fn` reserves space for each move.
-            if accepted.http2 {
-                let mut serving =
-                    Box::pin(http2::serve(&worker.state, stream, client, Http2Limits::new(&settings), drain));
-                worker.serve_while_trusted(peer, mesh_client, serving.as_mut()).await;
-            } else {
-                let serving = http1::serve(stream, &client, &worker.state.deadlines, drain);
-                worker.serve_while_trusted(peer, mesh_client, pin!(serving.map(drop))).await;
+            Ok(AcceptOutcome::Passthrough(PassthroughConnection { stream, sent, to })) => {
+                return relay(ClientStream::Plain(stream), sent, to).await;
             }
-        }
-        Err(reason) => worker.stats().handshakes_failed.count(reason),
+            Ok(AcceptOutcome::Challenged) => return,
+            Err(reason) => return worker.stats().handshakes_failed.count(reason),
+        };
+    if is_http2 {
+        let mut serving =
+            Box::pin(http2::serve(&worker.state, stream, client, Http2Limits::new(&settings), drain));
+        worker.serve_while_trusted(peer, mesh_client, serving.as_mut()).await;
+    } else {
+        let serving = http1::serve(stream, &client, &worker.state.deadlines, drain);
+        worker.serve_while_trusted(peer, mesh_client, pin!(serving.map(drop))).await;
     }
 }
 
@@ -375,13 +362,13 @@ impl Worker {
 mod tests {
     use super::*;
 
-    /// Each open connection keeps this future in memory.
+    /// Each open connection keeps this future in memory. With its task, it fits into an allocation of 2.5 KiB.
     #[test]
     fn the_future_of_a_connection_is_small() {
         fn size_of_future<A, B, C, D, E, F>(_: fn(A, B, C, D, E) -> F) -> usize {
             size_of::<F>()
         }
         let size = size_of_future(serve);
-        assert!(size < 3 * 1024, "{size} bytes");
+        assert!(size <= 2440, "{size} bytes");
     }
 }
