@@ -86,9 +86,10 @@ fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) 
     let body = chunk.strip_prefix("---").unwrap_or(chunk);
     let mut nodes = Vec::new();
     let mut values = serde_json::Deserializer::from_str(body).into_iter::<Node>();
+    let (mut at, mut counted) = (line, 0);
     loop {
-        let before = body.get(..values.byte_offset()).unwrap_or_default();
-        let at = line + before.matches('\n').count() as u64;
+        at += body.get(counted..values.byte_offset()).unwrap_or_default().matches('\n').count() as u64;
+        counted = values.byte_offset();
         match values.next() {
             Some(Ok(node)) => nodes.push(Document { line: at, content: Ok(node) }),
             None => break,
