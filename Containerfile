@@ -4,28 +4,36 @@
 # public CAs are part of it. e2e/image/run.sh builds the image and runs it as Kubernetes does.
 ARG RUST=1.90
 
-FROM docker.io/library/rust:${RUST}-bookworm AS build
-# `release` builds in less time.
+# Other architectures are cross-compiled, because an emulated compiler takes hours.
+FROM --platform=$BUILDPLATFORM docker.io/library/rust:${RUST}-bookworm AS build
+ARG TARGETARCH
+# `release` builds in less time. `pgo` is `dist` trained with the benchmark, for the architecture of the build only.
 ARG PROFILE=dist
-RUN apt-get update && apt-get install -y --no-install-recommends libcap2-bin
+RUN case $TARGETARCH in amd64) echo x86_64 ;; arm64) echo aarch64 ;; *) uname -m ;; esac >/machine && \
+    packages=libcap2-bin && \
+    if [ "$(cat /machine)" != "$(uname -m)" ]; then \
+        packages="$packages crossbuild-essential-$TARGETARCH" && rustup target add "$(cat /machine)-unknown-linux-gnu"; \
+    elif [ "$PROFILE" = pgo ]; then \
+        packages="$packages python3" && rustup component add llvm-tools; \
+    fi && \
+    apt-get update && apt-get install -y --no-install-recommends $packages
 WORKDIR /src
 # Without .cargo/config.toml, whose settings are for development only.
 COPY Cargo.toml Cargo.lock ./
+COPY .ci/build-static .ci/build-pgo .ci/
+COPY bench bench
 # Cargo.toml names them; they are not built.
 COPY benches benches
 COPY src src
 COPY config/helm/portcullis/files/ingress-nginx.yaml config/helm/portcullis/files/
 # Dependencies are cached. The crate itself is always rebuilt, because Cargo relies on modification times, which are
-# unreliable for copied sources. An explicit target keeps build scripts dynamically linked. jemalloc must be built for
-# the largest page size, 64 KiB on arm64.
+# unreliable for copied sources.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     touch src/lib.rs src/main.rs && \
-    if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi && \
-    target=$(rustc -vV | sed -n 's/^host: //p') && \
-    RUSTFLAGS="-C target-feature=+crt-static" cargo build --locked --profile "$PROFILE" --features jemalloc \
-        --bin portcullis --target "$target" && \
-    cp "target/$target/$PROFILE/portcullis" /usr/bin/portcullis && \
+    export MACHINE=$(cat /machine) && \
+    program=$(if [ "$PROFILE" = pgo ]; then .ci/build-pgo; else .ci/build-static "$PROFILE"; fi) && \
+    cp "$program" /usr/bin/portcullis && \
     setcap cap_net_bind_service=p /usr/bin/portcullis
 
 FROM scratch
