@@ -78,11 +78,12 @@ data:
 """
         self.write(f"manifests/{certificate.host}.secret.yaml", manifest)
 
-    def write_ingress(self, host: str, path: str) -> None:
+    def write_ingress(self, host: str, path: str, annotations: dict[str, str] | None = None) -> None:
+        annotations = ANNOTATIONS[self.site.backend] | (annotations or {})
         manifest = f"""
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {{name: {host}, namespace: bench, annotations: {json.dumps(ANNOTATIONS[self.site.backend])}}}
+metadata: {{name: {host}, namespace: bench, annotations: {json.dumps(annotations)}}}
 spec:
   ingressClassName: portcullis
   tls: [{{hosts: [{host}], secretName: {host}}}]
