@@ -41,12 +41,16 @@ errors; after an invalid change, the last valid settings stay in use.
 
 ";
 
+/// Longer defaults do not fit into a line.
+const LONG_LIST: usize = 100;
+
 fn markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
     page += "| Setting | Default | Class |\n|---|---|---|\n";
     for field in FIELDS {
-        writeln!(page, "| [`{0}`](#{0}) | {1} | {2} |", field.key, default(field), field.class.as_str())
-            .unwrap();
+        let default =
+            Some(default(field)).filter(|text| text.len() <= LONG_LIST).unwrap_or("a long list".into());
+        writeln!(page, "| [`{0}`](#{0}) | {default} | {1} |", field.key, field.class.as_str()).unwrap();
     }
     for field in FIELDS {
         page += &section(field);
@@ -77,6 +81,7 @@ fn section(field: &Field) -> String {
 fn default(field: &Field) -> String {
     match display(&(field.get)(&Settings::default())) {
         value if value.is_empty() => "none".into(),
+        value if value.len() > LONG_LIST => format!("`{}`", value.replace(", ", "`, `")),
         value => format!("`{value}`"),
     }
 }

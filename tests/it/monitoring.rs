@@ -13,13 +13,13 @@ const ADDED: &[&str] = &["pod", "job", "instance", "le"];
 /// Returns type and labels of all metrics in docs/metrics.md.
 fn metrics() -> BTreeMap<String, (String, BTreeSet<String>)> {
     let text = fs::read_to_string("docs/metrics.md").unwrap();
-    let rows = text.lines().filter(|line| line.starts_with("| `"));
-    rows.map(|row| {
-        let cells: Vec<_> = row.split('|').map(|cell| cell.trim().replace('`', "")).collect();
-        let labels = cells[3].split(", ").map(str::to_owned).collect();
-        (cells[1].clone(), (cells[2].clone(), labels))
-    })
-    .collect()
+    let entry = |entry: &str| {
+        let (name, rest) = entry.split_once("`, ").unwrap();
+        let labels = rest.split_once("- Labels: ").map_or("", |(_, labels)| labels);
+        let labels = labels.split('`').skip(1).step_by(2).map(str::to_owned).collect();
+        (name.to_owned(), (rest.split_once(':').unwrap().0.to_owned(), labels))
+    };
+    text.split_once("## All metrics").unwrap().1.split("\n- `").skip(1).map(entry).collect()
 }
 
 fn is_word(character: char) -> bool {

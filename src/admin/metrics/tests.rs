@@ -347,24 +347,27 @@ const INTRODUCTION: &str = "\
 These metrics of ingress-nginx have no equivalent: `success` and `errors` (reloads of nginx), and the connection
 states `reading`, `writing`, `waiting` and `handled`.
 
-| metric | type | labels | meaning |
-|---|---|---|---|
+## All metrics
 ";
 
 /// Metrics that the OCSP source registers itself.
 const OF_THE_OCSP_SOURCE: &str = "\
-| `portcullis_ocsp_fetches_total` | counter | `result` | Requests for OCSP responses by result. |
-| `portcullis_ocsp_fetch_duration_seconds` | histogram |  | Time of a request for an OCSP response, including name resolution. |
+- `portcullis_ocsp_fetches_total`, counter: Requests for OCSP responses by result.
+  - Labels: `result`
+- `portcullis_ocsp_fetch_duration_seconds`, histogram: Time of a request for an OCSP response, including name resolution.
 ";
 
 fn markdown() -> String {
-    let mut page = INTRODUCTION.to_owned();
+    let mut page = format!("{INTRODUCTION}\n");
     for family in FAMILIES {
         let kind = format!("{:?}", family.kind).to_lowercase();
         let labels: Vec<_> = family.labels.iter().map(|label| format!("`{label}`")).collect();
-        writeln!(page, "| `{}` | {kind} | {} | {} |", family.name, labels.join(", "), family.help).unwrap();
+        writeln!(page, "- `{}`, {kind}: {}", family.name, family.help).unwrap();
+        if !labels.is_empty() {
+            writeln!(page, "  - Labels: {}", labels.join(", ")).unwrap();
+        }
     }
-    page + OF_THE_OCSP_SOURCE
+    crate::text::wrap_markdown(&(page + OF_THE_OCSP_SOURCE))
 }
 
 #[test]

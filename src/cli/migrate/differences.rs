@@ -143,12 +143,12 @@ mod tests {
     #[test]
     fn all_differences_are_tested_and_documented() {
         let tested = include_str!("../../../tests/golden/migrate/expected.json");
-        let guide = include_str!("../../../docs/migrating-from-ingress-nginx.md");
+        let guide = include_str!("../../../docs/migrating-from-ingress-nginx.md").replace("\n  ", " ");
         let of_ingresses = OF_INGRESSES.iter().map(|it| (it.reason, it.message));
         for (reason, message) in of_ingresses.chain(GENERAL.iter().map(|it| (it.reason, it.message))) {
             assert!(tested.contains(&format!("\"reason\": \"{reason}\"")), "{reason}");
-            let row = format!("| `{reason}` | {message} |");
-            assert!(guide.contains(&row), "the guide lacks: {row}");
+            let item = format!("- `{reason}`: {message}\n");
+            assert!(guide.contains(&item), "the guide lacks: {item}");
         }
     }
 }
