@@ -88,7 +88,7 @@ pub fn status(state: &AdminState, now: i64) -> String {
         info: usize,
     }
     let (snapshot, view) = (state.shared.load(), state.view());
-    let hosts = served_hosts(&snapshot, &state.monitor.configuration().inventory);
+    let hosts = served_hosts(&snapshot);
     let routes = hosts.iter().flat_map(|host| &host.routes);
     let not_ready_because = view.unready();
     let [(_, error), (_, warning), (_, info)] = view.counts();

@@ -164,6 +164,7 @@ impl Gateway {
             policy: Arc::new(policy()),
             canary: None,
             conditional: None,
+            kind: Kind::Ingress,
             stats: Arc::default(),
         });
         let stats = route.stats.clone();
@@ -187,23 +188,7 @@ impl Gateway {
     pub fn close(&mut self, host: &str, annotation: &'static str) {
         let known = self.snapshot.hosts.find_named(host).unwrap().clone();
         let routes = known.routes.entries().map(|(kind, path, route)| {
-            let Route { host, path: own, ingress, policy, stats, .. } = &**route;
-            let action = RouteAction::Refuse(annotation);
-            let (host, own, ingress) = (host.clone(), own.clone(), ingress.clone());
-            let (fallback, rewrite, policy, stats) = (None, None, policy.clone(), stats.clone());
-            let (canary, conditional) = (None, None);
-            let closed = Route {
-                host,
-                path: own,
-                ingress,
-                action,
-                fallback,
-                rewrite,
-                policy,
-                canary,
-                conditional,
-                stats,
-            };
+            let closed = Route { action: RouteAction::Refuse(annotation), ..Route::clone(route) };
             (kind, path.into(), Arc::new(closed))
         });
         let host = Host {

@@ -27,7 +27,7 @@ pub fn hosts(state: &AdminState) -> String {
         routes: Vec<RouteJson<'a>>,
     }
     let snapshot = state.shared.load();
-    let all = served_hosts(&snapshot, &state.monitor.configuration().inventory);
+    let all = served_hosts(&snapshot);
     let hosts = all.iter().map(|host| HostJson {
         host: &host.pattern,
         tls: host.has_tls(),
@@ -91,7 +91,7 @@ impl<'a> RouteJson<'a> {
         Self {
             path: &route.path,
             ingress: route.ingress.to_string(),
-            kind: Some(served.kind).filter(|kind| *kind != Kind::Ingress),
+            kind: Some(served.route.kind).filter(|kind| *kind != Kind::Ingress),
             backend: served.backend().map(ToString::to_string),
             protocol: protocol_name(route.policy.protocol),
             canary: served.share == Share::Canary,

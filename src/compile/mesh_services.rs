@@ -11,7 +11,7 @@ use crate::settings::Settings;
 use crate::snapshot::clusters::ClusterKey;
 use crate::snapshot::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
 use crate::snapshot::mesh_services::{AppProtocol, MeshPort, MeshService, MeshServices, WaypointRoutes};
-use crate::store::objects::{ObjectName, PortProtocol, ServiceKind, ServicePort, ServicePortRef};
+use crate::store::objects::{Kind, ObjectName, PortProtocol, ServiceKind, ServicePort, ServicePortRef};
 use crate::store::{Changes, Store};
 
 /// SMTP, DNS, MySQL and MongoDB, which Istio exempts from detection.
@@ -96,6 +96,7 @@ fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
         host: HostPattern::Any,
         path: "/".into(),
         ingress: ObjectName::new("", ""),
+        kind: Kind::Service,
         action: RouteAction::Fail,
         fallback: None,
         rewrite: None,

@@ -142,6 +142,7 @@ impl World {
                     policy,
                     canary,
                     conditional: None,
+                    kind: _,
                     stats: _,
                 } = &**route
                 else {
@@ -162,6 +163,7 @@ impl World {
                         policy,
                         canary: none,
                         conditional: _,
+                        kind: _,
                         stats: _,
                     } = &*canary.route;
                     assert_eq!((host, &**own, none.is_none()), (&pattern, path, true));

@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::iter::{once, successors};
 use std::sync::Arc;
 
-use super::inventory::Inventory;
 use crate::diagnostics::ObjectRef;
 use crate::names::HostPattern;
-use crate::names::kind::Kind;
 use crate::snapshot::Snapshot;
 use crate::snapshot::client_auth::ClientAuth;
 use crate::snapshot::clusters::ClusterKey;
@@ -35,7 +33,6 @@ pub struct ServedRoute {
     pub route: Arc<Route>,
     /// Has the conditions; differs from `route` for a canary or a weighted backend.
     pub rule: Arc<Route>,
-    pub kind: Kind,
     pub path_match: PathMatch,
     pub share: Share,
     /// `rule` and `route` on other listeners.
@@ -52,14 +49,14 @@ pub enum Share {
 }
 
 /// Sorted by pattern.
-pub fn served_hosts(snapshot: &Snapshot, inventory: &Inventory) -> Vec<ServedHost> {
+pub fn served_hosts(snapshot: &Snapshot) -> Vec<ServedHost> {
     let mut all = BTreeMap::new();
     let ingresses = &snapshot.hosts;
     for host in ingresses.exact.values().chain(ingresses.wildcard.values()).chain(&ingresses.any) {
         if !is_replaced(snapshot, &host.pattern) {
             let served = entry(&mut all, &host.pattern);
             served.ingress = Some(host.clone());
-            served.add_host(host, |_| Kind::Ingress);
+            served.add_host(host);
         }
     }
     for site in snapshot.gateways.0.values() {
@@ -67,13 +64,13 @@ pub fn served_hosts(snapshot: &Snapshot, inventory: &Inventory) -> Vec<ServedHos
             for host in listener.hosts.values() {
                 let served = entry(&mut all, &host.pattern);
                 served.tls_listeners.extend(site.is_tls.then(|| listener.clone()));
-                served.add_host(host, |rule| inventory.route_kind(&rule.ingress));
+                served.add_host(host);
             }
             if matches!(listener.mode, ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate) {
                 for backend in listener.backends.values() {
                     let served = entry(&mut all, &backend.route.host);
                     served.tls_listeners.push(listener.clone());
-                    served.add(once((PathMatch::Prefix, &backend.route)), |_| Kind::TlsRoute);
+                    served.add(once((PathMatch::Prefix, &backend.route)));
                 }
             }
         }
@@ -114,23 +111,19 @@ fn shares_of(rule: &Arc<Route>) -> Vec<(Share, &Arc<Route>)> {
 }
 
 impl ServedHost {
-    fn add_host(&mut self, host: &Host, kind_of: impl Fn(&Route) -> Kind) {
+    fn add_host(&mut self, host: &Host) {
         let both = self.client_auth.iter().chain(&host.client_auth);
         self.client_auth = both.min_by_key(|auth| auth.check().is_some()).cloned();
-        self.add(rules_of(host), kind_of);
+        self.add(rules_of(host));
     }
 
     /// A rule that another listener has contributed is listed once.
-    fn add<'a>(
-        &mut self,
-        rules: impl Iterator<Item = (PathMatch, &'a Arc<Route>)>,
-        kind_of: impl Fn(&Route) -> Kind,
-    ) {
+    fn add<'a>(&mut self, rules: impl Iterator<Item = (PathMatch, &'a Arc<Route>)>) {
         let earlier = self.routes.len();
         for (path_match, rule) in rules {
             for (share, route) in shares_of(rule) {
-                let (route, rule, kind) = (route.clone(), rule.clone(), kind_of(rule));
-                let new = ServedRoute { route, rule, kind, path_match, share, copies: Vec::new() };
+                let (route, rule) = (route.clone(), rule.clone());
+                let new = ServedRoute { route, rule, path_match, share, copies: Vec::new() };
                 match self.routes.iter_mut().take(earlier).find(|known| known.has_place_of(&new)) {
                     Some(known) => known.copies.push([new.rule, new.route]),
                     None => self.routes.push(new),
@@ -158,7 +151,7 @@ impl ServedHost {
 
 impl ServedRoute {
     pub fn owner(&self) -> ObjectRef {
-        ObjectRef::new(self.kind, &self.route.ingress)
+        ObjectRef::new(self.route.kind, &self.route.ingress)
     }
 
     pub fn backend(&self) -> Option<&Arc<ClusterKey>> {
@@ -184,7 +177,7 @@ impl ServedRoute {
     /// Whether both come from the same object and get the same requests.
     pub fn has_place_of(&self, other: &Self) -> bool {
         (&self.route.path, self.path_match, self.share) == (&other.route.path, other.path_match, other.share)
-            && (self.kind, &self.route.ingress) == (other.kind, &other.route.ingress)
+            && (self.route.kind, &self.route.ingress) == (other.route.kind, &other.route.ingress)
             && self.conditions() == other.conditions()
     }
 

@@ -20,7 +20,6 @@ pub struct Inventory {
     not_ready: SharedMap<ClusterKey, Arc<[SocketAddr]>>,
     /// Only for hosts with a diagnostic about their certificate.
     secrets: SharedMap<HostPattern, ObjectName>,
-    grpc_routes: imbl::HashSet<ObjectName>,
     /// By the ID of the listener.
     listeners: Arc<BTreeMap<String, ListenerSource>>,
 }
@@ -50,12 +49,6 @@ impl Inventory {
             match has_problem.then(|| secret_for(store, host)).flatten() {
                 Some(secret) => self.secrets.insert(host.clone(), secret.clone()),
                 None => self.secrets.remove(host),
-            };
-        }
-        for route in changes.gateway_objects.iter().filter(|(kind, _)| *kind == Kind::GrpcRoute) {
-            match store.gateways().route(route) {
-                Some(_) => self.grpc_routes.insert(route.1.clone()),
-                None => self.grpc_routes.remove(&route.1),
             };
         }
         if changes.gateways {
@@ -92,11 +85,6 @@ impl Inventory {
     /// The Secret that an Ingress names for a host whose certificate has a problem.
     pub fn secret_of(&self, host: &HostPattern) -> Option<&ObjectName> {
         self.secrets.get(host)
-    }
-
-    /// The kind of a route on an HTTP listener.
-    pub fn route_kind(&self, name: &ObjectName) -> Kind {
-        if self.grpc_routes.contains(name) { Kind::GrpcRoute } else { Kind::HttpRoute }
     }
 
     pub fn listener(&self, id: &str) -> Option<&ListenerSource> {

@@ -56,7 +56,7 @@ impl Survey {
         let hosts = if !self.verdicts.is_empty() && Arc::ptr_eq(&self.configuration, &configuration) {
             self.verdicts.iter().map(|verdict| verdict.host.clone()).collect()
         } else {
-            served_hosts(&configuration.snapshot, &configuration.inventory)
+            served_hosts(&configuration.snapshot)
         };
         let mut earlier = self.in_order();
         let verdicts = hosts.into_iter().map(|host| {

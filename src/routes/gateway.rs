@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::effects::Effects;
 use super::{Owner, RouteSet};
 use crate::names::HostPattern;
-use crate::names::kind::Kind;
+use crate::names::kind::{Kind, Traffic};
 use crate::names::object::{ObjectName, ServicePortRef};
 use crate::snapshot::clusters::ClusterKey;
 use crate::snapshot::conditions::Conditions;
@@ -22,9 +22,6 @@ use crate::snippets::header_rules::HeaderRules;
 
 /// The API group of the Gateway API.
 pub const GROUP: &str = "gateway.networking.k8s.io";
-
-pub const ROUTE_KINDS: &[Kind] =
-    &[Kind::HttpRoute, Kind::GrpcRoute, Kind::TlsRoute, Kind::TcpRoute, Kind::UdpRoute];
 
 pub type ObjectKey = (Kind, ObjectName);
 
@@ -64,7 +61,7 @@ impl GatewayRoute {
     }
 
     pub fn is_http(&self) -> bool {
-        matches!(self.owner.kind, Kind::HttpRoute | Kind::GrpcRoute)
+        self.owner.kind.traffic() == Some(Traffic::Http)
     }
 
     pub fn requires_client_certificates(&self) -> bool {

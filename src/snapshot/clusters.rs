@@ -1,12 +1,12 @@
 //! Backends: the endpoints of each Service port that a route forwards to.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ahash::HashMap;
 use aws_lc_rs::digest;
 
 use super::SharedMap;

@@ -14,6 +14,7 @@ use super::redirects::Redirect;
 use super::rewrites::Rewrite;
 pub use super::route_policy::{BackendProtocol, BackendTls, HttpsRedirect, Persistence, RoutePolicy};
 use super::split::Split;
+use crate::names::kind::Kind;
 use crate::names::object::ObjectName;
 use crate::names::{HostName, HostPattern, parent_of};
 use crate::net::proxy_protocol::ProxyVersion;
@@ -165,7 +166,9 @@ pub struct Route {
     /// The host pattern of the rule, which keeps the cardinality of metrics bounded.
     pub host: HostPattern,
     pub path: Box<str>,
+    /// The object with the rule, whose kind is `kind`.
     pub ingress: ObjectName,
+    pub kind: Kind,
     pub action: RouteAction,
     /// Used while the main backend has no endpoints.
     pub fallback: Option<Arc<ClusterKey>>,

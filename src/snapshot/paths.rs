@@ -15,10 +15,10 @@ mod tests;
 mod texts;
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::HashSet;
 use std::iter::successors;
 use std::sync::Arc;
 
+use ahash::HashSet;
 pub use canonical::{PathError, assembled_path, canonical_path, forwarded_path};
 pub use covering::covering_path;
 use patterns::PathPattern;
@@ -92,7 +92,7 @@ impl<T> PathMap<T> {
         routes: impl IntoIterator<Item = (PathMatch, Box<str>, T)>,
         pattern: impl Fn(&str) -> Option<Arc<PathPattern>>,
     ) -> Self {
-        let mut seen = HashSet::new();
+        let mut seen = HashSet::default();
         let mut routes: Vec<_> = routes
             .into_iter()
             .filter(|(kind, path, _)| seen.insert((*kind, path.clone())))

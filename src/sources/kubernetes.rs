@@ -29,7 +29,6 @@ use tokio::task::JoinSet;
 
 use super::Batch;
 use crate::api_server::{Api, Collection};
-use crate::routes::gateway::ROUTE_KINDS;
 use crate::settings::Settings;
 use crate::store::objects::Kind;
 use aggregator::Aggregator;
@@ -105,7 +104,7 @@ impl Resource {
             Kind::GatewayClass | Kind::Gateway | Kind::ListenerSet | Kind::BackendTlsPolicy => {
                 Self { has_status: true, ..optional }
             }
-            _ => Self { has_status: ROUTE_KINDS.contains(&kind), ..optional },
+            _ => Self { has_status: kind.is_route(), ..optional },
         }
     }
 

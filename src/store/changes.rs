@@ -1,9 +1,10 @@
 //! Parts of a snapshot that must be rebuilt. The store records them while it applies events; `compile` takes them and
 //! rebuilds nothing else.
 
-use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+
+use ahash::HashSet;
 
 use super::objects::{Kind, ObjectName};
 use crate::names::HostPattern;

@@ -2,9 +2,11 @@
 
 mod dependencies;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+
+use ahash::HashMap;
 
 use super::changes::Changes;
 use super::index::Index;
@@ -14,7 +16,7 @@ use super::objects::{
     ReferenceGrant,
 };
 use super::table::{IndexUpdate, Table};
-use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey, ROUTE_KINDS};
+use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
 use crate::snapshot::clusters::ClusterKey;
 pub use dependencies::named_objects;
 use dependencies::{Dependent, clusters_of, grants_beside};
@@ -125,13 +127,13 @@ impl GatewayObjects {
             changes.gateway_objects.insert(changed.clone());
         }
         changes.gateway_objects.extend(self.routes_using(&changed));
-        for key in self.dependents(&changed, &[Kind::BackendTlsPolicy]) {
+        for key in self.dependents(&changed, [Kind::BackendTlsPolicy]) {
             if let (Kind::ConfigMap, Some(policy)) = (changed.0, self.tls_policies.get(&key.1)) {
                 self.touch_targets(policy, changes);
             }
             changes.gateway_objects.insert(key);
         }
-        for key in self.dependents(&changed, &[Kind::Gateway, Kind::ListenerSet]) {
+        for key in self.dependents(&changed, [Kind::Gateway, Kind::ListenerSet]) {
             let client = self.gateways.get(&key.1).and_then(|gateway| gateway.client_certificate.as_ref());
             // The certificate of a listener affects no other object.
             if changed.0 == Kind::Secret && client.is_none_or(|client| client.name != changed.1) {
@@ -148,10 +150,10 @@ impl GatewayObjects {
         }
     }
 
-    fn dependents(&self, of: &ObjectKey, kinds: &[Kind]) -> Vec<ObjectKey> {
+    fn dependents(&self, of: &ObjectKey, kinds: impl IntoIterator<Item = Kind>) -> Vec<ObjectKey> {
         let mut keys = Vec::new();
         for kind in kinds {
-            keys.extend(self.dependents.get(&(of.clone(), *kind)).map(|name| (*kind, name.clone())));
+            keys.extend(self.dependents.get(&(of.clone(), kind)).map(|name| (kind, name.clone())));
         }
         keys
     }
@@ -194,7 +196,7 @@ impl GatewayObjects {
 
     /// The oldest first.
     pub fn sets_of(&self, gateway: &ObjectName) -> Vec<&Arc<ListenerSet>> {
-        let keys = self.dependents(&(Kind::Gateway, gateway.clone()), &[Kind::ListenerSet]);
+        let keys = self.dependents(&(Kind::Gateway, gateway.clone()), [Kind::ListenerSet]);
         oldest_first(keys.iter().filter_map(|(_, name)| self.sets.get(name)), |it| it.metadata.age_order())
     }
 
@@ -204,7 +206,7 @@ impl GatewayObjects {
 
     /// The oldest first.
     pub fn tls_policies_of(&self, service: &ObjectName) -> Vec<&Arc<BackendTlsPolicy>> {
-        let keys = self.dependents(&(Kind::Service, service.clone()), &[Kind::BackendTlsPolicy]);
+        let keys = self.dependents(&(Kind::Service, service.clone()), [Kind::BackendTlsPolicy]);
         oldest_first(keys.iter().filter_map(|(_, name)| self.tls_policy(name)), |it| it.metadata.age_order())
     }
 
@@ -214,7 +216,7 @@ impl GatewayObjects {
 
     /// Routes that refer to a parent, a Service or another object.
     pub fn routes_using(&self, object: &ObjectKey) -> Vec<ObjectKey> {
-        self.dependents(object, ROUTE_KINDS)
+        self.dependents(object, Kind::routes())
     }
 
     /// Whether `from` may refer to `to`. References within a namespace need no grant.

@@ -259,7 +259,7 @@ impl Store {
     }
 
     pub fn namespace(&self, name: &str) -> Option<&Arc<Namespace>> {
-        self.plain().namespaces.get(&ObjectName::new("", name))
+        self.plain().namespace.get(&ObjectName::new("", name))
     }
 
     pub fn secret(&self, name: &ObjectName) -> Option<&Arc<Secret>> {

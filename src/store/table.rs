@@ -1,7 +1,8 @@
 //! Objects of one kind, by name.
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use ahash::HashMap;
 
 use crate::names::object::ObjectName;
 
@@ -16,7 +17,7 @@ pub(super) enum IndexUpdate {
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
-        Self(HashMap::new())
+        Self(HashMap::default())
     }
 }
 

@@ -1,4 +1,4 @@
-use std::collections::HashSet;
+use ahash::HashSet;
 
 use super::*;
 use crate::store::objects::{
@@ -66,10 +66,10 @@ fn a_changed_secret_affects_hosts_that_refer_to_it() {
 
     store.apply(Event::Apply(secret("tls")));
     let changes = store.take_changes();
-    assert_eq!(changes.certificates, HashSet::from([host("one.test")]));
+    assert_eq!(changes.certificates, HashSet::from_iter([host("one.test")]));
     assert!(changes.hosts.is_empty(), "the routes stay as they are");
     store.apply(Event::Apply(secret("other")));
-    assert_eq!(store.take_changes().certificates, HashSet::from([host("two.test")]));
+    assert_eq!(store.take_changes().certificates, HashSet::from_iter([host("two.test")]));
     assert!(store.take_changes().is_empty());
 }
 
@@ -81,8 +81,8 @@ fn a_changed_ingress_affects_old_and_new_hosts_and_backends() {
 
     store.apply(Event::Apply(ingress("one", "new.test", "tls", "after")));
     let changes = store.take_changes();
-    assert_eq!(changes.hosts, HashSet::from([host("old.test"), host("new.test")]));
-    assert_eq!(changes.clusters, HashSet::from([cluster("before"), cluster("after")]));
+    assert_eq!(changes.hosts, HashSet::from_iter([host("old.test"), host("new.test")]));
+    assert_eq!(changes.clusters, HashSet::from_iter([cluster("before"), cluster("after")]));
     assert!(store.routes_for(&host("old.test")).is_empty());
     assert_eq!(store.clusters().collect::<Vec<_>>(), [&cluster("after")]);
 }
@@ -102,7 +102,7 @@ fn a_changed_service_affects_only_its_backends() {
         addresses: Vec::new(),
         ports: Vec::new(),
     })));
-    assert_eq!(store.take_changes().clusters, HashSet::from([cluster("web")]));
+    assert_eq!(store.take_changes().clusters, HashSet::from_iter([cluster("web")]));
 }
 
 #[test]

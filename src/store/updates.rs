@@ -11,7 +11,6 @@ use super::references::{clusters_of, pem_hosts, service_of, staplable_leaf};
 use super::table::{IndexUpdate, Table};
 use super::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store, gateways};
 use crate::names::HostPattern;
-use crate::routes::gateway::ROUTE_KINDS;
 use crate::routes::references::Use;
 use crate::routes::streams::{self, StreamService, StreamServices};
 use crate::routes::{Class, HostRules, Reference, RouteSet};
@@ -92,7 +91,7 @@ impl Store {
             Kind::EndpointSlice => self.set_endpoint_slice(name, None),
             Kind::Secret => self.set_secret(name, None),
             Kind::Ingress => self.set_routes(name, None),
-            _ if ROUTE_KINDS.contains(&kind) => self.gateways.remove(kind, name, &mut self.changes),
+            _ if kind.is_route() => self.gateways.remove(kind, name, &mut self.changes),
             _ => self.set_plain(kind, name, None),
         }
     }

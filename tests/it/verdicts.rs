@@ -39,6 +39,12 @@ spec:
   - backendRefs: [{name: web, port: 80}]
     matches: [{path: {value: /}}, {method: PUT, headers: [{name: X-Key, value: k3y}]}]
 ---
+# Must not be mistaken for the HTTPRoute with its name.
+apiVersion: gateway.networking.k8s.io/v1
+kind: GRPCRoute
+metadata: {name: route}
+spec: {}
+---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: broken}

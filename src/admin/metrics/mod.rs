@@ -25,7 +25,6 @@ use super::policies::{count_rejected, dangling, decisions, dry_run_results};
 use super::view::{SourceStatus, View};
 use crate::diagnostics::Severity;
 use crate::monitor::hosts::served_hosts;
-use crate::monitor::inventory::Inventory;
 use crate::names::HostPattern;
 use crate::snapshot::Snapshot;
 use crate::snapshot::certificates::{Binding, Certificate, CertificateMap};
@@ -290,7 +289,7 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     let mut family = out.family(&family::CERTIFICATE_ERRORS);
     of_secrets.iter().for_each(|labels| family.add(labels, 1));
 
-    out.family(&family::HOSTS).add(&[], served_hosts(snapshot, &Inventory::default()).len());
+    out.family(&family::HOSTS).add(&[], served_hosts(snapshot).len());
     out.family(&family::CLUSTERS).add(&[], snapshot.clusters.0.len());
     let endpoints: usize = snapshot.clusters.0.values().map(|cluster| cluster.endpoints.len()).sum();
     out.family(&family::ENDPOINTS).add(&[], endpoints);

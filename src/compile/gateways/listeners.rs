@@ -78,7 +78,7 @@ impl CheckedListener {
             protocol,
             accepted: sites.clone().map(drop),
             sites: sites.unwrap_or_default(),
-            kinds: protocol.into_iter().flat_map(Protocol::route_kinds).copied().filter(is_listed).collect(),
+            kinds: protocol.into_iter().flat_map(Protocol::route_kinds).filter(is_listed).collect(),
             certificates: Certificates::NONE,
             clients: None,
             overlaps: false,

@@ -1,7 +1,7 @@
 //! Protocols of listeners.
 
 use super::verdicts::GatewayProblem;
-use crate::names::kind::Kind;
+use crate::names::kind::{Kind, Traffic};
 use crate::names::object::PortProtocol;
 use crate::store::objects::gateway::ListenerSpec;
 
@@ -24,13 +24,15 @@ impl Protocol {
         if self == Self::Udp { PortProtocol::Udp } else { PortProtocol::Tcp }
     }
 
-    pub fn route_kinds(self) -> &'static [Kind] {
-        match self {
-            Self::Http | Self::Https => &[Kind::HttpRoute, Kind::GrpcRoute],
-            Self::TlsPassthrough | Self::TlsTerminate => &[Kind::TlsRoute],
-            Self::Tcp => &[Kind::TcpRoute],
-            Self::Udp => &[Kind::UdpRoute],
-        }
+    /// HTTPRoute comes before GRPCRoute.
+    pub fn route_kinds(self) -> impl Iterator<Item = Kind> {
+        let traffic = match self {
+            Self::Http | Self::Https => Traffic::Http,
+            Self::TlsPassthrough | Self::TlsTerminate => Traffic::Tls,
+            Self::Tcp => Traffic::Tcp,
+            Self::Udp => Traffic::Udp,
+        };
+        Kind::routes().rev().filter(move |kind| kind.traffic() == Some(traffic))
     }
 }
 

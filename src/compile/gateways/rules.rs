@@ -90,6 +90,7 @@ impl<'a> RouteBuilder<'a> {
             host: target.host.clone(),
             path: matched.path.clone(),
             ingress: route.owner.name.clone(),
+            kind: route.owner.kind,
             action: RouteAction::Fail,
             fallback: fallback.map(|key| shared(key, &self.snapshot.clusters)),
             rewrite: (!rewrite.is_empty()).then(|| rewrite.into()),

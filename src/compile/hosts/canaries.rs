@@ -1,8 +1,9 @@
 //! Canary rules of a host and the routes that they belong to.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
+
+use ahash::HashMap;
 
 use super::claims::PathClaims;
 use super::paths::Key;
@@ -31,7 +32,7 @@ impl<'a> Hosts<'a> {
         claims: &PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) -> Canaries<'a> {
-        let (mut canaries, is_nginx) = (Canaries::new(), self.is_nginx());
+        let (mut canaries, is_nginx) = (Canaries::default(), self.is_nginx());
         for &set in sets {
             let Role::Canary(rules) = &set.role else { continue };
             for rule in set.rules_of(host).iter().chain(&set.default) {

@@ -1,8 +1,9 @@
 //! Ownership of paths: the oldest route set keeps a path of a host.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
+
+use ahash::HashMap;
 
 use super::Hosts;
 use super::paths::{self, Key, Patterns};
@@ -44,9 +45,9 @@ impl<'a> Hosts<'a> {
         has_patterns: bool,
         found: &mut Vec<Diagnostic>,
     ) -> PathClaims<'a> {
-        let (mut claims, is_nginx) = (PathClaims::new(), self.is_nginx());
+        let (mut claims, is_nginx) = (PathClaims::default(), self.is_nginx());
         // The other possible meaning of paths with an unclear type, used if no other rule has them.
-        let mut uncertain = PathClaims::new();
+        let mut uncertain = PathClaims::default();
         let mut refusals = Vec::new();
         for &set in sets {
             let is_unreadable = set.host_effects.paths == PathSyntax::Unreadable;

@@ -1,8 +1,9 @@
 //! Keys of paths, and diagnostics about paths. Regular expressions are compiled once for all hosts, and reused from
 //! the previous snapshot.
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use ahash::HashMap;
 
 use crate::diagnostics::{Diagnostic, Severity, quoted};
 use crate::names::HostPattern;

@@ -1,7 +1,8 @@
 //! Route policies: the options of a route set, completed with the defaults. Shared by rules with the same options.
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use ahash::HashMap;
 
 use crate::compile::{contents, header_fields};
 use crate::routes::effects::{Effects, RouteDefaults};
@@ -51,7 +52,7 @@ pub(in crate::compile) struct RoutePolicies<'a> {
 impl<'a> RoutePolicies<'a> {
     pub fn new(store: &'a Store, settings: &'a Settings, defaults: Arc<PolicyDefaults>) -> Self {
         let global_auth = contents::global_auth(store, settings).map(|auth| auth.map_err(drop));
-        Self { store, settings, defaults, global_auth, resolved: HashMap::new() }
+        Self { store, settings, defaults, global_auth, resolved: HashMap::default() }
     }
 
     /// `policy` for a path in the setting `no-auth-locations`.

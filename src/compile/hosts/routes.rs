@@ -1,13 +1,15 @@
 //! Builds routes from claims and their canaries. Unchanged routes keep their `Arc` and their counters.
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use ahash::HashMap;
 
 use super::Hosts;
 use super::canaries::{Canaries, CanaryRule};
 use super::claims::{Claimed, PathClaim, PathClaims};
 use super::policies::GLOBAL_AUTH;
 use crate::names::HostPattern;
+use crate::names::kind::Kind;
 use crate::names::object::ObjectName;
 use crate::routes::{Rule, RuleAction, ServiceBackend};
 use crate::snapshot::affinity::Affinity;
@@ -54,6 +56,7 @@ impl<'a> Hosts<'a> {
                 host: host.clone(),
                 path: path.clone(),
                 ingress: owner.clone(),
+                kind: Kind::Ingress,
                 policy: fit(policy, *kind),
                 action: match refusal {
                     Some(annotation) => RouteAction::Refuse(annotation),
@@ -179,6 +182,7 @@ pub(super) fn unmatched(service: &ObjectName, policy: Arc<RoutePolicy>, clusters
         host: HostPattern::Any,
         path: "/".into(),
         ingress: ObjectName::new("", ""),
+        kind: Kind::Ingress,
         action: RouteAction::Forward(shared(ClusterKey::default_of(service), clusters)),
         fallback: None,
         rewrite: None,

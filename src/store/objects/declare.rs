@@ -4,14 +4,16 @@
 /// and a function `decode`.
 macro_rules! objects {
     (
-        indexed { $($indexed:ident($indexed_type:ty),)+ }
-        plain { $($table:ident: $plain:ident($plain_type:ty),)+ }
+        { $($indexed:ident($indexed_type:ty),)+ }
+        $(
+            $(#[$doc:meta])* $kind:ident: $name:literal, $plural:literal, $versions:expr, $scope:ident
+            $(, route $traffic:ident)? $(, stored $module:ident)?;
+        )+
     ) => {
         #[derive(Clone, Debug)]
         pub enum Object {
             $($indexed($indexed_type),)+
-            $($plain($plain_type),)+
-            /// Any kind in `ROUTE_KINDS`.
+            $($($kind($module::$kind),)?)+
             GatewayRoute(Box<RouteObject>),
             ReadyPolicy(ReadyPolicy),
             /// A policy with an invalid selector or scope: the workloads that it applies to are unknown.
@@ -22,7 +24,7 @@ macro_rules! objects {
             fn identity(&self) -> (Kind, &Metadata) {
                 match self {
                     $(Self::$indexed(it) => (Kind::$indexed, &it.metadata),)+
-                    $(Self::$plain(it) => (Kind::$plain, &it.metadata),)+
+                    $($(Self::$kind($module) => (Kind::$kind, &$module.metadata),)?)+
                     Self::GatewayRoute(it) => (it.route.owner.kind, &it.metadata),
                     Self::ReadyPolicy(it) => (Kind::Authorization, &it.metadata),
                     Self::UnreadablePolicy(kind, metadata) => (*kind, metadata),
@@ -32,8 +34,8 @@ macro_rules! objects {
             fn decode_as(kind: Kind, metadata: Metadata, root: &Field<'_>, found: &mut Diagnostics) -> Option<Self> {
                 Some(match kind {
                     $(Kind::$indexed => Self::$indexed($indexed::decode(metadata, root, found)?.into()),)+
-                    $(Kind::$plain => Self::$plain(<$plain_type>::decode(metadata, root, found)?),)+
-                    _ if ROUTE_KINDS.contains(&kind) => {
+                    $($(Kind::$kind => Self::$kind($module::$kind::decode(metadata, root, found)?),)?)+
+                    _ if kind.is_route() => {
                         Self::GatewayRoute(RouteObject::decode(kind, metadata, root, found)?.into())
                     }
                     _ => return None,
@@ -41,18 +43,20 @@ macro_rules! objects {
             }
         }
 
-        /// Objects that are only looked up by name.
+        /// Objects that are only looked up by name. A change recompiles the routes that refer to the object.
         #[derive(Default)]
         pub struct PlainObjects {
-            $(pub $table: Table<$plain_type>,)+
+            $($(pub $module: Table<$module::$kind>,)?)+
         }
 
         impl PlainObjects {
             /// Adds, replaces or removes an object. Returns whether that changed anything.
             pub(super) fn set(&mut self, kind: Kind, name: &ObjectName, new: Option<Object>) -> bool {
                 match (kind, new) {
-                    $((_, Some(Object::$plain(new))) => self.$table.set(name, Some(new)),)+
-                    $((Kind::$plain, None) => self.$table.set(name, None),)+
+                    $($(
+                        (_, Some(Object::$kind(new))) => self.$module.set(name, Some(new)),
+                        (Kind::$kind, None) => self.$module.set(name, None),
+                    )?)+
                     _ => false,
                 }
             }

@@ -34,15 +34,16 @@ use std::collections::BTreeMap;
 use super::table::Table;
 use crate::diagnostics::quoted;
 pub use crate::names::kind::Kind;
+use crate::names::kind::with_kinds;
 pub use crate::names::object::{ObjectName, PortProtocol, ServicePortRef, is_label, is_subdomain};
 pub use crate::node::Node;
 pub use crate::routes::PathType;
-use crate::routes::gateway::ROUTE_KINDS;
 pub use authorization_policy::{
     AuthorizationPolicy, Clause, ClauseValues, HttpValues, PolicyAction, PolicyRule, Term,
 };
 pub use backend_tls_policy::BackendTlsPolicy;
 pub use config_map::ConfigMap;
+use declare::objects;
 pub use endpoint_slice::{EndpointPort, EndpointSlice, SliceEndpoint};
 pub use field::{Diagnostics, Field};
 pub use gateway::{Gateway, GatewayClass, ListenerSet};
@@ -75,29 +76,23 @@ impl Metadata {
     }
 }
 
-declare::objects! {
-    // Each has a setter in `store::updates` that maintains its indexes.
-    indexed {
-        AuthorizationPolicy(AuthorizationPolicy),
-        BackendTlsPolicy(BackendTlsPolicy),
-        ConfigMap(ConfigMap),
-        EndpointSlice(EndpointSlice),
-        Gateway(Box<Gateway>),
-        GatewayClass(GatewayClass),
-        Ingress(Ingress),
-        IngressClass(IngressClass),
-        ListenerSet(ListenerSet),
-        PeerAuthentication(PeerAuthentication),
-        Pod(Pod),
-        ReferenceGrant(ReferenceGrant),
-        Secret(Secret),
-        Service(Service),
-    }
-    // Only stored. A change recompiles the routes that refer to the object.
-    plain {
-        namespaces: Namespace(Namespace),
-    }
-}
+// Each of these has a setter in `store::updates` that maintains its indexes.
+with_kinds!(objects {
+    AuthorizationPolicy(AuthorizationPolicy),
+    BackendTlsPolicy(BackendTlsPolicy),
+    ConfigMap(ConfigMap),
+    EndpointSlice(EndpointSlice),
+    Gateway(Box<Gateway>),
+    GatewayClass(GatewayClass),
+    Ingress(Ingress),
+    IngressClass(IngressClass),
+    ListenerSet(ListenerSet),
+    PeerAuthentication(PeerAuthentication),
+    Pod(Pod),
+    ReferenceGrant(ReferenceGrant),
+    Secret(Secret),
+    Service(Service),
+});
 
 impl Object {
     pub fn kind(&self) -> Kind {
