@@ -120,8 +120,20 @@ pub struct ServiceBackend {
 pub struct TlsBinding {
     /// Index in `spec.tls`.
     pub index: usize,
+    /// Sorted.
     pub hosts: Box<[HostPattern]>,
     pub secret: TlsSecret,
+}
+
+impl TlsBinding {
+    pub fn names(&self, host: &HostPattern) -> bool {
+        self.hosts.binary_search(host).is_ok()
+    }
+
+    /// Whether it applies to `host` without naming it: it has no hosts, or a matching wildcard.
+    pub fn implies(&self, host: &HostPattern) -> bool {
+        self.hosts.is_empty() || host.wildcard().is_some_and(|wildcard| self.names(&wildcard))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //! any input. Classes such as `\w` are ASCII only.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
 use regex_automata::Span;
 use regex_automata::meta::{Config, Regex};
@@ -72,6 +73,12 @@ impl PartialEq for SearchPattern {
 }
 
 impl Eq for SearchPattern {}
+
+impl Hash for SearchPattern {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.text.hash(state);
+    }
+}
 
 impl fmt::Debug for SearchPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -61,9 +61,10 @@ impl Stated {
 
 /// Adds or removes `www.` for each host. Excludes results that are in `hosts`.
 fn www_partners(hosts: &[&HostPattern]) -> Box<[HostPattern]> {
+    let known: ahash::HashSet<_> = hosts.iter().copied().collect();
     let partner = |host: &&HostPattern| match host {
         HostPattern::Exact(name) => name.with_or_without_www().map(HostPattern::Exact),
         HostPattern::Wildcard(_) | HostPattern::Any => None,
     };
-    hosts.iter().filter_map(partner).filter(|partner| !hosts.contains(&partner)).collect()
+    hosts.iter().filter_map(partner).filter(|partner| !known.contains(partner)).collect()
 }

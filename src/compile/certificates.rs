@@ -143,14 +143,14 @@ impl Offer<'_> {
 /// Entries with exactly this host take precedence. Without a certificate from them, all entries whose certificate
 /// covers the host are used.
 fn offer_of<'a>(set: &'a Arc<RouteSet>, host: &HostPattern, resolver: &mut Resolver<'_>) -> Offer<'a> {
-    let names_host = |entry: &TlsBinding| entry.hosts.contains(host);
+    let names_host = |entry: &TlsBinding| entry.names(host);
     let (textual, others): (Vec<_>, Vec<_>) = claims_of(set).partition(|(entry, _)| names_host(entry));
     let wants_default = textual.is_empty() && set.tls.iter().any(names_host);
 
     let mut bindings: Vec<_> = textual.iter().flat_map(|(_, claim)| resolver.resolve(claim)).collect();
     let mut unmatched = textual.is_empty() && !wants_default;
     if bindings.is_empty() && !wants_default {
-        let fitting = others.iter().filter(|(entry, claim)| resolver.fits(claim, is_meant_for(entry, host)));
+        let fitting = others.iter().filter(|(entry, claim)| resolver.fits(claim, entry.implies(host)));
         let fitting: Vec<_> = fitting.collect();
         unmatched &= fitting.is_empty();
         bindings = fitting.into_iter().flat_map(|(_, claim)| resolver.resolve(claim)).collect();
@@ -165,15 +165,6 @@ fn claims_of(set: &Arc<RouteSet>) -> impl Iterator<Item = (&TlsBinding, Claim<'_
         let claimant = Claimant::Routes { set, entry: entry.index };
         (entry, Claim { claimant, secret: entry.secret.name().cloned() })
     })
-}
-
-/// Whether an entry applies to `host` without naming it: it has no hosts, or a matching wildcard.
-fn is_meant_for(entry: &TlsBinding, host: &HostPattern) -> bool {
-    let covers = |pattern: &HostPattern| match (pattern, host) {
-        (HostPattern::Wildcard(_), HostPattern::Exact(name)) => pattern.matches(name.as_str()),
-        _ => false,
-    };
-    entry.hosts.is_empty() || entry.hosts.iter().any(covers)
 }
 
 fn winner<'o, 'a>(offers: &'o [Offer<'a>], now: i64) -> Option<&'o Offer<'a>> {
@@ -218,7 +209,7 @@ fn report_duplicates(winner: &Offer<'_>, host: &HostPattern, now: i64, diagnosti
     let any_valid = winner.bindings.iter().any(|binding| is_valid(&binding));
     let usable: Vec<_> = winner.bindings.iter().filter(|binding| !any_valid || is_valid(binding)).collect();
     for (first, loser) in duplicates(&usable) {
-        let is_meant = |entry: &&TlsBinding| entry.secret.name() == Some(loser) && entry.hosts.contains(host);
+        let is_meant = |entry: &&TlsBinding| entry.secret.name() == Some(loser) && entry.names(host);
         // Entries without this host are for other hosts of their certificate.
         let Some(entry) = winner.set.tls.iter().find(is_meant) else { continue };
         diagnostics.push(Diagnostic::new(

@@ -18,7 +18,7 @@ impl Compiled {
     /// The Ingress that lists `host` in a `tls` entry without `secretName`, if no other certificate covers the host.
     pub fn certificate_requester(&self, store: &Store, host: &HostPattern) -> Option<ObjectRef> {
         let (snapshot, own) = (&self.snapshot, issued_secret(host));
-        let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default && entry.hosts.contains(host);
+        let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default && entry.names(host);
         let sets = certificate_sets(store, &Classes::new(store, &snapshot.settings), host);
         let requester = sets.into_iter().find(|set| set.tls.iter().any(requests))?;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use super::changes::{Change, ChangeKind};
-use super::hosts::ServedRoute;
+use super::hosts::{ServedRoute, positions};
 use super::problem::{State, date, plural};
 use super::survey::{HostVerdict, Survey};
 use crate::diagnostics::{ObjectRef, Short};
@@ -104,8 +104,8 @@ impl<'a> Differences<'a> {
             let detail = format!("{} to {}{rest}", Short(&route.route.path), destination(route));
             self.add((ChangeKind::Route, text, Some(route.owner())), host, detail);
         };
-        for route in new {
-            match old.iter().find(|old| old.has_place_of(route)) {
+        for (route, position) in new.iter().zip(positions(new, old)) {
+            match position.and_then(|position| old.get(position)) {
                 None => add("Route added", route, ""),
                 Some(old) if destination(old) != destination(route) => {
                     add("Route changed", route, &format!(", was {}", destination(old)));
@@ -116,7 +116,7 @@ impl<'a> Differences<'a> {
                 Some(_) => {}
             }
         }
-        for route in old.iter().filter(|old| !new.iter().any(|new| new.has_place_of(old))) {
+        for (route, _) in old.iter().zip(positions(old, new)).filter(|(_, position)| position.is_none()) {
             add("Route removed", route, "");
         }
     }

@@ -1,8 +1,11 @@
 //! Hosts of Ingresses and of the Gateway API in one form: a name with a flat list of routes.
 
 use std::collections::BTreeMap;
+use std::hash::Hash;
 use std::iter::{once, successors};
 use std::sync::Arc;
+
+use ahash::HashMap;
 
 use crate::diagnostics::ObjectRef;
 use crate::names::HostPattern;
@@ -40,7 +43,7 @@ pub struct ServedRoute {
 }
 
 /// Which requests of its rule a route gets.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Share {
     Main,
     Canary,
@@ -119,15 +122,24 @@ impl ServedHost {
 
     /// A rule that another listener has contributed is listed once.
     fn add<'a>(&mut self, rules: impl Iterator<Item = (PathMatch, &'a Arc<Route>)>) {
-        let earlier = self.routes.len();
-        for (path_match, rule) in rules {
-            for (share, route) in shares_of(rule) {
-                let (route, rule) = (route.clone(), rule.clone());
-                let new = ServedRoute { route, rule, path_match, share, copies: Vec::new() };
-                match self.routes.iter_mut().take(earlier).find(|known| known.has_place_of(&new)) {
-                    Some(known) => known.copies.push([new.rule, new.route]),
-                    None => self.routes.push(new),
-                }
+        let shares = rules.flat_map(|(path_match, rule)| {
+            shares_of(rule).into_iter().map(move |(share, route)| ServedRoute {
+                route: route.clone(),
+                rule: rule.clone(),
+                path_match,
+                share,
+                copies: Vec::new(),
+            })
+        });
+        if self.routes.is_empty() {
+            return self.routes.extend(shares);
+        }
+        let added: Vec<_> = shares.collect();
+        let known = positions(&added, &self.routes);
+        for (new, position) in added.into_iter().zip(known) {
+            match position.and_then(|position| self.routes.get_mut(position)) {
+                Some(known) => known.copies.push([new.rule, new.route]),
+                None => self.routes.push(new),
             }
         }
     }
@@ -174,11 +186,10 @@ impl ServedRoute {
         }
     }
 
-    /// Whether both come from the same object and get the same requests.
-    pub fn has_place_of(&self, other: &Self) -> bool {
-        (&self.route.path, self.path_match, self.share) == (&other.route.path, other.path_match, other.share)
-            && (self.route.kind, &self.route.ingress) == (other.route.kind, &other.route.ingress)
-            && self.conditions() == other.conditions()
+    /// Equal for routes that come from the same object and get the same requests.
+    fn place(&self) -> impl Eq + Hash {
+        let Route { path, kind, ingress, .. } = &*self.route;
+        (path, self.path_match, self.share, kind, ingress, self.conditions())
     }
 
     /// Whether `matched` is this route or its rule, on any listener.
@@ -196,6 +207,13 @@ impl ServedRoute {
     fn on_all_listeners(&self) -> impl Iterator<Item = &Arc<Route>> {
         once(&self.route).chain(self.copies.iter().map(|[_, route]| route))
     }
+}
+
+/// For each of `routes`, the position of the first one in `others` that has the same place.
+pub fn positions(routes: &[ServedRoute], others: &[ServedRoute]) -> Vec<Option<usize>> {
+    let by_place: HashMap<_, _> =
+        others.iter().enumerate().rev().map(|(position, other)| (other.place(), position)).collect();
+    routes.iter().map(|route| by_place.get(&route.place()).copied()).collect()
 }
 
 /// The listeners and backends of a rule may share their counters.

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::search::SearchPattern;
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Conditions {
     pub method: Option<Method>,
     pub headers: Box<[(HeaderName, ValueMatch)]>,
@@ -17,7 +17,7 @@ pub struct Conditions {
     pub query: Box<[(Box<str>, ValueMatch)]>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ValueMatch {
     Exact(Box<str>),
     /// Anchored at both ends.

@@ -190,6 +190,16 @@ pub struct Conditional {
     pub otherwise: Option<Arc<Route>>,
 }
 
+impl Drop for Conditional {
+    /// Without recursion, because a path can have more routes than the stack has room for.
+    fn drop(&mut self) {
+        let mut next = self.otherwise.take();
+        while let Some(route) = next.and_then(Arc::into_inner) {
+            next = route.conditional.and_then(|mut conditional| conditional.otherwise.take());
+        }
+    }
+}
+
 impl Route {
     /// `route`, or the next one for the same path whose conditions hold for the request.
     pub fn for_request<'a, B>(mut route: &'a Arc<Self>, request: &Request<B>) -> Option<&'a Arc<Self>> {

@@ -126,9 +126,12 @@ fn answer(backend: &objects::IngressBackend, owner: &ObjectName) -> RuleAction {
 }
 
 fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
+    let mut hosts: Box<[_]> =
+        entry.hosts.iter().filter_map(|written| HostPattern::parse(&written.host).ok()).collect();
+    hosts.sort_unstable();
     TlsBinding {
         index: entry.index,
-        hosts: entry.hosts.iter().filter_map(|written| HostPattern::parse(&written.host).ok()).collect(),
+        hosts,
         secret: match &entry.secret {
             objects::TlsSecretName::Default => TlsSecret::Default,
             objects::TlsSecretName::Named(name) => {
@@ -168,6 +171,9 @@ fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
 
 /// Problems in `spec.tls` that do not depend on other objects.
 fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    if set.tls.is_empty() {
+        return Vec::new();
+    }
     if set.named_hosts().is_empty() {
         let names_secret = set.tls.iter().any(|entry| entry.secret.name().is_some());
         let message = "rules without a host are served with the default certificate: add a host to the rules to use this Secret";
@@ -176,12 +182,14 @@ fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     }
     let effects = &set.host_effects;
     let own = set.hosts.iter().map(|rules| &rules.host);
-    let served: Vec<_> = own.chain(&*effects.redirected).chain(&*effects.aliases).collect();
+    let served = own.chain(&*effects.redirected).chain(&*effects.aliases);
+    let useful: BTreeSet<_> =
+        served.clone().cloned().chain(served.filter_map(HostPattern::wildcard)).collect();
     let mut found = Vec::new();
     for entry in &ingress.tls {
         for written in &entry.hosts {
             let Ok(host) = HostPattern::parse(&written.host) else { continue };
-            if served.iter().any(|served| reaches(&host, served)) {
+            if useful.contains(&host) {
                 continue;
             }
             let field = format!("spec.tls[{}].hosts[{}]", entry.index, written.index);
@@ -193,11 +201,4 @@ fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
         }
     }
     found
-}
-
-fn reaches(written: &HostPattern, served: &HostPattern) -> bool {
-    match (written, served) {
-        (HostPattern::Wildcard(_), HostPattern::Exact(host)) => written.matches(host.as_str()),
-        _ => written == served,
-    }
 }

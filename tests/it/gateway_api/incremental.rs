@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use portcullis::compile::{Compiled, compile};
+use portcullis::monitor::hosts::served_hosts;
 use portcullis::settings::Settings;
 use portcullis::snapshot::gateways::SiteKey;
 use portcullis::snapshot::hosts::Route;
@@ -202,4 +203,16 @@ fn overlapping_https_listeners_have_a_condition() {
     let listeners = world.compiled.gateway_verdicts().gateways.values().flat_map(|it| &it.listeners);
     let overlapping = listeners.filter(|it| it.conditions.iter().any(|it| it.name == "OverlappingTLSConfig"));
     assert_eq!(overlapping.map(|it| &it.name).collect::<Vec<_>>(), ["wide", "covered"]);
+}
+
+#[test]
+fn many_matches_for_one_path_do_not_overflow_the_stack() {
+    let matches: Vec<_> =
+        (0..50).map(|value| format!("{{headers: [{{name: a, value: v{value}}}]}}")).collect();
+    let spec = format!("parentRefs: [{{name: edge}}], rules: [{{matches: [{}]}}]", matches.join(", "));
+    let routes: String = (0..100).map(|number| object("HTTPRoute", &format!("r{number}"), &spec)).collect();
+    let snapshot = World::new(decode(&format!("{GATEWAY}{routes}"))).compiled.snapshot;
+    assert_eq!(served_hosts(&snapshot)[0].routes.len(), 5000);
+    let small_stack = std::thread::Builder::new().stack_size(128 << 10);
+    small_stack.spawn(move || drop(snapshot)).unwrap().join().unwrap();
 }
