@@ -448,6 +448,7 @@ def measure(arguments, control, authority, folder, pool, empty):
 
 
 def main():
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("binary", type=pathlib.Path, help="the gateway, built with --release")
     parser.add_argument("--hosts", type=int, default=10_000)
