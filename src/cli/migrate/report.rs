@@ -39,7 +39,8 @@ impl Report {
             [MigrationVerdict::Refused, MigrationVerdict::Differs, MigrationVerdict::Unchanged]
                 .map(|verdict| self.of(verdict).count());
         let all = self.ingresses.len();
-        format!("{all} Ingresses: {refused} refused, {different} different, {unchanged} unchanged")
+        let noun = if all == 1 { "Ingress" } else { "Ingresses" };
+        format!("{all} {noun}: {refused} refused, {different} different, {unchanged} unchanged")
     }
 
     pub fn to_text(&self, colors: bool) -> String {
