@@ -209,7 +209,7 @@ impl ServedRoute {
     }
 }
 
-/// For each of `routes`, the position of the first one in `others` that has the same place.
+/// For each of `routes`, the position of the first one in `others` from the same object and for the same requests.
 pub fn positions(routes: &[ServedRoute], others: &[ServedRoute]) -> Vec<Option<usize>> {
     let by_place: HashMap<_, _> =
         others.iter().enumerate().rev().map(|(position, other)| (other.place(), position)).collect();

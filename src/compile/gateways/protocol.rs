@@ -24,7 +24,7 @@ impl Protocol {
         if self == Self::Udp { PortProtocol::Udp } else { PortProtocol::Tcp }
     }
 
-    /// HTTPRoute comes before GRPCRoute.
+    /// In reverse order, so that the status of a listener names HTTPRoute before GRPCRoute.
     pub fn route_kinds(self) -> impl Iterator<Item = Kind> {
         let traffic = match self {
             Self::Http | Self::Https => Traffic::Http,

@@ -8,7 +8,7 @@ use crate::http2::hpack::{Field, Name};
 use crate::http3::error::Violation;
 
 const MAX_LINES: usize = 24;
-/// Fields that end later in their block, by decoded size, are not kept.
+/// Fields that end later in their block, in decoded bytes, are not kept.
 const MAX_SIZE: usize = 2048;
 
 #[derive(Default)]
@@ -21,8 +21,11 @@ struct Line {
 }
 
 impl RecentFields {
-    /// Calls `add` with each field and its size. Stops once they exceed `limit`, because one byte can expand to a
-    /// hundred.
+    /// Calls `add` with each field and its size in bytes (RFC 9114, section 4.2.2). Stops once they exceed `limit`,
+    /// because one byte can expand to a hundred.
+    ///
+    /// # Errors
+    /// The block is malformed or refers to the dynamic table.
     pub fn decode(
         &mut self,
         block: &[u8],
