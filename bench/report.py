@@ -6,7 +6,7 @@ import textwrap
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from pathlib import Path
-from statistics import median
+from statistics import median, quantiles
 
 from harness.results import Results, Sample
 
@@ -20,12 +20,16 @@ def number(value: float) -> str:
     return f"{value:,.{0 if value >= 99.95 else 1 if value >= 1 else 2}f}"
 
 
-def ratio(ours: Series, theirs: Series) -> str:
-    """Median and range of the ratios within each round, which cancels slow drift of the machine."""
-    ratios = [ours[index] / theirs[index] for index in ours.keys() & theirs.keys() if theirs[index] > 0]
-    if not ratios:
-        return DASH
-    return f"{median(ratios):.2f}" + (f" ({min(ratios):.2f}–{max(ratios):.2f})" if len(ratios) > 1 else "")
+def ratios(ours: Series, theirs: Series) -> list[float]:
+    """Within each round, which cancels slow drift of the machine."""
+    return [ours[index] / theirs[index] for index in ours.keys() & theirs.keys() if theirs[index] > 0]
+
+
+def summary(values: list[float]) -> str:
+    if len(values) == 1:
+        return f"{values[0]:.2f}"
+    lower, middle, upper = quantiles(values, method="inclusive")
+    return f"{middle:.2f} ({lower:.2f}–{upper:.2f})"
 
 
 def cell(samples: list[Sample], series: Series) -> str:
@@ -44,9 +48,11 @@ def table(results: Results) -> Iterator[list[str]]:
         samples = {t: [s for s in results.samples if (s.target, s.scenario) == (t, scenario)] for t in targets}
         for index, label in enumerate(labels):
             series = {t: {s.round: s.values[index] for s in samples[t] if s.values} for t in targets}
-            ranking = sorted((series[t] for t in rivals if series[t]), key=lambda values: median(values.values()))
-            best = ranking[-1 if label.endswith("/s") else 0] if ranking else {}
-            yield [label, *(cell(samples[t], series[t]) for t in targets), ratio(series.get("portcullis", {}), best)]
+            ranking = sorted(
+                filter(None, (ratios(series.get("portcullis", {}), series[t]) for t in rivals)), key=median
+            )
+            worst = summary(ranking[0 if label.endswith("/s") else -1]) if ranking else DASH
+            yield [label, *(cell(samples[t], series[t]) for t in targets), worst]
 
 
 def method(results: Results) -> str:

@@ -3,13 +3,15 @@
 
 import argparse
 import os
+import random
 import re
 import resource
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import report
@@ -17,10 +19,12 @@ from harness import certificates, system
 from harness.loadgen import Backend
 from harness.measure import Trial
 from harness.results import Results, Sample
-from harness.scenarios import SCENARIOS, Scenario, by_start
+from harness.scenarios import SCENARIOS, Scenario
 from harness.server import Server
 from harness.system import BenchError
 from harness.targets import PEERS, TARGETS
+
+SLOW_WINDOW_SECONDS = 0.7
 
 
 def selection(names: list[str], groups: dict[str, list[str]]) -> Callable[[str], list[str]]:
@@ -40,9 +44,9 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--targets", type=targets, default="portcullis,peers", help=", ".join(TARGETS))
     parser.add_argument("--scenarios", type=scenarios, default="fast,slow", help=", ".join(fast + slow))
-    parser.add_argument("--rounds", type=int, default=5, help="rounds of the fast scenarios")
+    parser.add_argument("--rounds", type=int, default=31, help="rounds of the fast scenarios")
     parser.add_argument("--slow-rounds", type=int, default=1, help=f"rounds of {', '.join(slow)}")
-    parser.add_argument("--seconds", type=float, default=0.7, help="length of a window")
+    parser.add_argument("--seconds", type=float, default=0.1, help="length of a window in the fast scenarios")
     parser.add_argument("--workers", type=int, default=1, help="worker threads and cores of the server")
     parser.add_argument("--out", type=Path, default=system.SCRATCH / "results.json", help="file for the raw results")
     options = parser.parse_args()
@@ -59,45 +63,40 @@ def version(name: str) -> str:
     return (number[0] if number else "unknown") + (f" ({library[0]})" if library else "")
 
 
-def plan(scenarios: list[Scenario], options: argparse.Namespace) -> Iterator[tuple[int, str, list[Scenario]]]:
-    """Round, target and scenarios of each server start. Each round starts with another target."""
-    for slow, rounds in ((False, options.rounds), (True, options.slow_rounds)):
-        for index in range(rounds):
-            shift = index % len(options.targets)
-            for group in by_start([scenario for scenario in scenarios if scenario.slow == slow]):
-                for name in options.targets[shift:] + options.targets[:shift]:
-                    if supported := [s for s in group if s.requires in (None, *TARGETS[name].features)]:
-                        yield index + 1, name, supported
-
-
-def run_server(index: int, name: str, group: list[Scenario], backend: Backend, results: Results, out: Path) -> None:
-    def record(sample: Sample) -> None:
-        results.samples.append(sample)
-        results.save(out)
-        values = " ".join(map(report.number, sample.values))
-        print(
-            time.strftime("%X"),
-            index,
-            f"{name:10} {sample.scenario:16}",
-            values,
-            sample.failures or "",
-            file=sys.stderr,
-        )
-
-    site = group[0].site
-    folder = system.SCRATCH / "run" / out.stem / name / group[0].name
+def samples(
+    name: str, scenario: Scenario, rounds: range, backend: Backend, options: argparse.Namespace
+) -> Generator[Sample, None, None]:
+    """Starts the server and measures one round in each step. A sample without values is the last."""
+    site, folder = scenario.site, system.SCRATCH / "run" / options.out.stem / name / scenario.name
+    index = rounds.start
     try:
-        with Server(TARGETS[name](name, site, results.workers, backend.ports[site.backend], folder)) as server:
-            for scenario in group:
-                trial, values = Trial(server, backend, results.seconds), []
-                try:
-                    values = scenario.measure(trial)
-                except (BenchError, OSError) as error:
-                    trial.failures[str(error)] += 1
-                record(Sample(name, scenario.name, index, values, dict(trial.failures), trial.windows))
-    except BenchError as error:
-        for scenario in group:
-            record(Sample(name, scenario.name, index, [], {str(error): 1}, []))
+        with Server(TARGETS[name](name, site, options.workers, backend.ports[site.backend], folder)) as server:
+            trial = Trial(server, backend, SLOW_WINDOW_SECONDS if scenario.slow else options.seconds)
+            with closing(scenario.measure(trial)) as measurement:
+                for index in rounds:
+                    values = next(measurement)
+                    yield Sample(name, scenario.name, index, values, dict(trial.failures), trial.windows)
+                    trial.windows = []
+                    trial.failures.clear()
+    except (BenchError, OSError) as error:
+        yield Sample(name, scenario.name, index, [], {str(error): 1}, [])
+
+
+def run(scenario: Scenario, backend: Backend, options: argparse.Namespace) -> list[Sample]:
+    names = [name for name in options.targets if scenario.requires in (None, *TARGETS[name].features)]
+    taken: list[Sample] = []
+    if scenario.slow:
+        for index in range(1, options.slow_rounds + 1):
+            for name in names:
+                taken += samples(name, scenario, range(index, index + 1), backend, options)
+        return taken
+    rounds = range(1, options.rounds + 1)
+    with ExitStack() as stack:
+        servers = [stack.enter_context(closing(samples(name, scenario, rounds, backend, options))) for name in names]
+        while turns := [sample for server in servers if (sample := next(server, None))]:
+            taken += turns
+            random.shuffle(servers)
+    return taken
 
 
 def main() -> int:
@@ -114,8 +113,10 @@ def main() -> int:
     resource.setrlimit(resource.RLIMIT_NOFILE, (system.OPEN_FILES, system.OPEN_FILES))
     os.sched_setaffinity(0, system.CORES[options.workers :] or system.CORES)
     with Backend() as backend:
-        for index, name, group in plan(scenarios, options):
-            run_server(index, name, group, backend, results, options.out)
+        for scenario in scenarios:
+            print(time.strftime("%X"), scenario.name, file=sys.stderr)
+            results.samples += run(scenario, backend, options)
+            results.save(options.out)
     print(report.render(results))
     return any(sample.failures for sample in results.samples if sample.target == "portcullis")
 

@@ -1,9 +1,9 @@
-"""Measurements on a running server. Each returns one value for each row of its scenario."""
+"""Measurements on a running server. In each round, they yield one value for each row of their scenario."""
 
 import statistics
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import cycle, islice
@@ -17,11 +17,14 @@ from .system import BenchError
 IDLE_CONNECTIONS = min(50_000, system.OPEN_FILES * 9 // 10)
 CHANGES_PER_SECOND = 100
 ROTATIONS = 20
+# A window needs this many for its p99.9.
+LATENCY_REQUESTS = 2000
+WARM_UP_SECONDS = 0.2
 
 
 @dataclass
 class Trial:
-    """One scenario on one server, with all its windows and failures."""
+    """One scenario on one server, with the windows and failures of the current round."""
 
     server: Server
     backend: Backend
@@ -33,7 +36,7 @@ class Trial:
     def clients(self, load: Load) -> Iterator[Clients]:
         """Connected clients, after a warm-up."""
         with Clients(load, self.server.target.port, self.server.cpu_seconds, self.backend) as clients:
-            self.failures.update(clients.window(lambda: time.sleep(self.seconds / 5)).failures)
+            self.failures.update(clients.window(lambda: time.sleep(WARM_UP_SECONDS)).failures)
             yield clients
 
     def window(self, clients: Clients, action: Callable[[], None] | None = None) -> Window:
@@ -41,7 +44,7 @@ class Trial:
         self.windows.append(window)
         self.failures.update(window.failures)
         if not window.operations:
-            raise BenchError("no operation succeeded")
+            raise BenchError(f"no operation succeeded: {window.failures}")
         return window
 
     def run(self, load: Load, action: Callable[[], None] | None = None) -> Window:
@@ -49,54 +52,69 @@ class Trial:
             return self.window(clients, action)
 
 
-Measurement = Callable[[Trial], list[float]]
+Rounds = Generator[list[float], None, None]
+Measurement = Callable[[Trial], Rounds]
 
 
 def micros_per_operation(window: Window) -> float:
     return window.server_cpu_seconds * 1e6 / window.operations
 
 
-def cpu(load: Load) -> Measurement:
-    return lambda trial: [micros_per_operation(trial.run(load))]
+def cpu(load: Load, scale: float = 1) -> Measurement:
+    def measure(trial: Trial) -> Rounds:
+        with trial.clients(load) as clients:
+            # Extends the warm-up until even a slow server has connected to each endpoint.
+            remaining = 2 * trial.server.target.site.endpoints
+            while remaining > 0:
+                remaining -= trial.window(clients, lambda: time.sleep(0.05)).operations
+            while True:
+                yield [micros_per_operation(trial.window(clients)) * scale]
+
+    return measure
 
 
 def cpu_per_gib(load: Load) -> Measurement:
     """Milliseconds, for operations of 1 MiB."""
-    return lambda trial: [micros_per_operation(trial.run(load)) * 1024 / 1000]
+    return cpu(load, 1024 / 1000)
 
 
-def cpu_with_full_pool(trial: Trial) -> list[float]:
-    """Extends the warm-up until even a slow server has connected to each endpoint."""
-    with trial.clients(Load("http1")) as clients:
-        remaining = 2 * trial.server.target.site.endpoints
-        while remaining > 0:
-            remaining -= trial.window(clients, lambda: time.sleep(0.05)).operations
-        return [micros_per_operation(trial.window(clients))]
+def cpu_beside(load: Load, reference: Load) -> Measurement:
+    """CPU time, and its percentage of that for `reference` on the same server."""
+
+    def measure(trial: Trial) -> Rounds:
+        with trial.clients(load) as first, trial.clients(reference) as second:
+            while True:
+                micros, base = (micros_per_operation(trial.window(clients)) for clients in (first, second))
+                yield [micros, 100 * micros / base]
+
+    return measure
 
 
-def latency(trial: Trial) -> list[float]:
-    peak = trial.run(Load("http1"), lambda: time.sleep(trial.seconds / 3))
+def latency(trial: Trial) -> Rounds:
+    peak = trial.run(Load("http1"), lambda: time.sleep(1))
     rate = peak.operations / peak.seconds / 2
-    window = trial.run(Load("http1", rate=rate))
-    return [rate / 1000, *(window.latency[name] for name in ("p50", "p99", "p99.9"))]
+    with trial.clients(Load("http1", rate=rate)) as clients:
+        while True:
+            window = trial.window(clients, lambda: time.sleep(max(trial.seconds, LATENCY_REQUESTS / rate)))
+            yield [rate / 1000, *(window.latency[name] for name in ("p50", "p99", "p99.9"))]
 
 
-def idle(trial: Trial) -> list[float]:
+def idle(trial: Trial) -> Rounds:
     with trial.clients(Load("handshake")):
         before = trial.server.memory_kib()
     with trial.clients(Load("http1", connections=1, idle=IDLE_CONNECTIONS)) as clients:
         window = trial.window(clients)
-        return [(trial.server.memory_kib() - before) / IDLE_CONNECTIONS, window.latency["p99"]]
+        yield [(trial.server.memory_kib() - before) / IDLE_CONNECTIONS, window.latency["p99"]]
 
 
-def many_hosts(trial: Trial) -> list[float]:
+def many_hosts(trial: Trial) -> Rounds:
     server = trial.server
     time.sleep(trial.seconds)  # Some servers still work after their first response.
     window = trial.run(Load("handshake", hosts=server.target.site.hosts))
-    return [server.start_seconds, server.memory_kib() / 1024, micros_per_operation(window)]
+    yield [server.start_seconds, server.memory_kib() / 1024, micros_per_operation(window)]
 
 
-def rotation(trial: Trial) -> list[float]:
+def rotation(trial: Trial) -> Rounds:
     server = trial.server
     successors = iter([certificates.generate(1, edition=1 + index)[0] for index in range(2 * ROTATIONS)])
     delays: list[float] = []
@@ -120,10 +138,10 @@ def rotation(trial: Trial) -> list[float]:
         return spent
 
     trial.run(Load("http1", connections=16, rate=800), rotate_under_load)
-    return [statistics.median(delays) * 1000, statistics.median(cpu_of_rotation() for _ in delays) * 1000]
+    yield [statistics.median(delays) * 1000, statistics.median(cpu_of_rotation() for _ in delays) * 1000]
 
 
-def ingress_changes(trial: Trial) -> list[float]:
+def ingress_changes(trial: Trial) -> Rounds:
     target = trial.server.target
     without_load = (certificate.host for certificate in target.certificates[1:])
     hosts = list(islice(cycle(without_load), round(2 * trial.seconds * CHANGES_PER_SECOND)))
@@ -139,4 +157,4 @@ def ingress_changes(trial: Trial) -> list[float]:
     for answer in map(trial.server.probe, set(hosts)):
         if not answer or answer[0] != 404:
             trial.failures["the previous path does not return 404"] += 1
-    return [micros_per_operation(window), window.latency["p99"]]
+    yield [micros_per_operation(window), window.latency["p99"]]

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from . import measure
 from .loadgen import Load
-from .measure import Measurement, cpu, cpu_per_gib
+from .measure import Measurement, cpu, cpu_beside, cpu_per_gib
 from .target import Feature, Site
 
 
@@ -15,9 +15,11 @@ class Scenario:
     measure: Measurement
     site: Site = field(default_factory=Site)
     requires: Feature | None = None
-    slow: bool = False  # has a server of its own, and fewer rounds
+    slow: bool = False  # each round starts the server, which runs alone
 
 
+HTTP2 = Load("http2", 10, streams=10)
+HTTP3 = Load("http3", 10, streams=10)
 GRPC = Site(backend="grpc")
 PASSTHROUGH = Site(backend="tls")
 
@@ -27,14 +29,14 @@ SCENARIOS = [
     Scenario("rsa", ["with RSA, µs"], cpu(Load("handshake")), Site(rsa=True)),
     Scenario("resumption", ["resumed, µs"], cpu(Load("handshake", key_exchange="resumed"))),
     Scenario("http1", ["HTTP/1.1, µs"], cpu(Load("http1"))),
-    Scenario("http2", ["HTTP/2, µs"], cpu(Load("http2", 10, streams=10))),
-    Scenario("http3", ["HTTP/3, µs"], cpu(Load("http3", 10, streams=10)), Site(http3=True), "http3"),
+    Scenario("http2", ["HTTP/2, µs"], cpu(HTTP2)),
+    Scenario("http3", ["HTTP/3, µs", "of own HTTP/2, %"], cpu_beside(HTTP3, HTTP2), Site(http3=True), "http3"),
     Scenario("grpc-unary", ["gRPC call, µs"], cpu(Load("grpc", 10, streams=10)), GRPC),
     Scenario("grpc-stream", ["gRPC message, µs"], cpu(Load("grpc", 10, streams=10, messages=100)), GRPC),
     Scenario("websocket", ["WebSocket message, µs"], cpu(Load("websocket"))),
     Scenario("download", ["Download, ms/GiB"], cpu_per_gib(Load("download", 8))),
     Scenario("upload", ["Upload, ms/GiB"], cpu_per_gib(Load("upload", 8))),
-    Scenario("endpoints", ["1,000 endpoints, µs"], measure.cpu_with_full_pool, Site(endpoints=1000)),
+    Scenario("endpoints", ["1,000 endpoints, µs"], cpu(Load("http1")), Site(endpoints=1000)),
     Scenario("passthrough", ["Pass-through, µs"], cpu(Load("handshake")), PASSTHROUGH, "passthrough"),
     Scenario(
         "passthrough-bulk", ["Pass-through, ms/GiB"], cpu_per_gib(Load("download", 8)), PASSTHROUGH, "passthrough"
@@ -62,11 +64,3 @@ SCENARIOS = [
         slow=True,
     ),
 ]
-
-
-def by_start(scenarios: list[Scenario]) -> list[list[Scenario]]:
-    """Groups of scenarios that run on the same server."""
-    groups: dict[Site | str, list[Scenario]] = {}
-    for scenario in scenarios:
-        groups.setdefault(scenario.name if scenario.slow else scenario.site, []).append(scenario)
-    return list(groups.values())

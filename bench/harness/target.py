@@ -20,7 +20,7 @@ POOL_SIZE = 4096  # idle backend connections
 
 @dataclass(frozen=True)
 class Site:
-    """Hosts and backend of a server. Scenarios with the same site share a start."""
+    """Hosts and backend of a server."""
 
     hosts: int = 1
     rsa: bool = False
