@@ -62,9 +62,7 @@ impl Http3Connection {
     /// Handles received packets, and calls `serve` for each new request. [`Self::flush`] must follow.
     pub fn receive(&mut self, cx: &Context<'_>, mut serve: impl FnMut(IncomingRequest)) -> Result<(), End> {
         self.quic.update()?;
-        if let Some(violation) = self.quota.violation.get() {
-            return Err(violation.into());
-        }
+        self.quota.check()?;
         if self.quic.take_uni_event() {
             self.read_client_streams(cx)?;
         }
@@ -78,6 +76,7 @@ impl Http3Connection {
                     request.abort(ErrorCode::RequestRejected);
                 }
             }
+            self.quota.check()?;
         }
         Ok(())
     }

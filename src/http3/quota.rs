@@ -30,6 +30,10 @@ impl Quota {
         Self { header_bytes, budget, buffered, recent_fields, violation }
     }
 
+    pub fn check(&self) -> Result<(), Violation> {
+        self.violation.get().map_or(Ok(()), Err)
+    }
+
     /// Counts a frame, instruction or stream of `length` bytes that carries no part of a request.
     pub fn charge(&self, length: usize) -> Result<(), Violation> {
         let mut budget = self.budget.borrow_mut();

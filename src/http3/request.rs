@@ -1,6 +1,5 @@
 //! The receiving side of a request stream.
 
-use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
@@ -12,60 +11,61 @@ use super::error::{ErrorCode, Http3Error};
 use super::message::{MessageReader, Part};
 use super::quota::Quota;
 use super::response::{ResponseStream, UploadError};
-use crate::http2::{Request, RequestHead};
-use crate::net::deadlines::Deadline;
+use crate::http2::{HeadFault, Request, RequestHead};
 use crate::net::quic::{Aborted, RecvStream, SendStream};
 
-/// A stream whose header block has not been read.
+/// A stream whose request has not started.
 pub struct IncomingRequest {
     reader: Reader,
     response: ResponseStream,
+    head: Option<Result<RequestHead, HeadFault>>,
+    first: Option<Box<Part>>,
+    has_body: bool,
 }
 
 impl IncomingRequest {
     pub(super) fn new(stream: RecvStream, response: SendStream, quota: Rc<Quota>) -> Self {
         let reader = Reader { stream, message: MessageReader::new(quota), input: Bytes::new() };
-        Self { reader, response: ResponseStream::new(response) }
+        Self { reader, response: ResponseStream::new(response), head: None, first: None, has_body: false }
     }
 
-    /// After an error, the stream is reset with the returned code.
-    pub async fn read_head(
-        mut self,
-        mut deadline: Deadline,
-    ) -> Result<Request<RequestStream, ResponseStream>, ErrorCode> {
-        let Some(Part::Head(head)) = poll_fn(|cx| self.poll_part(cx, &mut deadline)).await? else {
-            return Err(self.abort(ErrorCode::RequestIncomplete));
+    /// Ready when the head has arrived. After an error, the stream must be aborted with its code.
+    pub fn poll_head(&mut self, cx: &Context<'_>) -> Poll<Result<(), ErrorCode>> {
+        let head = match &mut self.head {
+            Some(head) => head,
+            missing => match ready!(self.reader.poll_part(cx)) {
+                Ok(Some(Part::Head(head))) => missing.insert(head),
+                Ok(_) => return Poll::Ready(Err(ErrorCode::RequestIncomplete)),
+                Err(code) => return Poll::Ready(Err(code)),
+            },
         };
-        let (first, has_body) = match &head {
+        self.has_body = match head {
+            Ok(_) if self.reader.is_end() => false,
             Ok(head) if self.reader.is_exhausted() || probably_ends(head) => {
-                let first = poll_fn(|cx| self.poll_part(cx, &mut deadline)).await?.map(Box::new);
-                let has_body = first.is_some();
-                (first, has_body)
+                self.first = ready!(self.reader.poll_part(cx))?.map(Box::new);
+                self.first.is_some()
             }
-            head => (None, head.is_ok()),
+            head => head.is_ok(),
         };
-        let Self { reader, mut response } = self;
-        let body =
-            has_body.then(|| RequestStream { reader, first, trailers: None, error: response.upload_error() });
-        Ok(Request { head, body, response })
+        Poll::Ready(Ok(()))
     }
 
-    fn poll_part(
-        &mut self,
-        cx: &mut Context<'_>,
-        deadline: &mut Deadline,
-    ) -> Poll<Result<Option<Part>, ErrorCode>> {
-        let part = match self.reader.poll_part(cx) {
-            Poll::Pending => deadline.poll_passed(cx).map(|()| Err(ErrorCode::RequestRejected)),
-            ready => ready,
-        };
-        part.map_err(|code| self.abort(code))
+    /// Must be called after [`Self::poll_head`] has succeeded.
+    #[inline]
+    pub fn into_request(self) -> Request<RequestStream, ResponseStream> {
+        let Self { reader, mut response, head, first, has_body } = self;
+        let body = has_body.then(|| RequestStream {
+            reader: Box::new(reader),
+            first,
+            trailers: None,
+            error: response.upload_error(),
+        });
+        Request { head: head.unwrap_or(Err(HeadFault::Malformed)), body, response }
     }
 
-    pub(super) fn abort(&mut self, code: ErrorCode) -> ErrorCode {
+    pub fn abort(&mut self, code: ErrorCode) {
         self.reader.stream.stop(code.into());
         self.response.reset(code);
-        code
     }
 }
 
@@ -79,7 +79,8 @@ fn probably_ends(head: &RequestHead) -> bool {
 
 /// Request body. Dropping it asks the client to stop sending.
 pub struct RequestStream {
-    reader: Reader,
+    /// Boxed, because requests without a body would carry its space too.
+    reader: Box<Reader>,
     /// Read together with the head.
     first: Option<Box<Part>>,
     trailers: Option<Box<HeaderMap>>,
@@ -112,7 +113,7 @@ impl RequestStream {
     /// Whether the complete body was read.
     pub fn is_end(&self) -> bool {
         let has_more = self.first.is_some() || self.trailers.is_some() || self.error.get().is_some();
-        !has_more && self.reader.is_exhausted() && self.reader.message.finish().is_ok()
+        !has_more && self.reader.is_end()
     }
 }
 
@@ -125,6 +126,10 @@ struct Reader {
 impl Reader {
     fn is_exhausted(&self) -> bool {
         self.input.is_empty() && self.stream.is_finished()
+    }
+
+    fn is_end(&self) -> bool {
+        self.is_exhausted() && self.message.finish().is_ok()
     }
 
     /// Returns `None` at the end of a valid message.

@@ -26,7 +26,6 @@ use self::target::{LocalPorts, PodTarget, ServiceTarget, TargetError, TunnelTarg
 pub use self::tunnel::Backend;
 use self::tunnel::{Tunnel, TunnelError};
 use super::http1::head::HeadError;
-use super::http2::abuse::Abuse;
 use super::http2::activity::Activity;
 use super::http2::connection::{StreamHandler, Timing, drive};
 use super::http2::limits::Http2Limits;
@@ -258,7 +257,9 @@ impl<S: Services> Hbone<S> {
             // The client cancelled the request.
             None => {
                 self.activity.count_cancelled(self.worker.deadlines.now());
-                connect.record.set_reason(self.activity.abuse().map_or("", Abuse::name));
+                connect
+                    .record
+                    .set_reason(self.activity.abuse().map_or("", |abuse| abuse.name(http::Version::HTTP_2)));
             }
             Some(Err(refusal)) => self.refuse(connect, refusal),
             Some(Ok(backend)) => {
@@ -317,7 +318,9 @@ impl<S: Services> Hbone<S> {
         record.upstream = Some(started.elapsed());
         (record.received, record.sent) = (tunnel.received(), tunnel.sent());
         if let Err(error) = ended {
-            record.set_reason(self.activity.abuse().map_or(error.name(), Abuse::name));
+            record.set_reason(
+                self.activity.abuse().map_or(error.name(), |abuse| abuse.name(http::Version::HTTP_2)),
+            );
             tunnel.abort(error);
         }
     }

@@ -9,22 +9,19 @@ pub(super) mod open_stream;
 pub mod request;
 pub(super) mod stream;
 
-use std::future::poll_fn;
 use std::rc::Rc;
-use std::task::Poll;
 
 use http::Version;
 
 use self::activity::Activity;
 use self::connection::{StreamHandler, Timing, drive};
 use self::limits::{Http2Limits, STREAM_WINDOW};
-use self::open_stream::{OpenStream, ServedConnection};
+use self::open_stream::ServedConnection;
 use super::http1::head::HeadError;
 use super::service::Service;
 use super::stream::ClientStream;
 use crate::http2::Request;
 use crate::net::drain::DrainWatch;
-use crate::proxy::exchange::in_place::pin_in_place;
 use crate::proxy::exchange::worker_state::WorkerState;
 
 /// Flow-control window of a connection. It is larger than that of a stream, so that one slow upload does not block
@@ -54,18 +51,7 @@ impl<S: Service + 'static> StreamHandler for Requests<S> {
     }
 
     fn serve(&self, request: Request) {
-        let open = OpenStream::enter(&self.0);
-        let connection = self.0.clone();
-        // Boxed, because the runtime moves the future several times and it is several kilobytes.
-        let mut serving = Some(pin_in_place(|| stream::serve(open, request)));
-        tokio::task::spawn_local(poll_fn(move |cx| match (connection.activity.abuse(), &mut serving) {
-            (None, Some(stream)) => stream.as_mut().poll(cx),
-            (Some(abuse), stream) => {
-                connection.worker.journal.abort(stream.take(), abuse.name());
-                Poll::Ready(())
-            }
-            (None, None) => Poll::Ready(()),
-        }));
+        stream::spawn(&self.0, request);
     }
 
     fn log_invalid_head(&self) {

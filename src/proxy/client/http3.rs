@@ -9,19 +9,19 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Version;
+use tokio::task::spawn_local;
 
 use self::lifetime::{Lifetime, TOO_MANY_REJECTED};
 use super::http1::head::HeadError;
 use super::http2::abuse::Abuse;
 use super::http2::activity::Activity;
 use super::http2::limits::STREAM_WINDOW;
-use super::http2::open_stream::{OpenStream, ServedConnection};
+use super::http2::open_stream::ServedConnection;
 use super::http2::{CONNECTION_WINDOW, stream};
 use super::service::Service;
 use crate::http3::{End, ErrorCode, Http3Connection, IncomingRequest, Violation};
 use crate::net::drain::DrainWatch;
 use crate::net::quic::{self, TransportLimits};
-use crate::proxy::exchange::in_place::pin_in_place;
 use crate::proxy::exchange::worker_state::WorkerState;
 use crate::settings::Settings;
 
@@ -67,7 +67,10 @@ impl<S: Service + 'static> Server<S> {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
-        self.connection.receive(cx, |request| spawn_stream(&self.served, request, self.header_timeout))?;
+        self.connection.receive(cx, |mut request| match request.poll_head(cx) {
+            Poll::Ready(read) => start(&self.served, request, read),
+            Poll::Pending => _ = spawn_local(start_later(self.served.clone(), request, self.header_timeout)),
+        })?;
         let over = self.lifetime.poll_over(&mut self.connection, &self.served.activity, cx)?;
         self.connection.flush(cx)?;
         over.map(Ok)
@@ -104,40 +107,26 @@ impl<S: Service + 'static> Server<S> {
     }
 }
 
-fn spawn_stream<S: Service + 'static>(
-    connection: &Rc<ServedConnection<S>>,
-    request: IncomingRequest,
-    header_timeout: Duration,
+/// Waits for the rest of the head. Until then, the stream does not keep the connection from being idle.
+async fn start_later<S: Service + 'static>(
+    connection: Rc<ServedConnection<S>>,
+    mut request: IncomingRequest,
+    timeout: Duration,
 ) {
-    // Boxed, because the runtime moves the future several times and it is several kilobytes.
-    let mut serving = Some(pin_in_place(|| serve_stream(connection.clone(), request, header_timeout)));
-    let connection = connection.clone();
-    tokio::task::spawn_local(poll_fn(move |cx| {
-        let reason = match connection.activity.abuse() {
-            None => return serving.as_mut().map_or(Poll::Ready(()), |stream| stream.as_mut().poll(cx)),
-            Some(Abuse::Resets) => "http3_resets",
-            Some(Abuse::Flood) => "http3_flood",
-            Some(Abuse::Protocol | Abuse::SlowHead) => "http3_protocol_error",
-        };
-        connection.worker.journal.abort(serving.take(), reason);
-        Poll::Ready(())
-    }));
+    let read = connection.worker.deadlines.timeout(timeout, poll_fn(|cx| request.poll_head(cx))).await;
+    start(&connection, request, read.unwrap_or(Err(ErrorCode::RequestRejected)));
 }
 
-async fn serve_stream<S: Service>(
-    connection: Rc<ServedConnection<S>>,
-    request: IncomingRequest,
-    header_timeout: Duration,
+#[inline]
+fn start<S: Service + 'static>(
+    connection: &Rc<ServedConnection<S>>,
+    mut request: IncomingRequest,
+    read: Result<(), ErrorCode>,
 ) {
-    let deadlines = &connection.worker.deadlines;
-    // Streams without a complete head do not keep the connection from being idle.
-    match request.read_head(deadlines.deadline(header_timeout)).await {
-        Ok(request) => stream::serve(OpenStream::enter(&connection), request).await,
-        Err(code) => {
-            if matches!(code, ErrorCode::MessageError | ErrorCode::DecompressionFailed) {
-                connection.service.log_refused(HeadError::HeaderBlock, Version::HTTP_3);
-            }
-            connection.activity.count_cancelled(deadlines.now());
-        }
+    let Err(code) = read else { return stream::spawn(connection, request.into_request()) };
+    request.abort(code);
+    if matches!(code, ErrorCode::MessageError | ErrorCode::DecompressionFailed) {
+        connection.service.log_refused(HeadError::HeaderBlock, Version::HTTP_3);
     }
+    connection.activity.count_cancelled(connection.worker.deadlines.now());
 }

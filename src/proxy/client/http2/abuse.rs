@@ -1,4 +1,6 @@
-//! Reasons for which the gateway closes an HTTP/2 connection.
+//! Reasons for which the gateway closes an HTTP/2 or HTTP/3 connection.
+
+use http::Version;
 
 use crate::http2::{ErrorCode, Violation};
 
@@ -16,12 +18,15 @@ pub enum Abuse {
 
 impl Abuse {
     /// Reason in the access log.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Flood => "http2_flood",
-            Self::Resets => "http2_resets",
-            Self::SlowHead => "http2_header_timeout",
-            Self::Protocol => "http2_protocol_error",
+    pub fn name(self, version: Version) -> &'static str {
+        match (self, version) {
+            (Self::Flood, Version::HTTP_3) => "http3_flood",
+            (Self::Resets, Version::HTTP_3) => "http3_resets",
+            (_, Version::HTTP_3) => "http3_protocol_error",
+            (Self::Flood, _) => "http2_flood",
+            (Self::Resets, _) => "http2_resets",
+            (Self::SlowHead, _) => "http2_header_timeout",
+            (Self::Protocol, _) => "http2_protocol_error",
         }
     }
 

@@ -2,6 +2,7 @@
 //! to the backend.
 
 use std::future::poll_fn;
+use std::mem;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -12,9 +13,9 @@ use http::header::{CONTENT_LENGTH, DATE, EXPECT, Entry};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body::Frame;
 
-use super::open_stream::OpenStream;
+use super::open_stream::{OpenStream, ServedConnection};
 use super::request::{Progress, StreamBody, read_head};
-use crate::http2;
+use crate::http2::{self, HeadFault};
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::proxy::client::body::RequestBody;
 use crate::proxy::client::date;
@@ -22,6 +23,7 @@ use crate::proxy::client::http1::head::HeadError;
 use crate::proxy::client::multiplexed::{Abort, RequestStream, Reset, ResponseStream};
 use crate::proxy::client::service::{DownloadBody, Service};
 use crate::proxy::exchange::body_error::RequestBodyError;
+use crate::proxy::exchange::in_place::pin_in_place;
 use crate::proxy::exchange::interim::Interim;
 
 /// A client must read this many bytes per timeout. Otherwise the stream is reset.
@@ -44,64 +46,88 @@ impl<E> From<Reset> for SendError<E> {
     }
 }
 
-/// Serves the stream until it ends. Dropping the future resets the stream.
-pub async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
-    open: OpenStream<S>,
-    request: http2::Request<B, R>,
+/// Serves the stream in a task of its own.
+#[inline]
+pub fn spawn<S: Service + 'static, B: RequestStream + 'static, R: ResponseStream + 'static>(
+    connection: &Rc<ServedConnection<S>>,
+    mut request: http2::Request<B, R>,
+) where
+    StreamBody<B>: Into<RequestBody>,
+{
+    let (open, connection) = (OpenStream::enter(connection), connection.clone());
+    // Boxed, because the runtime moves the future several times and it is several kilobytes.
+    let mut serving = Some(pin_in_place(|| async move { serve(&open, &mut request).await }));
+    tokio::task::spawn_local(poll_fn(move |cx| match (connection.activity.abuse(), &mut serving) {
+        (None, Some(stream)) => stream.as_mut().poll(cx),
+        (Some(abuse), stream) => {
+            connection.worker.journal.abort(stream.take(), abuse.name(R::VERSION));
+            Poll::Ready(())
+        }
+        (None, None) => Poll::Ready(()),
+    }));
+}
+
+/// Takes head and body. The request is passed by reference, because an `async fn` stores a value twice.
+async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
+    open: &OpenStream<S>,
+    http2::Request { head, body, response }: &mut http2::Request<B, R>,
 ) where
     StreamBody<B>: Into<RequestBody>,
 {
     let connection = open.connection();
     let (service, deadlines) = (&connection.service, &connection.worker.deadlines);
-    let http2::Request { head, body, mut response } = request;
     // A request that the client has cancelled must not reach a backend.
     if response.is_reset() {
         return open.count_cancelled();
     }
     let pause_limit = service.limits().body_timeout;
+    let (mut progress, mut bodiless, mut malformed) = (None, false, false);
     let length = head.as_ref().ok().and_then(|head| head.length);
-    let body = body.map(|body| StreamBody::new(body, length, deadlines, pause_limit));
-    let progress = body.as_ref().map(|body| body.progress().clone());
-    let mut bodiless = false;
-    let mut malformed = false;
-    let service_response = match read_head(head, R::VERSION) {
-        Ok(head) => {
-            bodiless = *head.method() == Method::HEAD;
-            let body = match body {
-                Some(body) => read_empty_body(body).await,
-                // `Empty` can be sent again on a retry.
-                None => Ok(RequestBody::Empty),
-            };
-            match (body, expects_continue(head.headers())) {
-                (Ok(body), Ok(expects)) => {
-                    let interim = Interim::default();
-                    let call = pin!(service.call(head.map(|()| body), Some(&interim)));
-                    let awaited = progress.as_deref().filter(|_| expects);
-                    response_of(call, &interim, &mut response, awaited).await
+    let body = {
+        let answer = match read_head(mem::replace(head, Err(HeadFault::Malformed)), R::VERSION) {
+            Ok(head) => {
+                bodiless = *head.method() == Method::HEAD;
+                let body = match body.take() {
+                    Some(body) => {
+                        let body = StreamBody::new(body, length, deadlines, pause_limit);
+                        progress = Some(body.progress().clone());
+                        if length == Some(0) { read_empty_body(body).await } else { Ok(body.into()) }
+                    }
+                    // `Empty` can be sent again on a retry.
+                    None => Ok(RequestBody::Empty),
+                };
+                match (body, expects_continue(head.headers())) {
+                    (Ok(body), Ok(expects)) => {
+                        let interim = Interim::default();
+                        let call = pin!(service.call(head.map(|()| body), Some(&interim)));
+                        let awaited = progress.as_deref().filter(|_| expects);
+                        match response_of(call, &interim, response, awaited).await {
+                            Some(answer) => answer,
+                            None => return open.count_cancelled(),
+                        }
+                    }
+                    (Ok(_), Err(error)) => service.refuse(error, R::VERSION),
+                    (Err(RequestBodyError::TimedOut), _) => {
+                        service.refuse(HeadError::BodyTimeout, R::VERSION)
+                    }
+                    // The client reset the stream.
+                    (Err(_), _) => return,
                 }
-                (Ok(_), Err(error)) => Some(service.refuse(error, R::VERSION)),
-                (Err(RequestBodyError::TimedOut), _) => {
-                    Some(service.refuse(HeadError::BodyTimeout, R::VERSION))
-                }
-                // The client reset the stream.
-                (Err(_), _) => return,
             }
+            Err(error) => {
+                malformed = true;
+                service.refuse(error, R::VERSION)
+            }
+        };
+        let (status, headers, body) = finish_head(answer, bodiless);
+        if response.send_head(status, &headers, body.is_none()).is_err() {
+            return open.count_cancelled();
         }
-        Err(error) => {
-            malformed = true;
-            Some(service.refuse(error, R::VERSION))
-        }
+        body
     };
-    let Some(answer) = service_response else { return open.count_cancelled() };
-    let (status, headers, body) = finish_head(answer, bodiless);
-    if response.send_head(status, &headers, body.is_none()).is_err() {
-        return open.count_cancelled();
-    }
-    drop(headers);
     if let Some(body) = body {
         let stall = deadlines.deadline(pause_limit);
-        let sent =
-            ResponseSender { response: &mut response, body, stall, pause_limit, progress }.send_body().await;
+        let sent = ResponseSender { response, body, stall, pause_limit, progress }.send_body().await;
         match sent {
             Ok(()) => {}
             Err(SendError::ByClient) => return,
@@ -115,7 +141,7 @@ pub async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     if malformed {
         response.abort(Abort::Malformed);
     }
-    linger(&mut response, deadlines, R::close_timeout(pause_limit)).await;
+    linger(response, deadlines, R::close_timeout(pause_limit)).await;
 }
 
 /// Whether the client waits for `100 Continue` before it sends the body.
@@ -167,15 +193,9 @@ async fn linger(response: &mut impl ResponseStream, deadlines: &Deadlines, timeo
 }
 
 /// Waits for the end of a body with Content-Length 0. Invalid data is then detected before the request is forwarded.
-async fn read_empty_body<B: RequestStream>(mut body: StreamBody<B>) -> Result<RequestBody, RequestBodyError>
-where
-    StreamBody<B>: Into<RequestBody>,
-{
-    if body.size_hint().exact() == Some(0) {
-        while poll_fn(|cx| body.poll_frame(cx)).await.transpose()?.is_some() {}
-        return Ok(RequestBody::Empty);
-    }
-    Ok(body.into())
+async fn read_empty_body<B: RequestStream>(mut body: StreamBody<B>) -> Result<RequestBody, RequestBodyError> {
+    while poll_fn(|cx| body.poll_frame(cx)).await.transpose()?.is_some() {}
+    Ok(RequestBody::Empty)
 }
 
 /// Returns no body if the stream ends with the head.
@@ -206,7 +226,7 @@ struct ResponseSender<'a, B, R> {
 }
 
 impl<B: DownloadBody, R: ResponseStream> ResponseSender<'_, B, R> {
-    async fn send_body(mut self) -> Result<(), SendError<B::Error>> {
+    async fn send_body(&mut self) -> Result<(), SendError<B::Error>> {
         self.moved();
         while let Some(frame) = poll_fn(|cx| self.poll_frame(cx)).await? {
             match frame.into_data() {
