@@ -128,8 +128,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<S> {
         let room = plaintext.remaining();
         self.take_plaintext(plaintext)?;
         while room > 0 && plaintext.remaining() == room && self.session.wants_read() {
-            // With this limit, only the part of a record that arrived earlier can exceed the room.
-            if self.poll_receive(cx, plaintext, room)?.is_pending() {
+            // Only the part of a record that arrived earlier can exceed the room. A large buffer leaves space for it,
+            // because the rest would be read and forwarded on its own.
+            let limit = if room > 2 * MAX_UNREAD { room - MAX_UNREAD } else { room };
+            if self.poll_receive(cx, plaintext, limit)?.is_pending() {
                 if self.is_new {
                     ready!(self.poll_send(cx))?;
                 }

@@ -72,10 +72,26 @@ const MANAGED: [(HeaderName, Handling); 18] = [
 /// Removes hop-by-hop fields (RFC 9110, section 7.6.1) and fields that only the gateway may set. Returns the protocol
 /// if the client requests an upgrade.
 pub fn strip_request(headers: &mut HeaderMap, underscores: bool) -> Option<HeaderValue> {
-    // Most requests have none of these fields, and one pass over the names is faster than a lookup for each field.
-    if !headers.keys().any(|name| stays_here(name.as_str()) || is_claim(name) || is_odd(name)) {
-        return None;
+    // Most requests have few of these fields, and one pass over the names is faster than a lookup for each field.
+    let (mut has_hop_by_hop, mut has_aliases, mut has_claims) = (false, false, false);
+    for name in headers.keys() {
+        // gRPC clients send `TE: trailers`, which is forwarded.
+        has_hop_by_hop |=
+            stays_here(name.as_str()) && !(name == TE && headers.get_all(TE).iter().eq(["trailers"]));
+        has_aliases |= is_odd(name);
+        has_claims |= is_claim(name);
     }
+    let upgrade = if has_hop_by_hop { strip_hop_by_hop(headers) } else { None };
+    if has_aliases {
+        strip_aliases(headers, underscores);
+    }
+    if has_claims {
+        strip_claims(headers);
+    }
+    upgrade
+}
+
+fn strip_hop_by_hop(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let upgrade = wanted_upgrade(headers);
     let trailers = takes_trailers(headers);
     strip_connection(headers);
@@ -85,8 +101,6 @@ pub fn strip_request(headers: &mut HeaderMap, underscores: bool) -> Option<Heade
     if trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
-    strip_aliases(headers, underscores);
-    strip_claims(headers);
     upgrade
 }
 

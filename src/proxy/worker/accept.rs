@@ -14,6 +14,7 @@ use crate::net::deadlines::TICK;
 use crate::net::drain::Closing;
 use crate::net::listen::has_queued;
 use crate::net::subscriber::network_of;
+use crate::proxy::exchange::in_place::pin_in_place;
 
 /// Pause before accepting again if the process has no free file descriptors.
 const OUT_OF_FILES_PAUSE: Duration = Duration::from_millis(100);
@@ -83,7 +84,7 @@ fn spawn_connection(worker: &Rc<Worker>, stream: TcpStream, peer: SocketAddr, ki
     worker.state.deadlines.wake();
     let open = CountedConnection::enter(worker, network_of(peer.ip()));
     // Boxed, because the runtime moves the future several times.
-    spawn_local(Box::pin(connection::serve(worker.clone(), stream, peer, kind, open)));
+    spawn_local(pin_in_place(|| connection::serve(worker.clone(), stream, peer, kind, open)));
 }
 
 /// Errors of a single connection, whose client disconnected before it was accepted.

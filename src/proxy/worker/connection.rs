@@ -25,6 +25,7 @@ use crate::proxy::client::stream::ClientStream;
 use crate::proxy::client::{http1, http2};
 use crate::proxy::exchange::guards::Peer;
 use crate::proxy::exchange::headers::forwarded::is_trusted;
+use crate::proxy::exchange::in_place::pin_in_place;
 use crate::proxy::layer4::{pass_through, serve_tcp};
 use crate::proxy::pipeline::connection::ClientConnection;
 use crate::settings::Settings;
@@ -116,7 +117,7 @@ pub async fn serve(
     let destination = proxied.map(|proxied| proxied.destination);
     let relay = |stream, sent, host| {
         connection.set_busy();
-        Box::pin(pass_through(&worker.pipeline, (stream, sent), host, peer, destination))
+        pin_in_place(|| pass_through(&worker.pipeline, (stream, sent), host, peer, destination))
     };
     let (site, tls) = match kind {
         ListenerKind::Http => (SiteKey::Http, None),
@@ -156,7 +157,7 @@ pub async fn serve(
     };
     // The future reserves space for each variable that is in scope, even after a move.
     let (stream, mesh_client, client, is_http2) =
-        match Box::pin(worker.handshake(stream, tls, site, &settings, connection)).await {
+        match pin_in_place(|| worker.handshake(stream, tls, site, &settings, connection)).await {
             Ok(AcceptOutcome::Accepted(accepted)) => {
                 worker.count_handshake(&accepted.identity, accepted.resumed, accepted.stapled);
                 if let Some(host) = worker.backend_without_http(site, &accepted) {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Frame, SizeHint};
+use rustix::net::sockopt::set_tcp_cork;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
@@ -21,8 +22,9 @@ use crate::proxy::client::stream::ClientStream;
 use crate::proxy::exchange::body_error::RequestBodyError;
 use crate::proxy::exchange::chunked::{ChunkDecoder, Decoded};
 
-/// Bytes per read: enough for most request heads, and more for bodies.
-const READ_HEAD: usize = 8 * 1024;
+/// An idle connection keeps a buffer that has received at most this many bytes at once.
+const MAX_KEPT: usize = 8 * 1024;
+/// Bytes per read.
 const READ_BODY: usize = 120 * 1024;
 /// Read-ahead limit while a request is being served.
 const READ_AHEAD: usize = 16 * 1024;
@@ -126,6 +128,14 @@ impl Http1Connection {
 
     pub async fn flush(&self) -> io::Result<()> {
         poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_flush(cx)).await
+    }
+
+    /// Lets the next data wait for [`Self::shutdown`], so that one packet carries it, `close_notify` and FIN.
+    pub fn cork(&self) {
+        if let Some(socket) = self.io.borrow().stream.tcp() {
+            // Without the option, they are separate packets.
+            let _ = set_tcp_cork(socket, true);
+        }
     }
 
     pub async fn shutdown(&self) -> io::Result<()> {
@@ -249,9 +259,10 @@ impl Io {
             (self.input, self.is_large) = (BytesMut::new(), false);
         }
         with_scratch(|buffer| {
-            let mut buffer = ReadBuf::new(&mut buffer[..READ_HEAD]);
+            let mut buffer = ReadBuf::new(buffer);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
             self.input.extend_from_slice(buffer.filled());
+            self.is_large |= buffer.filled().len() > MAX_KEPT;
             self.eof = buffer.filled().is_empty();
             Poll::Ready(Ok(buffer.filled().len()))
         })
@@ -261,7 +272,8 @@ impl Io {
         if self.eof {
             return Poll::Ready(Ok(0));
         }
-        if self.input.capacity() - self.input.len() < room / 2 {
+        let is_rewound = self.input.is_empty() && self.input.try_reclaim(room);
+        if !is_rewound && self.input.capacity() - self.input.len() < room / 2 {
             self.input.reserve(room);
             self.is_large = true;
         }

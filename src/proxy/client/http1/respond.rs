@@ -96,7 +96,12 @@ async fn send(
                     client.write(body, &mut head, &data).await?;
                     head.extend_from_slice(b"\r\n");
                 }
-                Ok(data) => client.write(body, &mut head, &data).await?,
+                Ok(data) => {
+                    if !keep_alive && body.is_end_stream() {
+                        client.connection.cork();
+                    }
+                    client.write(body, &mut head, &data).await?;
+                }
                 Err(frame) if framing == Framing::Chunked && request.trailers => {
                     head.extend_from_slice(b"0\r\n");
                     for (name, value) in frame.trailers_ref().into_iter().flatten() {

@@ -1,17 +1,18 @@
 //! HTTP/1.1 connection to a backend, with its buffers.
 
-use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::task::{Context, Poll};
+use std::{io, mem};
 
 use bytes::BytesMut;
 use tokio::io::AsyncReadExt;
 
 use super::output::Output;
+use super::spare;
 use crate::proxy::upstream::stream::BackendStream;
 
-const FIRST_READ: usize = 8 * 1024;
+const FIRST_READ: usize = spare::SMALL;
 /// The C allocator uses `mmap` for each buffer above this size.
 const MAX_READ: usize = 120 * 1024;
 
@@ -59,38 +60,40 @@ impl UpstreamConnection {
 
     /// Skips the growth of the read size for a body of known length.
     pub fn expect(&mut self, length: u64) {
-        self.read_size = usize::try_from(length).unwrap_or(MAX_READ).clamp(FIRST_READ, MAX_READ);
+        self.read_size = usize::try_from(length).unwrap_or(MAX_READ).clamp(self.read_size, MAX_READ);
     }
 
-    /// Releases the buffers of an idle connection.
+    /// Releases the write buffer of an idle connection.
     pub fn shrink(&mut self) {
-        self.input = BytesMut::new();
         self.output = Output::default();
     }
 
-    /// Prepares the connection for the pool. Keeps small buffers for the next request.
+    /// Prepares the connection for the pool.
     pub fn rest(&mut self) {
         self.reused = true;
         self.output.reset();
-        if self.read_size > FIRST_READ {
-            self.input = BytesMut::new();
-            self.read_size = FIRST_READ;
-        }
+        spare::put(mem::take(&mut self.input), mem::replace(&mut self.read_size, FIRST_READ));
     }
 
     /// Returns 0 at the end of the stream.
     pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         // The start of the buffer is the part that is still in the CPU cache.
-        let is_rewound = self.input.is_empty() && self.input.try_reclaim(self.read_size);
-        if !is_rewound && self.input.capacity() - self.input.len() < self.read_size / 4 {
-            self.input.reserve(self.read_size);
+        let mut is_unused = self.input.is_empty() && self.input.try_reclaim(self.read_size);
+        if self.input.capacity() - self.input.len() < self.read_size / 4 {
+            is_unused = self.input.is_empty();
+            if is_unused {
+                self.input = spare::take(self.read_size);
+            } else {
+                self.read_size = (self.read_size * 2).min(MAX_READ);
+                self.input.reserve(self.read_size);
+            }
         }
         let room = self.input.capacity() - self.input.len();
         let read = pin!(self.stream.read_buf(&mut self.input)).poll(cx);
-        if let Poll::Ready(Ok(read)) = read
-            && read >= room
-        {
-            self.read_size = (self.read_size * 2).min(MAX_READ);
+        match read {
+            Poll::Ready(Ok(read)) if read >= room => self.read_size = (self.read_size * 2).min(MAX_READ),
+            Poll::Pending if is_unused => spare::put(mem::take(&mut self.input), self.read_size),
+            _ => {}
         }
         read
     }

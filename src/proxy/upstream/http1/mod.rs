@@ -9,6 +9,7 @@ mod exchange;
 mod output;
 mod request;
 mod response;
+mod spare;
 #[cfg(test)]
 mod tests;
 mod upload;

@@ -6,6 +6,9 @@ use http_body::Body;
 
 use crate::proxy::upstream::head::OutgoingHead;
 
+/// The fields about the client, and Content-Length.
+const ADDED_FIELDS: usize = 7;
+
 /// Returns `None` if the Host header is not a valid authority.
 pub fn request_for(head: OutgoingHead<'_>, scheme: Scheme, body: &impl Body) -> Option<Request<()>> {
     let OutgoingHead { parts, client_fields, .. } = head;
@@ -18,11 +21,9 @@ pub fn request_for(head: OutgoingHead<'_>, scheme: Scheme, body: &impl Body) -> 
     let mut request = Request::new(());
     *request.uri_mut() = Uri::from_parts(uri).ok()?;
     *request.method_mut() = parts.method.clone();
-    *request.headers_mut() = headers_for(&parts.headers);
     // `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
-    if body.is_end_stream() || parts.version < Version::HTTP_11 {
-        request.headers_mut().remove(header::EXPECT);
-    }
+    *request.headers_mut() =
+        headers_for(&parts.headers, !body.is_end_stream() && parts.version >= Version::HTTP_11);
     client_fields.insert_into(request.headers_mut());
     if let Some(length) = content_length(&parts.method, body) {
         request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(length));
@@ -30,21 +31,27 @@ pub fn request_for(head: OutgoingHead<'_>, scheme: Scheme, body: &impl Body) -> 
     Some(request)
 }
 
-fn headers_for(headers: &HeaderMap) -> HeaderMap {
-    let mut headers = headers.clone();
-    for name in
-        [header::HOST, header::CONTENT_LENGTH, header::TRANSFER_ENCODING, header::CONNECTION, header::UPGRADE]
-    {
-        headers.remove(name);
+fn headers_for(headers: &HeaderMap, may_expect: bool) -> HeaderMap {
+    let mut sent = HeaderMap::try_with_capacity(headers.keys_len() + ADDED_FIELDS).unwrap_or_default();
+    for (name, value) in headers {
+        let is_sent = match name.as_str() {
+            "host" | "content-length" | "transfer-encoding" | "connection" | "upgrade" => false,
+            "keep-alive" | "proxy-connection" | "http2-settings" => false,
+            // HTTP/2 allows only this value. gRPC requires it.
+            "te" => value == "trailers",
+            "expect" => may_expect,
+            _ => true,
+        };
+        if is_sent {
+            let mut value = value.clone();
+            // Sensitive fields are not indexed. Unique values would push the repeated ones out of the HPACK table.
+            value.set_sensitive(
+                value.is_sensitive() || matches!(name.as_str(), "x-request-id" | "traceparent"),
+            );
+            sent.append(name, value);
+        }
     }
-    for name in ["keep-alive", "proxy-connection", "http2-settings"] {
-        headers.remove(name);
-    }
-    // HTTP/2 allows only this value. gRPC requires it.
-    if headers.get(header::TE).is_some_and(|te| te.as_bytes() != b"trailers") {
-        headers.remove(header::TE);
-    }
-    headers
+    sent
 }
 
 /// Omits a length of 0 for methods that usually have no body (RFC 9110, section 8.6).

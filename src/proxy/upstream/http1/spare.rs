@@ -1,0 +1,56 @@
+//! Read buffers that the backend connections of a thread pass around. A connection that waits then holds no memory,
+//! and the next read goes to memory that is in the CPU cache.
+
+use std::cell::Cell;
+
+use bytes::BytesMut;
+
+/// In bytes.
+pub const SMALL: usize = 8 * 1024;
+
+thread_local! {
+    /// A small and a large one, so that a small response for a slow client does not hold a large buffer.
+    static SPARE: [Cell<BytesMut>; 2] = Default::default();
+}
+
+/// Returns an empty buffer with room for `size` bytes.
+pub fn take(size: usize) -> BytesMut {
+    let mut buffer = SPARE.with(|spare| spare[usize::from(size > SMALL)].take());
+    // Fails while slices of the buffer are in use.
+    if buffer.try_reclaim(size) { buffer } else { BytesMut::with_capacity(size) }
+}
+
+/// `size` is the most that `buffer` had room for. Its content is discarded.
+pub fn put(mut buffer: BytesMut, size: usize) {
+    buffer.clear();
+    SPARE.with(|spare| spare[usize::from(size > SMALL)].set(buffer));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_is_reused_without_its_content_unless_a_slice_is_in_use() {
+        let mut first = take(SMALL);
+        let start = first.as_ptr();
+        first.extend_from_slice(b"head body");
+        drop(first.split_to(5));
+        put(first, SMALL);
+
+        let mut second = take(SMALL);
+        assert_eq!((second.as_ptr(), second.len()), (start, 0));
+        second.extend_from_slice(b"body");
+        let slice = second.split().freeze();
+        put(second, SMALL);
+
+        take(SMALL).extend_from_slice(b"next");
+        assert_eq!(slice, "body");
+    }
+
+    #[test]
+    fn small_reads_get_no_large_buffer() {
+        put(take(8 * SMALL), 8 * SMALL);
+        assert_eq!(take(SMALL).capacity(), SMALL);
+    }
+}
