@@ -195,9 +195,7 @@ impl Issuers {
             changed = true;
             store.apply(match pair {
                 Some(pair) => {
-                    let (labels, annotations) = Default::default();
-                    let metadata = Metadata { name, created: None, labels, annotations };
-                    Event::Apply(Object::Secret(Secret::from_pair(metadata, Ok(pair))))
+                    Event::Apply(Object::Secret(Secret::from_pair(Metadata::named(name), Ok(pair))))
                 }
                 None => Event::Delete(Kind::Secret, name),
             });

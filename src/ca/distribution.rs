@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::authority::Authority;
 use super::bundle::RootBundle;
-use super::store::{CaStore, NamespaceState, RawConfigMap, StoreError};
+use super::store::{CaStore, Namespace, RawConfigMap, StoreError};
 use crate::names::object::ObjectName;
 
 /// In every namespace; PEM under `root-cert.pem`.
@@ -42,19 +42,18 @@ impl Default for RootConfigMaps {
 
 /// The expected ConfigMaps with root certificates.
 pub fn root_map_names(
-    namespaces: &[NamespaceState],
+    namespaces: &[Namespace],
     storage_namespace: &str,
     maps: &RootConfigMaps,
 ) -> Vec<ObjectName> {
     let mut root_map_names = Vec::new();
     if maps.all_namespaces {
         root_map_names.extend(
-            workload_namespaces(namespaces)
-                .map(|namespace| ObjectName::new(namespace.name.as_str(), ROOT_MAP)),
+            workload_namespaces(namespaces).map(|namespace| ObjectName::new(namespace.name(), ROOT_MAP)),
         );
     }
     let gone =
-        namespaces.iter().any(|namespace| namespace.name == storage_namespace && namespace.terminating);
+        namespaces.iter().any(|namespace| namespace.name() == storage_namespace && namespace.terminating);
     if maps.legacy && !gone {
         root_map_names.push(ObjectName::new(storage_namespace, LEGACY_MAP));
     }
@@ -73,7 +72,7 @@ pub fn parse_bundle(map: &RawConfigMap) -> Option<RootBundle> {
 /// The ConfigMaps to create (without version) or update (with the version that was read).
 pub fn missing_writes(
     authority: &Authority,
-    namespaces: &[NamespaceState],
+    namespaces: &[Namespace],
     existing: &BTreeMap<ObjectName, RawConfigMap>,
     storage_namespace: &str,
     maps: &RootConfigMaps,
@@ -96,8 +95,8 @@ pub fn missing_writes(
         .collect();
     if !authority.revocations().is_empty() {
         let list = authority.revocations_pem();
-        let names = workload_namespaces(namespaces)
-            .map(|namespace| ObjectName::new(namespace.name.as_str(), CRL_MAP));
+        let names =
+            workload_namespaces(namespaces).map(|namespace| ObjectName::new(namespace.name(), CRL_MAP));
         entries.extend(names.map(|name| (name, CRL_KEY, list.clone())));
     }
     entries
@@ -150,10 +149,8 @@ pub async fn read_maps<S: CaStore>(
     Ok(existing)
 }
 
-fn workload_namespaces(namespaces: &[NamespaceState]) -> impl Iterator<Item = &NamespaceState> {
-    namespaces
-        .iter()
-        .filter(|namespace| !namespace.terminating && !IGNORED.contains(&namespace.name.as_str()))
+fn workload_namespaces(namespaces: &[Namespace]) -> impl Iterator<Item = &Namespace> {
+    namespaces.iter().filter(|namespace| !namespace.terminating && !IGNORED.contains(&namespace.name()))
 }
 
 /// Returns `None` if `key` has this value already.

@@ -22,7 +22,7 @@ use super::identity::WorkloadNames;
 use super::key::{KeyAlgorithm, PrivateKey};
 use super::roots::{RootOptions, SelfSignedRoot, load_or_create};
 use super::store::memory::MemoryStore;
-use super::store::{Account, CaStore, NamespaceState};
+use super::store::{Account, CaStore, Namespace};
 use crate::names::object::ObjectName;
 use crate::tls::spiffe::SpiffeId;
 
@@ -70,9 +70,13 @@ pub fn account(namespace: &str, name: &str) -> Account {
     Account { name: ObjectName::new(namespace, name), uid: format!("uid-of-{name}") }
 }
 
-pub fn namespace(name: &str, labels: &[(&str, &str)]) -> NamespaceState {
-    let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    NamespaceState { name: name.to_owned(), labels, terminating: false }
+pub fn namespace(name: &str, labels: &[(&str, &str)]) -> Namespace {
+    let mut namespace = Namespace::named(name);
+    namespace
+        .metadata
+        .labels
+        .extend(labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+    namespace
 }
 
 /// Valid parameters of a CA certificate, for tests to modify.

@@ -17,7 +17,7 @@ use super::identity::is_dns_name;
 use super::key::{KeyAlgorithm, PrivateKey};
 use super::profile::SubjectName;
 use super::renewal::{self, GracePeriod, IssueReason, RenewalAction};
-use super::store::{CaStore, IngressHosts, RawSecret, StoreError};
+use super::store::{CaStore, IngressHosts, Namespace, RawSecret, StoreError};
 use crate::names::object::ObjectName;
 
 pub const SECRET_TYPE: &str = "kubernetes.io/tls";
@@ -173,7 +173,7 @@ pub async fn reconcile<S: CaStore>(
 ) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
     let (ingresses, namespaces) = (store.ingresses().await?, store.namespaces().await?);
     let of_ingresses = ingresses.iter().map(|it| &*it.ingress.namespace);
-    let namespaces = namespaces.iter().map(|it| it.name.as_str()).chain(of_ingresses).collect();
+    let namespaces = namespaces.iter().map(Namespace::name).chain(of_ingresses).collect();
     let RequestedHosts { hosts, refused } = collect_requests(&ingresses, &namespaces, options);
     let ours: BTreeMap<ObjectName, RawSecret> =
         store.issued_secrets().await?.into_iter().map(|secret| (secret.name.clone(), secret)).collect();

@@ -6,13 +6,14 @@
 pub mod any;
 pub mod directory;
 mod documents;
+mod ingress_hosts;
 pub mod kubernetes;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
 
-use std::collections::BTreeMap;
-
+pub use self::ingress_hosts::{CertificateRequest, IngressHosts};
 use crate::names::object::ObjectName;
+pub use crate::store::objects::Namespace;
 pub use crate::store::objects::raw::{Account, RawConfigMap, RawSecret, ResourceVersion, SecretBytes};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,33 +43,6 @@ pub struct Accounts {
     pub list: Vec<Account>,
     /// Whether the list is complete. If not, a missing account may still exist.
     pub complete: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NamespaceState {
-    pub name: String,
-    pub labels: BTreeMap<String, String>,
-    /// Objects cannot be created in a terminating namespace.
-    pub terminating: bool,
-}
-
-/// A `tls` entry of an Ingress with the annotation `issue-certificate`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CertificateRequest {
-    pub ingress: ObjectName,
-    pub secret: ObjectName,
-    /// Not normalized. Defaults to the hosts of the rules.
-    pub hosts: Vec<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IngressHosts {
-    pub ingress: ObjectName,
-    /// `metadata.creationTimestamp` as Unix time; manifests may have none.
-    pub created: Option<i64>,
-    /// Hosts of the rules, in lower case.
-    pub claims: Vec<String>,
-    pub requests: Vec<CertificateRequest>,
 }
 
 pub trait CaStore: Send + Sync {
@@ -105,5 +79,5 @@ pub trait CaStore: Send + Sync {
     /// The Secrets managed by [`hosts`](super::hosts).
     fn issued_secrets(&self) -> impl Future<Output = Result<Vec<RawSecret>, StoreError>> + Send;
 
-    fn namespaces(&self) -> impl Future<Output = Result<Vec<NamespaceState>, StoreError>> + Send;
+    fn namespaces(&self) -> impl Future<Output = Result<Vec<Namespace>, StoreError>> + Send;
 }

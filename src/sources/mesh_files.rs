@@ -178,8 +178,7 @@ impl Content {
             let revocations = text(&self.revocations.unwrap_or_default());
             Arc::new(Authorities { roots: text(&roots), revocations })
         });
-        let (labels, annotations) = (BTreeMap::new(), BTreeMap::new());
-        let metadata = Metadata { name: object_of(path), created: None, labels, annotations };
+        let metadata = Metadata::named(object_of(path));
         let (kind, origin) = ("kubernetes.io/tls".into(), SecretOrigin::Object);
         let fields = PairFields::default();
         let (ticket_keys, client_ca, users) = (None, None, None);

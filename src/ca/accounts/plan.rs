@@ -7,7 +7,7 @@ use crate::ca::authority::Authority;
 use crate::ca::bundle::RootBundle;
 use crate::ca::certificate::Certificate;
 use crate::ca::renewal::{self, IssueReason, RenewalAction};
-use crate::ca::store::{Account, NamespaceState, RawSecret};
+use crate::ca::store::{Account, Namespace, RawSecret};
 use crate::names::object::ObjectName;
 use crate::pem;
 use crate::tls::spiffe::SpiffeId;
@@ -22,9 +22,9 @@ const ENVIRONMENT_LABEL: &str = "ca.istio.io/env";
 /// | other | absent | the default |
 /// | other | the CA's own namespace | yes |
 /// | other | other | no |
-pub fn managed(namespace: Option<&NamespaceState>, options: &AccountOptions) -> bool {
+pub fn managed(namespace: Option<&Namespace>, options: &AccountOptions) -> bool {
     let Some(namespace) = namespace else { return options.enable_by_default };
-    let label = |name: &str| namespace.labels.get(name).map(String::as_str);
+    let label = |name: &str| namespace.metadata.labels.get(name).map(String::as_str);
     match (label("ca.istio.io/override"), label(ENVIRONMENT_LABEL)) {
         (Some("true"), _) => true,
         (Some("false"), _) => false,
@@ -37,7 +37,7 @@ pub fn managed(namespace: Option<&NamespaceState>, options: &AccountOptions) -> 
 pub fn plan(
     name: &ObjectName,
     account: Option<&Account>,
-    namespace: Option<&NamespaceState>,
+    namespace: Option<&Namespace>,
     existing: Option<&RawSecret>,
     authority: &Authority,
     options: &AccountOptions,
@@ -67,12 +67,12 @@ pub fn plan(
 
 /// Deleting such a Secret would make the other CA re-create it, without end.
 fn belongs_to_another_ca(
-    namespace: Option<&NamespaceState>,
+    namespace: Option<&Namespace>,
     secret: &RawSecret,
     authority: &Authority,
     options: &AccountOptions,
 ) -> bool {
-    let environment = namespace.and_then(|namespace| namespace.labels.get(ENVIRONMENT_LABEL));
+    let environment = namespace.and_then(|namespace| namespace.metadata.labels.get(ENVIRONMENT_LABEL));
     let roots = RootBundle::from_pem(secret.bytes(ROOT_CERT)).unwrap_or_default();
     environment.is_some_and(|environment| *environment != options.storage_namespace)
         || !roots.iter().any(|root| authority.roots().contains(root))

@@ -64,7 +64,7 @@ pub async fn reconcile_all<S: CaStore>(
 ) -> Result<ReconcileSummary, StoreError> {
     let Accounts { list, complete } = store.accounts().await?;
     let accounts = by_name(list, |account| account.name.clone());
-    let namespaces = by_name(store.namespaces().await?, |namespace| namespace.name.clone());
+    let namespaces = by_name(store.namespaces().await?, |namespace| namespace.name().to_owned());
     let secrets = by_name(store.secrets(SECRET_TYPE).await?, |secret| secret.name.clone());
     let names: BTreeSet<ObjectName> =
         accounts.keys().cloned().chain(secrets.keys().filter_map(account_name)).collect();

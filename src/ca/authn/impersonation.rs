@@ -6,37 +6,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Caller;
+use crate::names::object::ObjectName;
+use crate::store::objects::Pod;
 use crate::tls::spiffe::{SpiffeError, SpiffeId};
 
 /// The metadata key of the request that contains the requested identity.
 pub const METADATA_KEY: &str = "ImpersonatedIdentity";
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScheduledPod {
-    pub namespace: String,
-    pub name: String,
-    pub uid: String,
-    pub account: String,
-    pub node: String,
-    /// Pod phase `Failed`.
-    pub failed: bool,
-}
-
 #[derive(Clone, Debug, Default)]
 pub struct Pods {
-    by_name: BTreeMap<(String, String), ScheduledPod>,
+    by_name: BTreeMap<ObjectName, Pod>,
     /// (node, namespace, account) of pods that have not failed.
     running: BTreeSet<(String, String, String)>,
 }
 
 impl Pods {
-    pub fn new(pods: impl IntoIterator<Item = ScheduledPod>) -> Self {
+    pub fn new(pods: impl IntoIterator<Item = Pod>) -> Self {
         let mut index = Self::default();
         for pod in pods {
             if !pod.failed && !pod.node.is_empty() {
-                index.running.insert((pod.node.clone(), pod.namespace.clone(), pod.account.clone()));
+                let namespace = pod.metadata.name.namespace.to_string();
+                index.running.insert((pod.node.to_string(), namespace, pod.service_account.clone()));
             }
-            index.by_name.insert((pod.namespace.clone(), pod.name.clone()), pod);
+            index.by_name.insert(pod.metadata.name.clone(), pod);
         }
         index
     }
@@ -58,11 +50,11 @@ pub enum ImpersonationError {
     #[error("the caller's token is not bound to a pod")]
     NoPod,
     #[error("the caller's pod {0} does not exist")]
-    UnknownPod(String),
+    UnknownPod(ObjectName),
     #[error("the caller's pod {0} does not have the UID in the token")]
-    PodUid(String),
+    PodUid(ObjectName),
     #[error("the caller's pod {0} does not run as the account in the token")]
-    PodAccount(String),
+    PodAccount(ObjectName),
     #[error("no pod of {requested} runs on node {node}")]
     NotOnNode { requested: SpiffeId, node: String },
 }
@@ -129,12 +121,11 @@ impl Impersonation {
 fn node_of<'a>(caller: &Caller, pods: &'a Pods) -> Result<&'a str, ImpersonationError> {
     use ImpersonationError as E;
     let claimed = caller.pod.as_ref().ok_or(E::NoPod)?;
-    let name = format!("{}/{}", caller.id.namespace(), claimed.name);
-    let key = (caller.id.namespace().to_owned(), claimed.name.clone());
-    match pods.by_name.get(&key) {
+    let name = ObjectName::new(caller.id.namespace(), claimed.name.as_str());
+    match pods.by_name.get(&name) {
         None => Err(E::UnknownPod(name)),
-        Some(pod) if pod.uid != claimed.uid => Err(E::PodUid(name)),
-        Some(pod) if pod.account != caller.id.service_account() => Err(E::PodAccount(name)),
+        Some(pod) if *pod.uid != claimed.uid => Err(E::PodUid(name)),
+        Some(pod) if pod.service_account != caller.id.service_account() => Err(E::PodAccount(name)),
         Some(pod) => Ok(&pod.node),
     }
 }

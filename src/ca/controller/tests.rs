@@ -6,7 +6,7 @@ use crate::ca::fixtures::{HOUR, NOW, TestCa, account, ca_params, hours, namespac
 use crate::ca::roots::{self, SECRET_NAME};
 use crate::ca::store::directory::DirectoryStore;
 use crate::ca::store::memory::MemoryStore;
-use crate::ca::store::{Accounts, IngressHosts, NamespaceState, RawConfigMap, RawSecret};
+use crate::ca::store::{Accounts, IngressHosts, Namespace, RawConfigMap, RawSecret};
 use crate::names::object::ObjectName;
 
 /// A shared store with three switches: ConfigMaps are forbidden; single Secrets are unavailable; the revision is the
@@ -60,7 +60,7 @@ impl CaStore for Shared {
     async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
         self.0.issued_secrets().await
     }
-    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         self.0.namespaces().await
     }
 }

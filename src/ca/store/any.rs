@@ -2,7 +2,7 @@
 
 use super::directory::DirectoryStore;
 use super::kubernetes::{KubernetesStore, WatchOptions};
-use super::{Accounts, CaStore, IngressHosts, NamespaceState, RawConfigMap, RawSecret, Revision, StoreError};
+use super::{Accounts, CaStore, IngressHosts, Namespace, RawConfigMap, RawSecret, Revision, StoreError};
 use crate::names::object::ObjectName;
 
 #[derive(Clone)]
@@ -75,7 +75,7 @@ impl CaStore for AnyStore {
         ask!(self, issued_secrets())
     }
 
-    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         ask!(self, namespaces())
     }
 }

@@ -29,7 +29,7 @@ use zeroize::Zeroizing;
 use self::manifests::Manifests;
 use self::watches::Watches;
 use super::{
-    Accounts, CaStore, IngressHosts, NamespaceState, RawConfigMap, RawSecret, ResourceVersion, Revision,
+    Accounts, CaStore, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion, Revision,
     StoreError, documents,
 };
 use crate::ca::{accounts, hosts};
@@ -301,17 +301,19 @@ impl CaStore for DirectoryStore {
         Ok(all)
     }
 
-    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         let (documents, _) = self.manifests.read()?;
-        let mut all: BTreeMap<String, NamespaceState> = BTreeMap::new();
+        let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
         // Without a manifest, a namespace exists if it contains a Secret or a ServiceAccount.
         let folders = list(&self.state.join(Kind::Secret.folder()))?;
         let of_secrets = folders.iter().filter_map(|folder| Some(folder.file_name()?.to_str()?.to_owned()));
         let of_accounts = documents.accounts.iter().map(|account| account.name.namespace.to_string());
         for name in of_secrets.chain(of_accounts) {
-            all.insert(name.clone(), NamespaceState { name, labels: BTreeMap::new(), terminating: false });
+            all.insert(name.clone(), Namespace::named(&name));
         }
-        all.extend(documents.namespaces.into_iter().map(|namespace| (namespace.name.clone(), namespace)));
+        all.extend(
+            documents.namespaces.into_iter().map(|namespace| (namespace.name().to_owned(), namespace)),
+        );
         Ok(all.into_values().collect())
     }
 }

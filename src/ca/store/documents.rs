@@ -7,19 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use zeroize::Zeroizing;
 
-use super::{
-    Account, CertificateRequest, IngressHosts, NamespaceState, RawConfigMap, RawSecret, SecretBytes,
-};
-use crate::annotations::requests_certificate;
+use super::{Account, IngressHosts, Namespace, RawConfigMap, RawSecret, SecretBytes};
 use crate::api_server::ApiObject;
 use crate::names::object::ObjectName;
 use crate::node::Node;
 use crate::node::documents::documents;
-use crate::store::objects::raw::metadata_map;
+use crate::store::objects::Ingress;
 
 pub fn encode_secret(secret: &RawSecret) -> Zeroizing<String> {
     let mut metadata = metadata(&secret.name, &secret.labels, &secret.annotations);
@@ -51,49 +46,11 @@ pub fn account(document: &Node<'_>) -> Result<Account, String> {
     Ok(Account { name: name(document)?, uid })
 }
 
-pub fn namespace(document: &Node<'_>) -> Result<NamespaceState, String> {
-    Ok(NamespaceState {
-        name: document.text_at(["metadata", "name"]).ok_or("metadata.name is missing")?.to_owned(),
-        labels: metadata_map(document, "labels"),
-        terminating: document.text_at(["status", "phase"]) == Some("Terminating"),
-    })
-}
-
-/// Certificates are requested only with the annotation `issue-certificate`.
-pub fn ingress(document: &Node<'_>) -> Result<IngressHosts, String> {
-    let ingress = name(document)?;
-    let of_rules = document.items_at(["spec", "rules"]).iter().filter_map(|rule| rule.get_str("host"));
-    let of_rules: Vec<String> = of_rules.map(str::to_ascii_lowercase).collect();
-    let request = |entry: &Node<'_>| {
-        let secret = entry.get_str("secretName")?;
-        let hosts = entry.items_at(["hosts"]).iter().filter_map(|host| host.text_at([]));
-        let hosts: Vec<String> = hosts.map(str::to_owned).collect();
-        Some(CertificateRequest {
-            ingress: ingress.clone(),
-            secret: ObjectName::new(ingress.namespace.clone(), secret),
-            hosts: if hosts.is_empty() { of_rules.clone() } else { hosts },
-        })
-    };
-    let requests = if requests_certificate(&metadata_map(document, "annotations")) {
-        document.items_at(["spec", "tls"]).iter().filter_map(request).collect()
-    } else {
-        Vec::new()
-    };
-    let created = document.text_at(["metadata", "creationTimestamp"]);
-    let created = created.and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
-    Ok(IngressHosts {
-        created: created.map(OffsetDateTime::unix_timestamp),
-        requests,
-        claims: of_rules,
-        ingress,
-    })
-}
-
 /// The objects of a set of manifests that concern the CA.
 #[derive(Default)]
 pub struct Documents {
     pub accounts: BTreeSet<Account>,
-    pub namespaces: Vec<NamespaceState>,
+    pub namespaces: Vec<Namespace>,
     pub ingresses: Vec<IngressHosts>,
     /// Secrets in the manifests, which the CA must not issue.
     pub secrets: BTreeSet<ObjectName>,
@@ -123,8 +80,8 @@ impl Documents {
     fn add_object(&mut self, object: &Node<'_>) {
         match object.get_str("kind") {
             Some("ServiceAccount") => self.accounts.extend(account(object)),
-            Some("Namespace") => self.namespaces.extend(namespace(object)),
-            Some("Ingress") => self.ingresses.extend(ingress(object)),
+            Some("Namespace") => self.namespaces.extend(Namespace::read(object)),
+            Some("Ingress") => self.ingresses.extend(Ingress::read(object).map(IngressHosts::from)),
             Some("Secret") => self.secrets.extend(name(object)),
             _ => {}
         }

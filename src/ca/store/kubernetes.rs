@@ -8,7 +8,6 @@ mod kinds;
 mod mirror;
 mod scope;
 
-use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
@@ -22,13 +21,13 @@ use self::kinds::WatchedKind;
 use self::mirror::{Mirror, follow, list};
 use self::scope::Scoped;
 use super::{
-    Account, Accounts, CaStore, IngressHosts, NamespaceState, RawConfigMap, RawSecret, ResourceVersion,
-    Revision, StoreError, documents,
+    Account, Accounts, CaStore, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion, Revision,
+    StoreError, documents,
 };
 use crate::api_server::{Api, ApiError, ApiObject, Collection};
-use crate::ca::authn::impersonation::ScheduledPod;
 use crate::ca::{accounts, distribution, hosts, plugged_in, roots};
 use crate::names::object::ObjectName;
+use crate::store::objects::Pod;
 
 const JSON: &str = "application/json";
 const JSON_PATCH: &str = "application/json-patch+json";
@@ -66,12 +65,12 @@ struct Mirrors {
     accounts: Option<Scoped<Account>>,
     secrets: Option<Scoped<RawSecret>>,
     /// `None` with `listed_namespaces`: reading Namespaces requires a ClusterRole.
-    namespaces: Option<Scoped<NamespaceState>>,
+    namespaces: Option<Scoped<Namespace>>,
     listed_namespaces: Vec<String>,
     config_maps: [(&'static str, Scoped<RawConfigMap>); 3],
     ingresses: Option<Scoped<IngressHosts>>,
     issued: Option<Scoped<RawSecret>>,
-    pods: Option<Scoped<ScheduledPod>>,
+    pods: Option<Scoped<Pod>>,
 }
 
 impl KubernetesStore {
@@ -116,7 +115,7 @@ impl KubernetesStore {
     }
 
     /// `None` if pods are not watched or not listed yet.
-    pub fn pods(&self) -> Option<Vec<ScheduledPod>> {
+    pub fn pods(&self) -> Option<Vec<Pod>> {
         self.mirrors()?.pods.as_ref()?.all()
     }
 
@@ -290,14 +289,9 @@ impl CaStore for KubernetesStore {
         self.all(|mirrors| mirrors.issued.as_ref(), kinds::issued_secrets()).await
     }
 
-    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         if let Some(Mirrors { namespaces: None, listed_namespaces, .. }) = self.mirrors() {
-            let namespace = |name: &String| NamespaceState {
-                name: name.clone(),
-                labels: BTreeMap::new(),
-                terminating: false,
-            };
-            return Ok(listed_namespaces.iter().map(namespace).collect());
+            return Ok(listed_namespaces.iter().map(|name| Namespace::named(name)).collect());
         }
         self.all(|mirrors| mirrors.namespaces.as_ref(), kinds::namespaces()).await
     }

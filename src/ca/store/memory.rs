@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{
-    Account, Accounts, CaStore, IngressHosts, NamespaceState, RawConfigMap, RawSecret, ResourceVersion,
-    Revision, StoreError,
+    Account, Accounts, CaStore, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion, Revision,
+    StoreError,
 };
 use crate::ca::hosts;
 use crate::names::object::ObjectName;
@@ -15,7 +15,7 @@ pub struct Contents {
     pub secrets: BTreeMap<ObjectName, RawSecret>,
     pub config_maps: BTreeMap<ObjectName, RawConfigMap>,
     pub accounts: Vec<Account>,
-    pub namespaces: Vec<NamespaceState>,
+    pub namespaces: Vec<Namespace>,
     pub ingresses: Vec<IngressHosts>,
     /// Returned by all reads, if set.
     pub fail_reads: Option<StoreError>,
@@ -55,7 +55,7 @@ impl MemoryStore {
         if let Some(error) = contents.fail_writes.clone() {
             return Err(error);
         }
-        if contents.namespaces.iter().any(|other| *other.name == *name.namespace && other.terminating) {
+        if contents.namespaces.iter().any(|other| *other.name() == *name.namespace && other.terminating) {
             return Err(StoreError::NamespaceTerminating(name.namespace.to_string()));
         }
         match (given, existing(&contents)) {
@@ -138,7 +138,7 @@ impl CaStore for MemoryStore {
         Ok(self.readable()?.secrets.values().filter(|secret| hosts::is_managed(secret)).cloned().collect())
     }
 
-    async fn namespaces(&self) -> Result<Vec<NamespaceState>, StoreError> {
+    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         Ok(self.readable()?.namespaces.clone())
     }
 }

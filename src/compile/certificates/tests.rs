@@ -70,7 +70,7 @@ fn ingress(name: &str, created: i64, rules: &[&str], tls: &[(&[&str], &str)]) ->
 }
 
 fn metadata(name: &str) -> Metadata {
-    Metadata { name: named(name), created: None, labels: Default::default(), annotations: Default::default() }
+    Metadata::named(named(name))
 }
 
 fn ingress_ref(name: &str) -> ObjectRef {

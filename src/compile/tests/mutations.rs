@@ -289,6 +289,10 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("SliceEndpoint.serving", "only used if no endpoint is ready; tested with backends"),
     ("SliceEndpoint.terminating", "only used if no endpoint is ready; tested with backends"),
     ("Pod.listed", "no API server has it; it is tested with ready policies"),
+    ("Pod.uid", "only used by the CA"),
+    ("Pod.node", "only used by the CA"),
+    ("Pod.failed", "only used by the CA"),
+    ("Namespace.terminating", "only used by the CA"),
     ("ReadyPolicy.policy", "no API server has the kind; it is tested by itself"),
     ("ReadyPolicy.refused", "marks an unreadable policy"),
     ("PeerAuthentication.refused", "marks the other fields as unreadable"),
@@ -317,14 +321,14 @@ fn fields() -> BTreeSet<&'static str> {
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }
         SliceEndpoint { addresses, ready, serving, terminating }
-        Pod { metadata, addresses, service_account, host_network, hbone, listed }
+        Pod { metadata, addresses, service_account, uid, node, failed, host_network, hbone, listed }
         ReadyPolicy { metadata, policy, refused }
         PeerAuthentication { metadata, selector, mode, ports, refused }
         AuthorizationPolicy { metadata, selector, action, rules, targets, dry_run, refused }
         PolicyRule { from, to, when }
         Clause { negated, values }
         ConfigMap { metadata, data }
-        Namespace { metadata }
+        Namespace { metadata, terminating }
     });
     let _ = |backend: &IngressBackend| match backend {
         IngressBackend::Service { name: _, port: _ } | IngressBackend::Resource | IngressBackend::Invalid => {

@@ -78,10 +78,8 @@ pub fn decode(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &i
 
 fn decode_pair(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &impl BuildHasher) -> Content {
     let name = ObjectName::new(namespace.clone(), unit.secret_name());
-    let metadata =
-        Metadata { name, created: None, labels: Default::default(), annotations: Default::default() };
     let [certificates, key] = contents;
-    let secret = Secret::from_pem(metadata, certificates, key);
+    let secret = Secret::from_pem(Metadata::named(name), certificates, key);
     let digest = hasher.hash_one((certificates.as_slice(), key.as_slice()));
     Content {
         broken: matches!(secret.pair, Some(Err(_))),

@@ -1,5 +1,5 @@
 use super::field::quoted;
-use super::{Diagnostics, Field, Metadata, ServicePortRef};
+use super::{Diagnostics, Field, Kind, Metadata, Node, ServicePortRef};
 use crate::names::HostPattern;
 use crate::names::object::is_subdomain;
 use crate::routes::PathType;
@@ -81,38 +81,40 @@ pub enum IngressBackend {
 }
 
 impl Ingress {
-    /// Ignores rules with an invalid host. Invalid paths are kept as [`IngressBackend::Invalid`].
+    /// Decodes the valid hosts and paths without diagnostics, even if the Ingress cannot be served. `None` without a
+    /// valid name.
+    pub fn read(document: &Node<'_>) -> Option<Self> {
+        let metadata = Metadata::read(Kind::Ingress, document)?;
+        Some(Self::decode_spec(
+            metadata,
+            None,
+            &Field::root(document).member("spec"),
+            &mut Diagnostics::new(),
+        ))
+    }
+
     pub(super) fn decode(
         metadata: Metadata,
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        let mut ingress =
-            Self { metadata, class: None, default_backend: None, tls: Vec::new(), rules: Vec::new() };
         let Some(spec) = object.get("spec") else {
             diagnostics.error(object, "MissingField", "the Ingress has no spec");
             return None;
         };
         spec.only(&["ingressClassName", "defaultBackend", "tls", "rules"], diagnostics);
-        if let Some(field) = spec.get("ingressClassName") {
-            ingress.class = Some(field.text(diagnostics)?.to_owned());
-        }
-        ingress.default_backend =
-            spec.get("defaultBackend").and_then(|field| IngressBackend::decode(&field, diagnostics));
-        if let Some(list) = spec.get("tls") {
-            ingress.tls =
-                list.list(diagnostics, |item, diagnostics| Some(IngressTls::decode(item, diagnostics)));
-            if !list.is_list() {
-                ingress.tls.push(IngressTls::unusable(0));
-            }
-        }
-        if let Some(list) = spec.get("rules") {
-            ingress.rules = list.list(diagnostics, IngressRule::decode);
-            // An Ingress without rules would match all hosts.
-            if ingress.rules.is_empty() && list.items(diagnostics).next().is_some() {
-                diagnostics.error(&list, "NoUsableRule", "the Ingress has no valid rule");
-                return None;
-            }
+        let class = match spec.get("ingressClassName") {
+            Some(field) => Some(field.text(diagnostics)?.to_owned()),
+            None => None,
+        };
+        let ingress = Self::decode_spec(metadata, class, &spec, diagnostics);
+        // An Ingress without rules would match all hosts.
+        if let Some(list) = spec.get("rules")
+            && ingress.rules.is_empty()
+            && list.items(diagnostics).next().is_some()
+        {
+            diagnostics.error(&list, "NoUsableRule", "the Ingress has no valid rule");
+            return None;
         }
         // The API server rejects this too. A file that is still being written can look like this.
         if ingress.rules.is_empty() && ingress.default_backend.is_none() {
@@ -124,6 +126,26 @@ impl Ingress {
             return None;
         }
         Some(ingress)
+    }
+
+    /// Ignores rules with an invalid host. Invalid paths are kept as [`IngressBackend::Invalid`].
+    fn decode_spec(
+        metadata: Metadata,
+        class: Option<String>,
+        spec: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Self {
+        let default_backend =
+            spec.get("defaultBackend").and_then(|field| IngressBackend::decode(&field, diagnostics));
+        let mut tls = Vec::new();
+        if let Some(list) = spec.get("tls") {
+            tls = list.list(diagnostics, |item, diagnostics| Some(IngressTls::decode(item, diagnostics)));
+            if !list.is_list() {
+                tls.push(IngressTls::unusable(0));
+            }
+        }
+        let rules = spec.get("rules").map(|list| list.list(diagnostics, IngressRule::decode));
+        Self { metadata, class, default_backend, tls, rules: rules.unwrap_or_default() }
     }
 }
 

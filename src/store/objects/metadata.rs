@@ -4,12 +4,22 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::field::quoted;
-use super::{Diagnostics, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
+use super::{Diagnostics, Field, Kind, Metadata, Node, ObjectName, is_label, is_subdomain};
 
 /// A copy of the whole object, which only `kubectl apply` reads.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 impl Metadata {
+    /// Without age, labels and annotations.
+    pub fn named(name: ObjectName) -> Self {
+        Self { name, created: None, labels: BTreeMap::new(), annotations: BTreeMap::new() }
+    }
+
+    /// Decodes without diagnostics.
+    pub(super) fn read(kind: Kind, document: &Node<'_>) -> Option<Self> {
+        Self::decode(kind, "default", &Field::root(document), &mut Diagnostics::new())
+    }
+
     /// `None` without a valid name. `default_namespace` is used for objects without a namespace.
     pub(super) fn decode(
         kind: Kind,

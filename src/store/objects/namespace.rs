@@ -1,12 +1,36 @@
-use super::{Diagnostics, Field, Metadata};
+use super::{Diagnostics, Field, Kind, Metadata, Node, ObjectName};
 
+/// `v1 Namespace`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Namespace {
     pub metadata: Metadata,
+    /// No objects can be created in it.
+    pub terminating: bool,
 }
 
 impl Namespace {
-    pub(super) fn decode(metadata: Metadata, _: &Field<'_>, _: &mut Diagnostics) -> Option<Self> {
-        Some(Self { metadata })
+    /// A namespace of which only the name is known.
+    pub fn named(name: &str) -> Self {
+        Self { metadata: Metadata::named(ObjectName::new("", name)), terminating: false }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.metadata.name.name
+    }
+
+    /// Decodes without diagnostics. `None` without a valid name.
+    pub fn read(document: &Node<'_>) -> Option<Self> {
+        Self::decode(
+            Metadata::read(Kind::Namespace, document)?,
+            &Field::root(document),
+            &mut Diagnostics::new(),
+        )
+    }
+
+    pub(super) fn decode(metadata: Metadata, object: &Field<'_>, _: &mut Diagnostics) -> Option<Self> {
+        Some(Self {
+            metadata,
+            terminating: object.node().text_at(["status", "phase"]) == Some("Terminating"),
+        })
     }
 }

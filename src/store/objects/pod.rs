@@ -16,6 +16,11 @@ pub struct Pod {
     /// another pod may have its address.
     pub addresses: Vec<IpAddr>,
     pub service_account: String,
+    /// `metadata.uid` and `spec.nodeName`, or empty. They decide whose certificates the agent of a node may request.
+    pub uid: Box<str>,
+    pub node: Box<str>,
+    /// The phase is `Failed`.
+    pub failed: bool,
     /// The pod uses the address of its node, where other processes listen too.
     pub host_network: bool,
     /// The pod or its node proxy accepts HBONE tunnels: the annotation `ambient.istio.io/redirection` is `enabled`, or
@@ -26,6 +31,11 @@ pub struct Pod {
 }
 
 impl Pod {
+    /// Decodes without diagnostics. `None` without a valid name.
+    pub fn read(document: &Node<'_>) -> Option<Self> {
+        Self::decode(Metadata::read(Kind::Pod, document)?, &Field::root(document), &mut Diagnostics::new())
+    }
+
     pub(super) fn decode(
         mut metadata: Metadata,
         object: &Field<'_>,
@@ -64,7 +74,18 @@ impl Pod {
         let host_network = spec.as_ref().and_then(|spec| spec.get("hostNetwork"));
         let host_network = host_network.and_then(|field| field.bool(diagnostics)).unwrap_or(false);
         let service_account = account.unwrap_or("default").into();
-        Some(Self { metadata, addresses, service_account, host_network, hbone, listed: Vec::new() })
+        let text = |keys| object.node().text_at::<2>(keys).unwrap_or_default();
+        Some(Self {
+            metadata,
+            addresses,
+            service_account,
+            uid: text(["metadata", "uid"]).into(),
+            node: text(["spec", "nodeName"]).into(),
+            failed: text(["status", "phase"]) == "Failed",
+            host_network,
+            hbone,
+            listed: Vec::new(),
+        })
     }
 
     /// Reads the references to policies. Call this only for files of the gateway's operator: in a cluster, everyone

@@ -1,16 +1,18 @@
 use super::*;
 use crate::ca::authn::{AuthnMethod, CallerPod};
 
-fn pod(name: &str, account: &str, node: &str) -> ScheduledPod {
-    let text = str::to_owned;
-    ScheduledPod {
-        namespace: text(if account == "ztunnel" { "istio-system" } else { "shop" }),
-        name: text(name),
-        uid: format!("uid-of-{name}"),
-        account: text(account),
-        node: text(node),
-        failed: false,
-    }
+fn pod(name: &str, account: &str, node: &str) -> Pod {
+    pod_in_phase(name, account, node, "Running")
+}
+
+fn pod_in_phase(name: &str, account: &str, node: &str, phase: &str) -> Pod {
+    let namespace = if account == "ztunnel" { "istio-system" } else { "shop" };
+    let document = serde_json::json!({
+        "metadata": { "namespace": namespace, "name": name, "uid": format!("uid-of-{name}") },
+        "spec": { "serviceAccountName": account, "nodeName": node },
+        "status": { "phase": phase },
+    });
+    Pod::read(&serde_json::from_str(&document.to_string()).unwrap()).unwrap()
 }
 
 fn caller(account: &str, pod: Option<(&str, &str)>) -> Caller {
@@ -26,7 +28,7 @@ fn agent() -> Caller {
 }
 
 fn rules() -> Impersonation {
-    let gone = ScheduledPod { failed: true, ..pod("gone-1", "gone", "n1") };
+    let gone = pod_in_phase("gone-1", "gone", "n1", "Failed");
     let pods = Pods::new([
         pod("zt-1", "ztunnel", "n1"),
         pod("zt-2", "ztunnel", "n2"),

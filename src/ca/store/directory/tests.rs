@@ -219,7 +219,7 @@ metadata: {name: other}
     assert_eq!(names, ["data/db", "shop/web"]);
     let namespaces = store.namespaces().await.unwrap();
     assert_eq!(namespaces.len(), 2);
-    assert_eq!(namespaces[1].labels.get("ca.istio.io/override").map(String::as_str), Some("false"));
+    assert_eq!(namespaces[1].metadata.labels.get("ca.istio.io/override").map(String::as_str), Some("false"));
 }
 
 #[test]

@@ -1,11 +1,9 @@
 //! Kinds of objects that the CA reads from the API server.
 
-use super::super::{
-    Account, IngressHosts, NamespaceState, RawConfigMap, RawSecret, ResourceVersion, documents,
-};
+use super::super::{Account, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion, documents};
 use crate::api_server::{ApiObject, Collection};
-use crate::ca::authn::impersonation::ScheduledPod;
 use crate::ca::hosts;
+use crate::store::objects::{Ingress, Metadata, Pod};
 
 /// Returns `None` for objects to ignore.
 pub type Decode<T> = fn(&ApiObject<'_>) -> Option<T>;
@@ -25,14 +23,14 @@ pub fn accounts() -> WatchedKind<Account> {
     WatchedKind::new(core("serviceaccounts"), |object| documents::account(&object.document).ok())
 }
 
-pub fn namespaces() -> WatchedKind<NamespaceState> {
-    WatchedKind::new(core("namespaces"), |object| documents::namespace(&object.document).ok())
+pub fn namespaces() -> WatchedKind<Namespace> {
+    WatchedKind::new(core("namespaces"), |object| Namespace::read(&object.document))
 }
 
 /// Only those with hosts or certificate requests.
 pub fn ingresses() -> WatchedKind<IngressHosts> {
     WatchedKind::new(Collection::new(&["networking.k8s.io/v1"], "ingresses"), |object| {
-        let ingress = documents::ingress(&object.document).ok()?;
+        let ingress = IngressHosts::from(Ingress::read(&object.document)?);
         (!ingress.claims.is_empty() || !ingress.requests.is_empty()).then_some(ingress)
     })
 }
@@ -58,17 +56,11 @@ pub fn config_maps_called(name: &str) -> WatchedKind<RawConfigMap> {
     WatchedKind::new(config_maps().with_fields(format!("metadata.name={name}")), config_map)
 }
 
-pub fn pods() -> WatchedKind<ScheduledPod> {
+/// Without labels and addresses, whose changes do not concern the CA.
+pub fn pods() -> WatchedKind<Pod> {
     WatchedKind::new(core("pods"), |object| {
-        let text = |keys| object.document.text_at::<2>(keys).unwrap_or_default().to_owned();
-        Some(ScheduledPod {
-            namespace: text(["metadata", "namespace"]),
-            name: text(["metadata", "name"]),
-            uid: text(["metadata", "uid"]),
-            account: text(["spec", "serviceAccountName"]),
-            node: text(["spec", "nodeName"]),
-            failed: text(["status", "phase"]) == "Failed",
-        })
+        let pod = Pod::read(&object.document)?;
+        Some(Pod { metadata: Metadata::named(pod.metadata.name), addresses: Vec::new(), ..pod })
     })
 }
 
