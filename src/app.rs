@@ -276,7 +276,6 @@ impl Control {
                 () = changed(Some(&mut untrusted_peers)) => self.publish_view(),
                 () = changed(issued.as_mut()) => self.apply_issued(),
                 () = sleep_until(recheck) => self.recheck(),
-                () = self.diagnostics.due() => self.publish_view(),
                 () = sleep_until(traffic_state_due) => {
                     self.send_traffic_state();
                     self.retry_ports();

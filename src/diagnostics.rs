@@ -1,12 +1,15 @@
 //! Diagnostics about objects, settings and files, for `check`, the admin API, metrics and Events. They never contain
 //! the value of a Secret.
 
+mod set;
+
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use serde::Serialize;
 
+pub use self::set::DiagnosticSet;
 use crate::names::kind::Kind;
 use crate::names::object::ObjectName;
 

@@ -37,9 +37,9 @@ pub fn policies(state: &AdminState) -> String {
 pub fn diagnostics(state: &AdminState) -> String {
     #[derive(Serialize)]
     struct Answer<'a> {
-        diagnostics: &'a [Diagnostic],
+        diagnostics: Vec<&'a Diagnostic>,
     }
-    to_json(&Answer { diagnostics: &state.view().diagnostics })
+    to_json(&Answer { diagnostics: state.view().diagnostics.iter().collect() })
 }
 
 /// `/api/v1/status`. `now` is in Unix seconds.

@@ -76,7 +76,8 @@ impl Gateway {
                     let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("blog", "<img src=x>"));
                     Diagnostic::new(severity, object, "spec.tls[0].secretName", reason, "a \"message\"")
                 })
-                .into();
+                .into_iter()
+                .collect();
         gateway.view.pending_restart =
             vec![PendingRestart { key: "http-port", reason: "listeners are opened before workers start" }];
         gateway.view.settings = SettingsStatus { loaded: 1_700_000_000, error: None };

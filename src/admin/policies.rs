@@ -84,7 +84,7 @@ impl PoliciesResponse {
                 })
                 .collect(),
             dry_run: dry_run(&state.workers),
-            rejected: rejected(&state.view().diagnostics),
+            rejected: rejected(state.view().diagnostics.iter()),
         }
     }
 }
@@ -108,7 +108,7 @@ pub(super) fn dry_run_results(workers: &[Arc<WorkerStats>]) -> BTreeMap<DryRunRe
 }
 
 /// Invalid policies, derived from the diagnostics.
-fn rejected(diagnostics: &[Diagnostic]) -> Vec<Rejected> {
+fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Rejected> {
     let mut all = BTreeMap::<&ObjectRef, Rejected>::new();
     for diagnostic in diagnostics {
         let Some(object) = diagnostic.object.as_ref().filter(|object| is_policy(object)) else { continue };
@@ -202,7 +202,7 @@ fn first_of<'a>(keys: impl Iterator<Item = &'a ObjectName>) -> Vec<String> {
 }
 
 pub(super) fn count_rejected(state: &AdminState) -> usize {
-    rejected(&state.view().diagnostics).len()
+    rejected(state.view().diagnostics.iter()).len()
 }
 
 fn workloads(workloads: &Workloads) -> Vec<WorkloadJson> {

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::query::{Query, Rejection, Search};
 use super::{AdminState, rfc3339, to_json};
-use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
+use crate::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
 use crate::monitor::problem::{Problem, Repair, State};
 use crate::monitor::survey::Survey;
 use crate::names::HostPattern;
@@ -88,7 +88,7 @@ fn causes(survey: &Survey) -> Vec<(&Problem, Vec<&HostPattern>)> {
 }
 
 /// Errors and warnings, except those that the problem of a host stands for.
-pub fn other_diagnostics<'a>(survey: &Survey, all: &'a [Diagnostic]) -> Vec<&'a Diagnostic> {
+pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a Diagnostic> {
     let mut reported = HashSet::new();
     for verdict in survey.verdicts.iter().filter(|verdict| verdict.state() != State::Works) {
         for object in verdict.objects(&survey.configuration) {

@@ -267,9 +267,9 @@ async fn diagnostics_can_have_file_names_that_are_not_utf8() {
     use std::os::unix::ffi::OsStrExt;
     let mut gateway = Gateway::sample();
     let file = std::ffi::OsStr::from_bytes(b"odd\xff.yaml");
-    let mut all = gateway.view.diagnostics.to_vec();
+    let mut all: Vec<_> = gateway.view.diagnostics.iter().cloned().collect();
     all[1].file = Some(Arc::new(file.into()));
-    gateway.view.diagnostics = all.into();
+    gateway.view.diagnostics = all.into_iter().collect();
     let answer = Server::start(gateway).await.get("/api/v1/diagnostics").await.json();
     assert_eq!(
         answer["diagnostics"][0],

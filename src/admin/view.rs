@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::diagnostics::{Diagnostic, Severity};
+use crate::diagnostics::{DiagnosticSet, Severity};
 use crate::names::object::ObjectName;
 use crate::settings::{ChangeCounts, Class, SettingChange};
 use crate::supervisor::messages::{Crash, GenerationStatus};
@@ -38,7 +38,7 @@ pub struct View {
     /// All worker generations, including this one, oldest first.
     pub generations: Arc<[GenerationStatus]>,
     /// Most severe first.
-    pub diagnostics: Arc<[Diagnostic]>,
+    pub diagnostics: DiagnosticSet,
     pub sources: Vec<SourceStatus>,
 }
 

@@ -13,6 +13,7 @@ use crate::admin::view::View;
 use crate::admin::{self, AdminState};
 use crate::clock::now;
 use crate::monitor::Monitor;
+use crate::monitor::affected::Affected;
 use crate::monitor::changes::Change;
 use crate::monitor::configuration::Configuration;
 use crate::monitor::inventory::Inventory;
@@ -29,6 +30,8 @@ pub(super) struct AdminPort {
     pub started: i64,
     pub monitor: Arc<Monitor>,
     pub inventory: Inventory,
+    /// By the changes that the monitor does not know yet.
+    pub affected: Affected,
 }
 
 impl AdminPort {
@@ -43,6 +46,7 @@ impl AdminPort {
             started: now,
             monitor,
             inventory: Inventory::default(),
+            affected: Affected::All,
         })
     }
 

@@ -2,95 +2,106 @@
 //! warning, and one when it is resolved.
 
 use std::borrow::Cow;
-use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeSet;
+use std::mem;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::Instant;
+use ahash::HashMap;
 
-use super::source_state::{self, SourceState};
-use crate::compile::report::Report;
-use crate::diagnostics::{Diagnostic, Severity};
+use super::source_state;
+use crate::compile::report::{Report, Subject};
+use crate::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
+use crate::sources::origins::Origins;
+use crate::sources::{Batch, FileDiagnostics, ObjectDiagnostics};
 use crate::telemetry::logging::{IN_BULK, MAX_IN_BULK};
 
-/// Pause after a merge, for each thousand diagnostics: ten times the cost of the merge, so that it cannot delay the
-/// changes of a busy cluster.
-const PAUSE_PER_THOUSAND: Duration = Duration::from_millis(25);
+/// A part whose diagnostics are replaced together.
+#[derive(PartialEq, Eq, Hash)]
+enum Reporter {
+    File(Arc<PathBuf>),
+    /// The decoder of an object that does not come from a file.
+    Decoder(ObjectRef),
+    Compiler(Subject),
+    Others,
+}
 
-/// The merged diagnostics and their inputs.
+/// The cost of a change depends on its size, not on the number of diagnostics.
 #[derive(Default)]
 pub(super) struct MergedDiagnostics {
-    /// Sorted by severity, errors first.
-    all: Arc<[Diagnostic]>,
+    all: DiagnosticSet,
+    by_reporter: HashMap<Reporter, Box<[Arc<Diagnostic>]>>,
+    origins: Origins,
+    /// Objects with diagnostics whose file has changed.
+    moved: Vec<ObjectRef>,
+    /// As of the last [`update`](Self::update).
     report: Report,
-    sources: u64,
-    others: Vec<Diagnostic>,
-    paused_until: Option<Instant>,
-    /// An input changed during the pause.
-    is_outdated: bool,
+    logged: DiagnosticSet,
 }
 
 impl MergedDiagnostics {
-    pub fn all(&self) -> &Arc<[Diagnostic]> {
+    pub fn all(&self) -> &DiagnosticSet {
         &self.all
     }
 
-    /// Completes when [`Self::update`] must be called again for a change that it has postponed.
-    pub async fn due(&self) {
-        match self.paused_until.filter(|_| self.is_outdated) {
-            Some(end) => tokio::time::sleep_until(end).await,
-            None => std::future::pending().await,
+    /// Adds the file that contains the object.
+    pub fn locate(&self, diagnostic: Diagnostic) -> Diagnostic {
+        self.origins.locate(diagnostic)
+    }
+
+    /// Moves the diagnostics and the files of objects out of `batch`.
+    pub fn take(&mut self, batch: &mut Batch) {
+        for origin in batch.origins.drain(..) {
+            self.moved.extend(self.all.about(&origin.0).next().map(|_| origin.0.clone()));
+            self.origins.apply(origin);
+        }
+        for FileDiagnostics { file, diagnostics } in batch.diagnostics.drain(..) {
+            self.replace(Reporter::File(file), diagnostics);
+        }
+        for ObjectDiagnostics { about, diagnostics } in batch.object_diagnostics.drain(..) {
+            self.replace(Reporter::Decoder(about), diagnostics);
         }
     }
 
-    /// Merges the diagnostics if an input changed. `others` concern neither objects nor sources.
-    pub fn update(&mut self, report: &Report, sources: &SourceState, others: Vec<Diagnostic>) {
-        self.is_outdated =
-            !self.report.is_same(report) || self.sources != sources.version() || self.others != others;
-        if !self.is_outdated || self.paused_until.is_some_and(|end| Instant::now() < end) {
-            return;
+    /// Sets the diagnostics of watches, settings, ports and issuers. Returns whether they changed.
+    pub fn set_others(&mut self, others: Vec<Diagnostic>) -> bool {
+        self.replace(Reporter::Others, others)
+    }
+
+    /// Merges the report of the compiler, and logs all changes since the last call.
+    pub fn update(&mut self, report: &Report) {
+        let before = mem::replace(&mut self.report, report.clone());
+        self.merge(report, &before);
+        let is_misplaced =
+            |object| self.all.about(object).any(|it| it.file.as_ref() != self.origins.file_of(object));
+        if self.moved.iter().any(is_misplaced) {
+            self.merge(report, &Report::default());
         }
-        let compiled = report.all().cloned().map(|diagnostic| sources.locate(diagnostic));
-        let mut all: Vec<_> = sources.diagnostics().chain(compiled).chain(others.iter().cloned()).collect();
-        all.sort_by(by_severity);
-        // The source and the compiler report the same problem of a key pair.
-        all.dedup();
-        let thousands = u32::try_from(all.len() / 1000).unwrap_or(u32::MAX);
-        (self.paused_until, self.is_outdated) =
-            (Some(Instant::now() + PAUSE_PER_THOUSAND * thousands), false);
-        let before = std::mem::replace(&mut self.all, all.into());
-        (self.report, self.sources, self.others) = (report.clone(), sources.version(), others);
-        let (new, resolved) = differences(&before, &self.all);
+        self.moved.clear();
+        let before = mem::replace(&mut self.logged, self.all.clone());
+        let (new, resolved) = self.all.changes_since(&before);
         log_new(&new);
         log_resolved(&resolved, &new);
     }
-}
 
-fn by_severity(a: &Diagnostic, b: &Diagnostic) -> Ordering {
-    (Reverse(a.severity), a).cmp(&(Reverse(b.severity), b))
-}
-
-/// Returns the diagnostics that are only in `after`, and those only in `before`. Both must be sorted.
-fn differences<'a>(
-    before: &'a [Diagnostic],
-    after: &'a [Diagnostic],
-) -> (Vec<&'a Diagnostic>, Vec<&'a Diagnostic>) {
-    let (mut new, mut resolved) = (Vec::new(), Vec::new());
-    let (mut before, mut after) = (before.iter().peekable(), after.iter().peekable());
-    loop {
-        let order = match (before.peek(), after.peek()) {
-            (Some(old), Some(now)) => by_severity(old, now),
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            (None, None) => return (new, resolved),
-        };
-        let old = before.next_if(|_| order != Ordering::Greater);
-        let now = after.next_if(|_| order != Ordering::Less);
-        if order != Ordering::Equal {
-            resolved.extend(old);
-            new.extend(now);
+    fn merge(&mut self, report: &Report, before: &Report) {
+        for (subject, found) in report.changes_since(before) {
+            let located = found.iter().map(|diagnostic| self.locate(diagnostic.clone())).collect();
+            self.replace(Reporter::Compiler(subject.clone()), located);
         }
+    }
+
+    fn replace(&mut self, reporter: Reporter, found: Vec<Diagnostic>) -> bool {
+        if self.by_reporter.get(&reporter).into_iter().flatten().map(Arc::as_ref).eq(&found) {
+            return false;
+        }
+        self.by_reporter.remove(&reporter).into_iter().flatten().for_each(|old| self.all.remove(old));
+        let found: Box<[_]> = found.into_iter().map(Arc::new).collect();
+        found.iter().for_each(|new| self.all.insert(new.clone()));
+        if !found.is_empty() {
+            self.by_reporter.insert(reporter, found);
+        }
+        true
     }
 }
 
@@ -144,59 +155,65 @@ fn in_one_line(message: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::diagnostics::ObjectRef;
     use crate::store::objects::{Kind, ObjectName};
 
+    fn secret(name: &str) -> ObjectRef {
+        ObjectRef::new(Kind::Secret, &ObjectName::new("default", name))
+    }
+
     fn diagnostic(severity: Severity, name: &str) -> Diagnostic {
-        let object = ObjectRef::new(Kind::Secret, &ObjectName::new("default", name));
-        Diagnostic::new(severity, object, "", "Broken", "it is broken")
+        Diagnostic::new(severity, secret(name), "", "Broken", "it is broken")
+    }
+
+    fn report(names: impl IntoIterator<Item = String>) -> Report {
+        let mut report = Report::default();
+        for name in names {
+            report.set(Subject::Object(secret(&name)), vec![diagnostic(Severity::Error, &name)]);
+        }
+        report
     }
 
     #[test]
-    fn sorts_by_severity_and_removes_duplicates() {
+    fn sorts_by_severity_and_lists_a_diagnostic_once_while_any_part_reports_it() {
         let [info, warning, error] =
             [Severity::Info, Severity::Warning, Severity::Error].map(|severity| diagnostic(severity, "a"));
-        let mut diagnostics = MergedDiagnostics::default();
-        let others = vec![info.clone(), warning.clone(), error.clone(), warning.clone()];
-        diagnostics.update(&Report::default(), &SourceState::new(0), others);
-        assert_eq!(**diagnostics.all(), [error, warning, info]);
+        let mut merged = MergedDiagnostics::default();
+        merged.set_others(vec![info.clone(), warning.clone(), error.clone(), warning.clone()]);
+        merged.update(&report(["a".into()]));
+        assert!(merged.all().iter().eq([&error, &warning, &info]));
+        merged.set_others(Vec::new());
+        assert!(merged.all().iter().eq([&error]));
+        merged.update(&Report::default());
+        assert_eq!(merged.all().iter().count(), 0);
     }
 
     #[test]
-    fn separates_new_and_resolved_diagnostics() {
-        let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| diagnostic(Severity::Error, name));
-        let warning = diagnostic(Severity::Warning, "a");
-        let before = [a.clone(), b.clone(), d.clone()];
-        let after = [b.clone(), c.clone(), d.clone(), warning.clone()];
-        assert_eq!(differences(&before, &after), (vec![&c, &warning], vec![&a]));
-        assert_eq!(differences(&[], &after).0.len(), 4);
-        assert_eq!(differences(&before, &before), (vec![], vec![]));
+    fn a_change_copies_no_other_diagnostic() {
+        let (mut merged, mut report) =
+            (MergedDiagnostics::default(), report((0..2000).map(|it| it.to_string())));
+        merged.update(&report);
+        let before = merged.all().clone();
+        assert!(!merged.set_others(Vec::new()));
+        merged.update(&report);
+        assert!(merged.all().is_same(&before));
+
+        report.set(Subject::Object(secret("0")), Vec::new());
+        merged.update(&report);
+        let addresses = |set: &DiagnosticSet| set.iter().map(std::ptr::from_ref).collect::<Vec<_>>();
+        assert_eq!(addresses(merged.all()), addresses(&before)[1..]);
     }
 
     #[test]
-    fn keeps_the_list_if_nothing_changed() {
-        let mut diagnostics = MergedDiagnostics::default();
-        let others = || vec![diagnostic(Severity::Error, "a")];
-        let (report, sources) = (Report::default(), SourceState::new(0));
-        diagnostics.update(&report, &sources, others());
-        let before = diagnostics.all().clone();
-        diagnostics.update(&report, &sources, others());
-        assert!(Arc::ptr_eq(&before, diagnostics.all()));
-        diagnostics.update(&report, &sources, Vec::new());
-        assert!(diagnostics.all().is_empty());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn postpones_the_merge_of_many_diagnostics() {
-        let mut diagnostics = MergedDiagnostics::default();
-        let (report, sources) = (Report::default(), SourceState::new(0));
-        let many = (0..2000).map(|number| diagnostic(Severity::Info, &number.to_string()));
-        diagnostics.update(&report, &sources, many.collect());
-        diagnostics.update(&report, &sources, Vec::new());
-        assert_eq!(diagnostics.all().len(), 2000);
-        diagnostics.due().await;
-        diagnostics.update(&report, &sources, Vec::new());
-        assert!(diagnostics.all().is_empty());
+    fn diagnostics_follow_their_object_to_another_file() {
+        let (mut merged, report) = (MergedDiagnostics::default(), report(["a".into()]));
+        for files in [&[Some("one.yaml")][..], &[Some("two.yaml")], &[None, Some("three.yaml")], &[None]] {
+            let files: Vec<_> =
+                files.iter().map(|file| file.map(|file| Arc::new(PathBuf::from(file)))).collect();
+            let origins = files.iter().map(|file| (secret("a"), file.clone())).collect();
+            merged.take(&mut Batch { origins, ..Batch::default() });
+            merged.update(&report);
+            assert!(merged.all().iter().map(|it| &it.file).eq(files.last()));
+        }
     }
 
     #[test]

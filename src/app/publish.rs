@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Cluster, Control, replaced};
 use crate::clock::now;
 use crate::compile::compile;
+use crate::monitor::affected::Affected;
 use crate::names::HostPattern;
 use crate::settings::Settings;
 use crate::sources::Batch;
@@ -20,6 +21,7 @@ impl Control {
             self.handover.changes.dynamic += batch.events.iter().filter(objects).count() as u64;
         }
         self.sources.take(&mut batch, now());
+        self.diagnostics.take(&mut batch);
         if let Some(Cluster { outbox, .. }) = &self.cluster {
             outbox.observe(&batch.events, batch.statuses);
         }
@@ -87,6 +89,12 @@ impl Control {
             let before = std::mem::replace(&mut self.compiled, next);
             self.issuers.follow(&before, &self.compiled, &self.store, &changes);
             self.admin.inventory.update(&self.store, &changes, &self.compiled.report);
+            self.admin.affected.add(Affected::by(
+                &self.store,
+                &changes,
+                &before.snapshot,
+                &self.compiled.snapshot,
+            ));
             let hosts = std::mem::take(&mut self.compiled.recertified);
             self.update_successor_state(&changes, &hosts, &before.snapshot.settings);
             let snapshot = &mut self.compiled.snapshot;

@@ -1,24 +1,16 @@
-//! State of the sources other than objects: diagnostics, origins of objects, and the progress of watches. Used by the
-//! admin port and Events, not by the compiler.
+//! Readiness and health of the sources and their watches. Used by the admin port and Events, not by the compiler.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::admin::view::SourceStatus;
-use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
-use crate::sources::origins::Origins;
-use crate::sources::{Batch, FileDiagnostics, Health, ObjectDiagnostics, WatchState};
+use crate::diagnostics::{Diagnostic, Severity};
+use crate::sources::{Batch, Health, WatchState};
 
 pub(super) struct SourceState {
-    /// Diagnostics by file.
-    files: BTreeMap<Arc<PathBuf>, Vec<Diagnostic>>,
-    /// Diagnostics of objects that do not come from files.
-    objects: BTreeMap<ObjectRef, Vec<Diagnostic>>,
-    origins: Origins,
     /// Watches by name.
     watches: BTreeMap<Arc<str>, WatchState>,
     /// All objects have been listed once.
@@ -27,48 +19,16 @@ pub(super) struct SourceState {
     health: Health,
     /// Last change of `synced` or `health`, in seconds since the Unix epoch.
     since: i64,
-    /// Increases with each change of [`diagnostics`](Self::diagnostics) or [`locate`](Self::locate).
-    version: u64,
 }
 
 impl SourceState {
     /// `now` is in seconds since the Unix epoch, as in the other functions.
     pub fn new(now: i64) -> Self {
-        Self {
-            files: BTreeMap::new(),
-            objects: BTreeMap::new(),
-            origins: Origins::default(),
-            watches: BTreeMap::new(),
-            synced: false,
-            health: Health::Healthy,
-            since: now,
-            version: 0,
-        }
+        Self { watches: BTreeMap::new(), synced: false, health: Health::Healthy, since: now }
     }
 
     /// Moves the state out of `batch`.
     pub fn take(&mut self, batch: &mut Batch, now: i64) {
-        let nothing = batch.origins.is_empty()
-            && batch.diagnostics.is_empty()
-            && batch.object_diagnostics.is_empty()
-            && batch.ended.is_empty()
-            && batch.states.is_empty();
-        self.version += u64::from(!nothing);
-        batch.origins.drain(..).for_each(|origin| self.origins.apply(origin));
-        for FileDiagnostics { file, diagnostics } in batch.diagnostics.drain(..) {
-            if diagnostics.is_empty() {
-                drop(self.files.remove(&file))
-            } else {
-                drop(self.files.insert(file, diagnostics))
-            }
-        }
-        for ObjectDiagnostics { about, diagnostics } in batch.object_diagnostics.drain(..) {
-            if diagnostics.is_empty() {
-                drop(self.objects.remove(&about))
-            } else {
-                drop(self.objects.insert(about, diagnostics))
-            }
-        }
         batch.ended.iter().for_each(|name| drop(self.watches.remove(name)));
         self.watches.extend(batch.states.drain(..).map(|state| (state.name.clone(), state)));
         if batch.synced && !self.synced {
@@ -79,19 +39,8 @@ impl SourceState {
         }
     }
 
-    /// Unchanged if [`diagnostics`](Self::diagnostics) and [`locate`](Self::locate) return the same as before.
-    pub fn version(&self) -> u64 {
-        self.version
-    }
-
     pub fn diagnostics(&self) -> impl Iterator<Item = Diagnostic> {
-        let decoding = self.files.values().chain(self.objects.values()).flatten().cloned();
-        decoding.chain(self.watches.values().filter_map(not_watched))
-    }
-
-    /// Adds the file that contains the object.
-    pub fn locate(&self, diagnostic: Diagnostic) -> Diagnostic {
-        self.origins.locate(diagnostic)
+        self.watches.values().filter_map(not_watched)
     }
 
     /// Status of each watch. A source without watches has one entry, with the name `source`.

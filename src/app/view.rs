@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::{Cluster, Control, config_map};
 use crate::admin::view::View;
+use crate::monitor::affected::Affected;
 use crate::monitor::configuration::Configuration;
 use crate::sources::kubernetes;
 use crate::supervisor::messages::Status;
 
 impl Control {
-    /// Updates only the generations, because there may be thousands of diagnostics.
     pub(super) fn publish_generations(&mut self, status: Status) {
         if status.generations.len() == 1
             && self.object_cache().is_none()
@@ -35,12 +35,16 @@ impl Control {
         let peers = self.workers.untrusted_peers.subscribe();
         others.extend(self.edits.untrusted_peers(config_map, &peers.borrow(), &self.settings));
         others.extend(self.ca.as_ref().and_then(|ca| ca.problem().borrow().clone()));
-        others.extend(self.issuers.diagnostics().into_iter().map(|it| self.sources.locate(it)));
+        others.extend(self.issuers.diagnostics().into_iter().map(|it| self.diagnostics.locate(it)));
+        others.extend(self.sources.diagnostics());
         others.extend(self.ports.diagnostics(&self.settings));
         others.extend(self.udp_ports.diagnostics(&self.settings));
         others.extend_from_slice(&self.http3.diagnostics);
         others.extend(self.cluster.iter().flat_map(|cluster| cluster.outbox.diagnostics()));
-        self.diagnostics.update(&self.compiled.report, &self.sources, others);
+        if self.diagnostics.set_others(others) {
+            self.admin.affected = Affected::All;
+        }
+        self.diagnostics.update(&self.compiled.report);
         let diagnostics = self.diagnostics.all().clone();
         if let Some(Cluster { outbox, .. }) = &self.cluster {
             outbox.diagnosed(&diagnostics);
@@ -48,12 +52,8 @@ impl Control {
         if self.handover.serving {
             let (snapshot, report) = (self.workers.shared.load(), self.compiled.report.clone());
             let inventory = self.admin.inventory.clone();
-            self.admin.monitor.configure(Configuration::new(
-                snapshot,
-                report,
-                inventory,
-                diagnostics.clone(),
-            ));
+            let configuration = Configuration::new(snapshot, report, inventory, diagnostics.clone());
+            self.admin.monitor.configure(configuration, std::mem::take(&mut self.admin.affected));
         }
         let view = Arc::new(View {
             ready: self.workers.is_running() && !self.handover.draining,

@@ -63,31 +63,30 @@ impl Report {
         self.by_subject.get(subject).map_or(&[], |found| found)
     }
 
-    /// Diagnostics that `before` did not have. The cost depends on the difference only.
+    /// Diagnostics that `before` did not have.
     pub fn new_since<'a>(&'a self, before: &'a Self) -> Vec<&'a Diagnostic> {
-        let mut added = Vec::new();
-        for difference in before.by_subject.diff(&self.by_subject) {
-            match difference {
-                DiffItem::Add(_, found) => added.extend(found.iter()),
-                DiffItem::Update { old: (_, old), new: (_, new) } => {
-                    added.extend(new.iter().filter(|diagnostic| !old.contains(diagnostic)));
-                }
-                DiffItem::Remove(..) => {}
-            }
-        }
-        added
+        let changed = self.changes_since(before).map(|(subject, found)| (before.about(subject), found));
+        changed.flat_map(|(old, found)| found.iter().filter(|it| !old.contains(it))).collect()
     }
 
-    /// Whether this is an unchanged copy of `other`.
-    pub fn is_same(&self, other: &Self) -> bool {
-        self.by_subject.ptr_eq(&other.by_subject)
+    /// The subjects whose diagnostics changed, with their current ones. The cost depends on the difference only.
+    pub fn changes_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = (&'a Subject, &'a [Diagnostic])> {
+        before.by_subject.diff(&self.by_subject).map(|difference| match difference {
+            DiffItem::Add(subject, found) | DiffItem::Update { new: (subject, found), .. } => {
+                (subject, &**found)
+            }
+            DiffItem::Remove(subject, _) => (subject, &[][..]),
+        })
     }
 
     pub fn is_empty(&self) -> bool {
         self.by_subject.is_empty()
     }
 
-    pub(super) fn set(&mut self, subject: Subject, mut found: Vec<Diagnostic>) {
+    pub(crate) fn set(&mut self, subject: Subject, mut found: Vec<Diagnostic>) {
         if found.is_empty() {
             // Removing a missing key would still copy a part of the map.
             if self.by_subject.contains_key(&subject) {

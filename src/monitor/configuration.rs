@@ -1,23 +1,20 @@
 //! Input of the monitor. Its parts are immutable and shared with the control loop, so publishing one copies nothing.
 
-use std::sync::{Arc, OnceLock};
-
-use ahash::HashMap;
+use std::sync::Arc;
 
 use super::inventory::Inventory;
 use crate::compile::report::Report;
-use crate::diagnostics::{Diagnostic, ObjectRef};
+use crate::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef};
 use crate::snapshot::Snapshot;
 
 pub struct Configuration {
     pub snapshot: Arc<Snapshot>,
     pub report: Report,
     pub inventory: Inventory,
-    /// Diagnostics from the report and all other sources, the most severe first.
-    pub diagnostics: Arc<[Diagnostic]>,
+    /// Diagnostics from the report and all other sources.
+    pub diagnostics: DiagnosticSet,
     /// `false` until the generation serves traffic.
     pub is_served: bool,
-    by_object: OnceLock<HashMap<ObjectRef, Vec<usize>>>,
 }
 
 impl Configuration {
@@ -25,29 +22,20 @@ impl Configuration {
         snapshot: Arc<Snapshot>,
         report: Report,
         inventory: Inventory,
-        diagnostics: Arc<[Diagnostic]>,
+        diagnostics: DiagnosticSet,
     ) -> Self {
-        Self { snapshot, report, inventory, diagnostics, is_served: true, by_object: OnceLock::new() }
+        Self { snapshot, report, inventory, diagnostics, is_served: true }
     }
 
     pub fn at_startup(snapshot: Arc<Snapshot>) -> Self {
         Self {
             is_served: false,
-            ..Self::new(snapshot, Report::default(), Inventory::default(), Arc::default())
+            ..Self::new(snapshot, Report::default(), Inventory::default(), DiagnosticSet::default())
         }
     }
 
     /// The most severe first.
     pub fn about<'a>(&'a self, object: &ObjectRef) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
-        let by_object = self.by_object.get_or_init(|| {
-            let mut by_object = HashMap::<_, Vec<_>>::default();
-            for (index, diagnostic) in self.diagnostics.iter().enumerate() {
-                if let Some(object) = &diagnostic.object {
-                    by_object.entry(object.clone()).or_default().push(index);
-                }
-            }
-            by_object
-        });
-        by_object.get(object).into_iter().flatten().filter_map(|index| self.diagnostics.get(*index))
+        self.diagnostics.about(object)
     }
 }

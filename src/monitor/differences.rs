@@ -33,7 +33,8 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
         return Vec::new();
     }
     let mut differences = Differences { before, after, found: BTreeMap::new(), endpoints: BTreeMap::new() };
-    let is_reconfigured = !Arc::ptr_eq(&before.configuration.snapshot, &after.configuration.snapshot);
+    let is_reconfigured =
+        before.is_partial || !Arc::ptr_eq(&before.configuration.snapshot, &after.configuration.snapshot);
     let (mut earlier, mut later) = (before.in_order(), after.in_order());
     for new in &after.verdicts {
         let (host, old) = (&new.host.pattern, earlier(&new.host.pattern));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 
+use super::affected::Affected;
 use crate::diagnostics::ObjectRef;
 use crate::names::HostPattern;
 use crate::snapshot::Snapshot;
@@ -53,24 +54,32 @@ pub enum Share {
 
 /// Sorted by pattern.
 pub fn served_hosts(snapshot: &Snapshot) -> Vec<ServedHost> {
+    served_hosts_among(snapshot, &Affected::All)
+}
+
+pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<ServedHost> {
     let mut all = BTreeMap::new();
     let ingresses = &snapshot.hosts;
-    for host in ingresses.exact.values().chain(ingresses.wildcard.values()).chain(&ingresses.any) {
-        if !is_replaced(snapshot, &host.pattern) {
-            let served = entry(&mut all, &host.pattern);
-            served.ingress = Some(host.clone());
-            served.add_host(host);
+    let of_ingresses: Vec<_> = match wanted {
+        Affected::All => {
+            ingresses.exact.values().chain(ingresses.wildcard.values()).chain(&ingresses.any).collect()
         }
+        Affected::Hosts(hosts) => hosts.iter().filter_map(|host| ingresses.get(host)).collect(),
+    };
+    for host in of_ingresses.into_iter().filter(|host| !is_replaced(snapshot, &host.pattern)) {
+        let served = entry(&mut all, &host.pattern);
+        served.ingress = Some(host.clone());
+        served.add_host(host);
     }
     for site in snapshot.gateways.0.values() {
         for listener in site.listeners.values() {
-            for host in listener.hosts.values() {
+            for host in listener.hosts.values().filter(|host| wanted.contains(&host.pattern)) {
                 let served = entry(&mut all, &host.pattern);
                 served.tls_listeners.extend(site.is_tls.then(|| listener.clone()));
                 served.add_host(host);
             }
             if matches!(listener.mode, ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate) {
-                for backend in listener.backends.values() {
+                for backend in listener.backends.values().filter(|it| wanted.contains(&it.route.host)) {
                     let served = entry(&mut all, &backend.route.host);
                     served.tls_listeners.push(listener.clone());
                     served.add(once((PathMatch::Prefix, &backend.route)));

@@ -5,9 +5,10 @@
 //! counters of workers ──► History ───┘
 //! ```
 //!
-//! One thread samples the counters every 15 s, and surveys all hosts after each sample and each change. Workers never
-//! wait for it. See ADR 34.
+//! One thread samples the counters and surveys all hosts every 15 s. After a change, it checks the affected hosts.
+//! Workers never wait for it. See ADR 34.
 
+pub mod affected;
 pub mod changes;
 pub mod checks;
 pub mod configuration;
@@ -21,15 +22,17 @@ pub mod reasons;
 mod repairs;
 pub mod series;
 pub mod survey;
+#[cfg(test)]
+mod tests;
 
-use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
+use std::{io, mem};
 
-use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 
+use self::affected::Affected;
 use self::changes::{Change, ChangeLog};
 use self::configuration::Configuration;
 use self::history::History;
@@ -44,12 +47,18 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct Monitor {
     workers: Vec<Arc<WorkerStats>>,
-    configuration: ArcSwap<Configuration>,
+    /// Locked only briefly, like `saved`, because the control loop uses it.
+    input: Mutex<Input>,
     /// Locked during a survey.
     observed: Mutex<Observed>,
-    /// Locked only briefly, because the control loop uses it.
     saved: Mutex<SavedMonitor>,
     thread: OnceLock<Thread>,
+}
+
+struct Input {
+    configuration: Arc<Configuration>,
+    /// By the changes since the last survey.
+    affected: Affected,
 }
 
 pub struct Observed {
@@ -72,7 +81,7 @@ impl Monitor {
             Observed { survey: Survey::empty(configuration.clone()), history: History::new(now()) };
         Arc::new(Self {
             workers,
-            configuration: ArcSwap::new(configuration),
+            input: Mutex::new(Input { configuration, affected: Affected::All }),
             observed: Mutex::new(observed),
             saved: Mutex::default(),
             thread: OnceLock::new(),
@@ -90,35 +99,54 @@ impl Monitor {
         Ok(())
     }
 
-    pub fn configure(&self, configuration: Configuration) {
-        self.configuration.store(Arc::new(configuration));
+    /// `affected` are the hosts that can differ from the previous configuration.
+    pub fn configure(&self, configuration: Configuration, affected: Affected) {
+        let mut input = lock(&self.input);
+        let previous = mem::replace(&mut input.configuration, Arc::new(configuration));
+        input.affected.add(affected);
+        drop((input, previous));
         if let Some(thread) = self.thread.get() {
             thread.unpark();
         }
     }
 
     pub fn configuration(&self) -> Arc<Configuration> {
-        self.configuration.load_full()
+        lock(&self.input).configuration.clone()
     }
 
     /// Blocks for a survey of all hosts, unless the last one is of this second and of the current configuration.
     pub fn observe(&self, now: i64) -> MutexGuard<'_, Observed> {
+        self.survey(Affected::All, now)
+    }
+
+    /// Checks the hosts that changes have affected, and those that are `wanted`.
+    fn survey(&self, mut wanted: Affected, now: i64) -> MutexGuard<'_, Observed> {
         let mut observed = lock(&self.observed);
         let Observed { survey, history } = &mut *observed;
         // Another thread may have been faster with a later time, and an expired certificate must stay expired.
         let now = if survey.at.abs_diff(now) < STEP.into() { now.max(survey.at) } else { now };
         history.collect(&self.workers, now);
-        let configuration = self.configuration();
-        if survey.at != now || !Arc::ptr_eq(&survey.configuration, &configuration) {
-            let onsets = lock(&self.saved).onsets.clone();
-            let next = survey.next(configuration, history, &onsets, now);
-            // Until then there are no hosts, which must not erase the onsets of the previous generation.
-            if next.configuration.is_served {
-                let (changes, onsets) = (differences::between(survey, &next), next.onsets());
-                self.record(changes);
-                lock(&self.saved).onsets = Arc::new(onsets);
-            }
-            *survey = next;
+        let configuration = {
+            let mut input = lock(&self.input);
+            wanted.add(mem::take(&mut input.affected));
+            input.configuration.clone()
+        };
+        if survey.at == now && survey.is_complete_for(&configuration) {
+            return observed;
+        }
+        let onsets = lock(&self.saved).onsets.clone();
+        let before = survey.take(&wanted);
+        let after = before.next(configuration, &wanted, history, &onsets, now);
+        // Until then there are no hosts, which must not erase the onsets of the previous generation.
+        let is_served = after.configuration.is_served;
+        if is_served {
+            self.record(differences::between(&before, &after));
+        }
+        let keeps_onsets = wanted != Affected::All && !before.has_problems() && !after.has_problems();
+        survey.merge(after, &wanted);
+        if is_served && !keeps_onsets {
+            let onsets = Arc::new(survey.onsets());
+            lock(&self.saved).onsets = onsets;
         }
         observed
     }
@@ -158,7 +186,7 @@ fn run(monitor: &Weak<Monitor>) {
             monitor.sample(now());
             due = started + step;
         } else {
-            drop(monitor.observe(now()));
+            drop(monitor.survey(Affected::default(), now()));
         }
         let rest = (started.elapsed() * REST).max(MIN_PAUSE);
         thread::sleep(rest.min(due.saturating_duration_since(Instant::now())));

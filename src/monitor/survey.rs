@@ -1,13 +1,15 @@
 //! The state of all hosts at one time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::Arc;
 
+use super::affected::Affected;
 use super::checks::Checks;
 use super::checks::certificates::{Tls, TlsState};
 use super::configuration::Configuration;
 use super::history::History;
-use super::hosts::{ServedHost, ServedRoute, served_hosts};
+use super::hosts::{ServedHost, ServedRoute, served_hosts_among};
 use super::problem::{Problem, State};
 use super::series::STEP;
 use crate::diagnostics::ObjectRef;
@@ -27,8 +29,11 @@ pub struct Survey {
     pub configuration: Arc<Configuration>,
     /// Sorted by host.
     pub verdicts: Vec<HostVerdict>,
+    /// Only some hosts were checked at this time and with this configuration.
+    pub(super) is_partial: bool,
 }
 
+#[derive(Clone)]
 pub struct HostVerdict {
     pub host: ServedHost,
     pub tls: TlsState,
@@ -41,22 +46,53 @@ pub struct HostVerdict {
 
 impl Survey {
     pub fn empty(configuration: Arc<Configuration>) -> Self {
-        Self { at: 0, configuration, verdicts: Vec::new() }
+        Self { at: 0, configuration, verdicts: Vec::new(), is_partial: false }
     }
 
+    pub(super) fn is_complete_for(&self, configuration: &Arc<Configuration>) -> bool {
+        !self.is_partial && Arc::ptr_eq(&self.configuration, configuration)
+    }
+
+    /// A survey with only the verdicts of `hosts`. [`merge`](Self::merge) must follow.
+    pub(super) fn take(&mut self, hosts: &Affected) -> Self {
+        let verdicts = match hosts {
+            Affected::All => mem::take(&mut self.verdicts),
+            // Copied, because removing them would move all later ones.
+            Affected::Hosts(hosts) => hosts.iter().filter_map(|host| self.find(host)).cloned().collect(),
+        };
+        Self { verdicts, configuration: self.configuration.clone(), ..*self }
+    }
+
+    /// Replaces the verdicts of `hosts` with those in `newer`.
+    pub(super) fn merge(&mut self, newer: Self, hosts: &Affected) {
+        let Affected::Hosts(hosts) = hosts else { return *self = newer };
+        (self.at, self.configuration, self.is_partial) = (newer.at, newer.configuration, true);
+        let mut newer = newer.verdicts.into_iter().peekable();
+        for host in hosts {
+            match (self.position(host), newer.next_if(|verdict| verdict.host.pattern == *host)) {
+                (Ok(position), Some(verdict)) => self.verdicts[position] = verdict,
+                (Ok(position), None) => drop(self.verdicts.remove(position)),
+                (Err(position), Some(verdict)) => self.verdicts.insert(position, verdict),
+                (Err(_), None) => {}
+            }
+        }
+    }
+
+    /// Checks `hosts`.
     #[must_use]
-    pub fn next(
+    pub(super) fn next(
         &self,
         configuration: Arc<Configuration>,
+        hosts: &Affected,
         history: &History,
         onsets: &Onsets,
         now: i64,
     ) -> Self {
         let mut checks = Checks::new(&configuration, now);
-        let hosts = if !self.verdicts.is_empty() && Arc::ptr_eq(&self.configuration, &configuration) {
+        let hosts = if !self.verdicts.is_empty() && self.is_complete_for(&configuration) {
             self.verdicts.iter().map(|verdict| verdict.host.clone()).collect()
         } else {
-            served_hosts(&configuration.snapshot)
+            served_hosts_among(&configuration.snapshot, hosts)
         };
         let mut earlier = self.in_order();
         let verdicts = hosts.into_iter().map(|host| {
@@ -77,11 +113,24 @@ impl Survey {
             }
             HostVerdict { host, tls, certificate, problems, explained_until }
         });
-        Self { at: now, verdicts: verdicts.collect(), configuration: configuration.clone() }
+        Self {
+            at: now,
+            verdicts: verdicts.collect(),
+            configuration: configuration.clone(),
+            is_partial: false,
+        }
     }
 
     pub fn find(&self, host: &HostPattern) -> Option<&HostVerdict> {
-        self.verdicts.get(self.verdicts.binary_search_by(|verdict| verdict.host.pattern.cmp(host)).ok()?)
+        self.verdicts.get(self.position(host).ok()?)
+    }
+
+    fn position(&self, host: &HostPattern) -> Result<usize, usize> {
+        self.verdicts.binary_search_by(|verdict| verdict.host.pattern.cmp(host))
+    }
+
+    pub(super) fn has_problems(&self) -> bool {
+        self.verdicts.iter().any(|verdict| !verdict.problems.is_empty())
     }
 
     /// A faster [`find`](Self::find) for hosts in ascending order.

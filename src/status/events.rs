@@ -23,7 +23,7 @@ use super::api::{MANAGER, REQUEST, api_resource, objects};
 use super::records::hash_of;
 use super::rights::MissingPermissions;
 use crate::clock;
-use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
+use crate::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
 use crate::sources::kubernetes::Resource;
 use crate::store::objects::Kind;
 
@@ -41,6 +41,7 @@ const MAX_INSTANCE_LENGTH: usize = 128;
 pub(super) struct EventWriter {
     /// Name of the reporting pod.
     instance: String,
+    observed: DiagnosticSet,
     diagnostics: HashMap<Diagnostic, Tracked>,
     bucket: Bucket,
     missing: MissingPermissions,
@@ -70,6 +71,7 @@ impl EventWriter {
     pub fn new(instance: String) -> Self {
         Self {
             instance,
+            observed: DiagnosticSet::default(),
             diagnostics: HashMap::new(),
             bucket: Bucket::new(Instant::now()),
             missing: MissingPermissions::default(),
@@ -77,12 +79,14 @@ impl EventWriter {
     }
 
     /// Sets the current diagnostics.
-    pub fn observe(&mut self, diagnostics: &[Diagnostic]) {
-        let now = Instant::now();
-        let mut before = std::mem::take(&mut self.diagnostics);
-        for diagnostic in diagnostics.iter().filter(|it| needs_event(it)) {
-            let tracked = before.remove(diagnostic).unwrap_or(Tracked { since: now, announced: None });
-            self.diagnostics.insert(diagnostic.clone(), tracked);
+    pub fn observe(&mut self, diagnostics: &DiagnosticSet) {
+        let before = std::mem::replace(&mut self.observed, diagnostics.clone());
+        let (since, (new, resolved)) = (Instant::now(), diagnostics.changes_since(&before));
+        for diagnostic in resolved {
+            self.diagnostics.remove(diagnostic);
+        }
+        for diagnostic in new.into_iter().filter(|it| needs_event(it)) {
+            self.diagnostics.insert(diagnostic.clone(), Tracked { since, announced: None });
         }
     }
 
@@ -357,14 +361,17 @@ mod tests {
     fn reports_a_diagnostic_again_only_after_it_was_resolved() {
         let mut writer = EventWriter::new("pod-1".into());
         let diagnostic = problem("SecretNotFound", Severity::Error);
-        writer.observe(std::slice::from_ref(&diagnostic));
+        writer.observe(&DiagnosticSet::from_iter([diagnostic.clone()]));
         let announced = Some(Announced { period: 7, of: None });
         writer.diagnostics.get_mut(&diagnostic).unwrap().announced = announced.clone();
-        writer.observe(&[diagnostic.clone(), problem("NoIngressClass", Severity::Info)]);
+        writer.observe(&DiagnosticSet::from_iter([
+            diagnostic.clone(),
+            problem("NoIngressClass", Severity::Info),
+        ]));
         assert_eq!(writer.diagnostics.len(), 1, "no Event for informative diagnostics");
         assert_eq!(writer.diagnostics[&diagnostic].announced, announced);
-        writer.observe(&[]);
-        writer.observe(std::slice::from_ref(&diagnostic));
+        writer.observe(&DiagnosticSet::default());
+        writer.observe(&DiagnosticSet::from_iter([diagnostic.clone()]));
         assert_eq!(writer.diagnostics[&diagnostic].announced, None);
     }
 

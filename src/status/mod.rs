@@ -35,7 +35,7 @@ use tokio::time::timeout;
 use crate::api_server::lease::Election;
 use crate::compile::gateways::verdicts::Verdicts;
 use crate::compile::policies::Policies;
-use crate::diagnostics::Diagnostic;
+use crate::diagnostics::{Diagnostic, DiagnosticSet};
 use crate::pod::PodIdentity;
 use crate::settings::Settings;
 use crate::sources::ObjectStatus;
@@ -164,9 +164,9 @@ impl Outbox {
     }
 
     /// Sets the diagnostics that are reported as Events.
-    pub fn diagnosed(&self, diagnostics: &Arc<[Diagnostic]>) {
+    pub fn diagnosed(&self, diagnostics: &DiagnosticSet) {
         self.wanted.send_if_modified(|wanted| {
-            let changed = wanted.diagnostics != *diagnostics;
+            let changed = !wanted.diagnostics.is_same(diagnostics);
             wanted.diagnostics = diagnostics.clone();
             changed
         });

@@ -12,7 +12,7 @@ use super::routes::RouteStatus;
 use crate::compile::gateways::verdicts;
 use crate::compile::is_served;
 use crate::compile::policies::Policies;
-use crate::diagnostics::{Diagnostic, ObjectRef};
+use crate::diagnostics::{DiagnosticSet, ObjectRef};
 use crate::settings::Settings;
 use crate::sources::ObjectStatus;
 use crate::store::objects::{Kind, ObjectName};
@@ -34,7 +34,7 @@ pub(super) struct DesiredStatus {
     pub routes: OrdMap<Kind, Records<RouteStatus>>,
     pub sets: Records<SetStatus>,
     pub gateway_verdicts: Arc<verdicts::Verdicts>,
-    pub diagnostics: Arc<[Diagnostic]>,
+    pub diagnostics: DiagnosticSet,
 }
 
 impl DesiredStatus {
@@ -50,7 +50,7 @@ impl DesiredStatus {
             routes: OrdMap::new(),
             sets: Records::new(),
             gateway_verdicts: Arc::default(),
-            diagnostics: Arc::new([]),
+            diagnostics: DiagnosticSet::default(),
         }
     }
 

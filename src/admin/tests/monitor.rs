@@ -10,6 +10,7 @@ use crate::admin::explain::explain;
 use crate::admin::fixtures::{Gateway, now, observe};
 use crate::admin::query::Query;
 use crate::admin::server::API;
+use crate::monitor::affected::Affected;
 use crate::monitor::configuration::Configuration;
 use crate::settings::Settings;
 use crate::settings::choices::Source;
@@ -109,7 +110,7 @@ fn a_gateway_that_is_not_ready_does_not_look_healthy() {
     let (mut gateway, _) = gateway();
     gateway.view.ready = false;
     let (state, _view) = gateway.state();
-    state.monitor.configure(Configuration::at_startup(state.shared.load()));
+    state.monitor.configure(Configuration::at_startup(state.shared.load()), Affected::All);
     assert_eq!(get(&state, "overview", now())["sentence"][0]["state"], "fails");
     assert!(get(&state, "problems", now())["not_ready_because"].is_string());
     assert_eq!(explain(&state, &Query::new("url=a.example"), now()).unwrap_err().status, 503);
