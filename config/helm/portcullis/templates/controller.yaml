@@ -91,9 +91,6 @@ spec:
       initContainers: {{- toYaml . | nindent 6 }}
       {{- end }}
       containers:
-      {{- with $controller.extraContainers }}
-      {{- toYaml . | nindent 6 }}
-      {{- end }}
       - name: controller
         image: {{ include "portcullis.image" . }}
         imagePullPolicy: {{ $controller.image.pullPolicy }}
@@ -214,6 +211,10 @@ spec:
         {{- with $controller.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+      {{- /* After the gateway, because `kubectl exec` and `kubectl logs` use the first container. */}}
+      {{- with $controller.extraContainers }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
       volumes:
       # In memory, because the cached objects contain private keys.
       - name: state
