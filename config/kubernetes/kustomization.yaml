@@ -1,7 +1,7 @@
 # kubectl apply -k config/kubernetes
 #
-# Two replicas behind a Service of type LoadBalancer. For optional features, apply files in optional/ with `kubectl
-# apply -f`. docs/install.md describes how to change the image and the settings.
+# Two replicas behind a Service of type LoadBalancer. docs/install.md describes how to change the image and the
+# settings, and how to add the files in optional/.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

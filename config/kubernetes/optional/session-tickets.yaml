@@ -1,10 +1,11 @@
 # Shared session ticket keys, so that clients can resume sessions at any replica. A CronJob creates the Secret, adds a
 # key every six hours and keeps three.
 #
-#   kubectl apply -f config/kubernetes/optional/session-tickets.yaml
+# Add this file to `resources` of the overlay that sets your image (docs/install.md). Then create the first key:
+#
 #   kubectl -n portcullis create job --from=cronjob/portcullis-session-tickets first-session-tickets
 #
-# Then set in the ConfigMap: ssl-session-ticket-secret: portcullis/portcullis-session-tickets
+# Set in the ConfigMap: ssl-session-ticket-secret: portcullis/portcullis-session-tickets
 apiVersion: v1
 kind: ServiceAccount
 metadata:
