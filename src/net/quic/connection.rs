@@ -14,6 +14,7 @@ use bytes::Bytes;
 use quinn_proto::{ConnectionError, ConnectionHandle, Dir, PathStats, Transmit};
 use tokio::time::{Sleep, sleep};
 
+use super::bundling::MAX_WAIT;
 use super::router::Router;
 use super::state::QuicState;
 use super::stream::{RecvStream, SendStream};
@@ -76,10 +77,17 @@ impl QuicConnection {
     /// Sends pending packets, and registers the task to be woken for further work.
     pub fn flush(&mut self, cx: &mut Context<'_>) {
         let now = Instant::now();
-        let has_more = (0..SENDS_PER_TURN).all(|_| self.send(now));
+        let waits = self.state.borrow_mut().may_wait() && self.blocked.is_none() && !self.timer.is_elapsed();
+        let has_more = !waits && (0..SENDS_PER_TURN).all(|_| self.send(now));
         let mut state = self.state.borrow_mut();
         state.task = Some(cx.waker().clone());
-        let due = if self.blocked.is_some() { Some(now + BLOCKED_PAUSE) } else { state.quic.poll_timeout() };
+        let due = if waits {
+            Some(state.quic.poll_timeout().map_or(now + MAX_WAIT, |due| due.min(now + MAX_WAIT)))
+        } else {
+            let open_streams = state.quic.streams().send_streams();
+            state.bundling.sent(open_streams);
+            if self.blocked.is_some() { Some(now + BLOCKED_PAUSE) } else { state.quic.poll_timeout() }
+        };
         // Nearly every packet postpones the timeout. Waking too early is cheaper than moving the timer each time.
         let due = due.filter(|due| self.timer.is_elapsed() || *due < self.timer.deadline().into_std());
         let is_due = due.is_some_and(|due| {
@@ -109,6 +117,7 @@ impl QuicConnection {
 
     pub fn accept_bi(&self) -> Option<(RecvStream, SendStream)> {
         let id = self.state.borrow_mut().quic.streams().accept(Dir::Bi)?;
+        self.state.borrow_mut().bundling.accepted();
         Some((RecvStream::new(&self.state, id), SendStream::new(&self.state, id)))
     }
 

@@ -127,7 +127,9 @@ impl QuicEndpoint {
             quic.handle(now, metadata.addr, metadata.dst_ip, ecn, datagram.into(), buffer)
         });
         match event {
-            Some(DatagramEvent::ConnectionEvent(handle, event)) => self.deliver(handle, event),
+            Some(DatagramEvent::ConnectionEvent(handle, event)) => {
+                self.deliver(handle, event, datagram.len())
+            }
             Some(DatagramEvent::NewConnection(incoming)) => admit(Attempt { endpoint: self, incoming }),
             Some(DatagramEvent::Response(transmit)) => self.router.reply(&transmit),
             None => {}
@@ -135,10 +137,11 @@ impl QuicEndpoint {
     }
 
     /// A panic closes only this connection.
-    fn deliver(&self, handle: ConnectionHandle, event: ConnectionEvent) {
+    fn deliver(&self, handle: ConnectionHandle, event: ConnectionEvent, length: usize) {
         let connections = self.router.connections.borrow();
         let Some(mut state) = connections.get(&handle).map(|state| state.borrow_mut()) else { return };
         state.wake();
+        state.bundling.received += length;
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| state.quic.handle_event(event))) {
             state.set_closed(ConnectionError::LocallyClosed);
             resume_unwind(panic);

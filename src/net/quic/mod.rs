@@ -4,6 +4,7 @@
 //! One task receives for an [`QuicEndpoint`] and passes each datagram to the state of its connection. The task that owns
 //! the [`QuicConnection`] sends. Streams may be used by other tasks of the thread.
 
+mod bundling;
 mod connection;
 mod endpoint;
 mod options;

@@ -5,6 +5,8 @@ use std::task::Waker;
 use ahash::AHashMap;
 use quinn_proto::{ConnectionError, Dir, Event, StreamEvent, StreamId};
 
+use super::bundling::Bundling;
+
 /// Bounds of the data that is buffered until the client acknowledges it. Between them the buffer follows the
 /// congestion window, like that of a TCP socket.
 const MIN_SEND_BUFFER: u64 = 256 << 10;
@@ -18,6 +20,9 @@ pub struct QuicState {
     pub writers: AHashMap<StreamId, Writer>,
     /// Number of writes on all streams.
     pub writes: u64,
+    /// Streams of this side, and streams of the client without a response so far.
+    pub streams_without_response: usize,
+    pub bundling: Bundling,
     /// A unidirectional stream was opened or has changed.
     pub has_uni_event: bool,
     /// The client has stopped any stream so far.
@@ -40,6 +45,8 @@ impl QuicState {
             readers,
             writers,
             writes: 0,
+            streams_without_response: 0,
+            bundling: Bundling::default(),
             has_uni_event: false,
             has_stops: false,
             closed: None,
@@ -50,6 +57,12 @@ impl QuicState {
         if let Some(task) = self.task.take() {
             task.wake();
         }
+    }
+
+    /// Whether pending packets can wait for a response.
+    pub fn may_wait(&mut self) -> bool {
+        let has_data = self.quic.streams().send_streams() > self.streams_without_response;
+        self.bundling.may_wait(has_data, self.quic.max_concurrent_streams(Dir::Bi))
     }
 
     /// Wakes the streams that can continue.

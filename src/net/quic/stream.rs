@@ -7,7 +7,7 @@ use std::slice;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quinn_proto::{ReadError, StreamId, WriteError};
+use quinn_proto::{Dir, ReadError, StreamId, WriteError};
 
 use super::state::{QuicState, Writer};
 
@@ -96,7 +96,12 @@ impl Drop for RecvStream {
 
 impl SendStream {
     pub(super) fn new(state: &Rc<RefCell<QuicState>>, id: StreamId) -> Self {
+        state.borrow_mut().streams_without_response += 1;
         Self { state: state.clone(), id, last_write: 0 }
+    }
+
+    fn has_response(&self) -> bool {
+        self.last_write > 0 && self.id.dir() == Dir::Bi
     }
 
     pub fn id(&self) -> u64 {
@@ -108,8 +113,11 @@ impl SendStream {
         let mut state = self.state.borrow_mut();
         match state.quic.send_stream(self.id).write_chunks(slice::from_mut(data)) {
             Ok(written) => {
+                let had_response = self.has_response();
                 state.writes += 1;
                 self.last_write = state.writes;
+                state.streams_without_response -= usize::from(self.has_response() && !had_response);
+                state.bundling.written();
                 state.wake();
                 Poll::Ready(Ok(written.bytes))
             }
@@ -153,6 +161,8 @@ impl SendStream {
 
 impl Drop for SendStream {
     fn drop(&mut self) {
-        self.state.borrow_mut().writers.remove(&self.id);
+        let mut state = self.state.borrow_mut();
+        state.writers.remove(&self.id);
+        state.streams_without_response -= usize::from(!self.has_response());
     }
 }
