@@ -15,6 +15,7 @@ mod http2;
 pub mod pool;
 mod relayed;
 pub mod retries;
+mod spare;
 pub mod stream;
 mod tcp;
 #[cfg(test)]

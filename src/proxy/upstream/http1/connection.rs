@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use tokio::io::AsyncReadExt;
 
 use super::output::Output;
-use super::spare;
+use crate::proxy::upstream::spare;
 use crate::proxy::upstream::stream::BackendStream;
 
 const FIRST_READ: usize = spare::SMALL;

@@ -9,7 +9,6 @@ mod exchange;
 mod output;
 mod request;
 mod response;
-mod spare;
 #[cfg(test)]
 mod tests;
 mod upload;

@@ -10,10 +10,13 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::proxy::upstream::spare;
 use crate::proxy::upstream::stream::BackendStream;
 
 /// With this many bytes collected, a write waits until they are sent.
 const FULL: usize = 64 << 10;
+/// With room for the last frame.
+const CAPACITY: usize = FULL + (17 << 10);
 
 /// h2 owns one handle. The task that polls h2 must call [`Self::poll_uncork`] on another one before it sleeps.
 #[derive(Clone)]
@@ -37,8 +40,9 @@ impl Cork {
                 written => collected.advance(written),
             }
         }
-        // An idle connection keeps no buffer.
-        *collected = BytesMut::new();
+        if collected.capacity() > 0 {
+            spare::put(std::mem::take(collected), CAPACITY);
+        }
         Pin::new(stream).poll_flush(cx)
     }
 }
@@ -68,9 +72,8 @@ impl AsyncWrite for Cork {
         }
         let collected = &mut self.0.borrow_mut().collected;
         let before = collected.len();
-
         if before == 0 {
-            collected.reserve(FULL / 2);
+            *collected = spare::take(CAPACITY);
         }
         slices.iter().for_each(|slice| collected.extend_from_slice(slice));
         Poll::Ready(Ok(collected.len() - before))

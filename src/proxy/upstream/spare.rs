@@ -1,5 +1,5 @@
-//! Read buffers that the backend connections of a thread pass around. A connection that waits then holds no memory,
-//! and the next read goes to memory that is in the CPU cache.
+//! Buffers that the backend connections of a thread pass around. A connection that waits then holds no memory,
+//! and the next one uses memory that is in the CPU cache.
 
 use std::cell::Cell;
 
