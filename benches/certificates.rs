@@ -1,6 +1,7 @@
 //! Parsing, replacing and finding certificates.
 
 use std::hint::black_box;
+use std::ops::Range;
 use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
@@ -42,6 +43,27 @@ fn replace(criterion: &mut Criterion) {
     group.finish();
 }
 
+/// All hosts of the Ingress are compiled again, because the new certificate may cover any of them.
+fn replace_in_one_ingress(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("replace in one Ingress");
+    let pairs = [pair(), pair()];
+    for size in [500, 5_000] {
+        let (mut store, settings, mut compiled) = world(0, &pairs[0]);
+        (0..size).for_each(|number| store.apply(Event::Apply(secret(number, &pairs[0]))));
+        store.apply(Event::Apply(ingress(0..size)));
+        let mut turn = 0;
+        group.bench_function(BenchmarkId::new("one Secret of", size), |bencher| {
+            bencher.iter(|| {
+                turn += 1;
+                store.apply(Event::Apply(secret(0, &pairs[turn % 2])));
+                let changes = store.take_changes();
+                compiled = compile(&store, &changes, &settings, &compiled, 0);
+            });
+        });
+    }
+    group.finish();
+}
+
 fn find(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("find");
     let pair = pair();
@@ -60,14 +82,14 @@ fn find(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, parse, replace, find);
+criterion_group!(benches, parse, replace, replace_in_one_ingress, find);
 criterion_main!(benches);
 
 fn world(size: usize, pair: &Arc<KeyPair>) -> (Store, Arc<Settings>, Compiled) {
     let mut store = Store::new();
     for number in 0..size {
         store.apply(Event::Apply(secret(number, pair)));
-        store.apply(Event::Apply(ingress(number)));
+        store.apply(Event::Apply(ingress(number..number + 1)));
     }
     let settings = Arc::new(Settings::default());
     let changes = store.take_changes();
@@ -114,16 +136,18 @@ fn secret(number: usize, pair: &Arc<KeyPair>) -> Object {
     })
 }
 
-fn ingress(number: usize) -> Object {
+fn ingress(hosts: Range<usize>) -> Object {
+    let tls = |(index, number)| IngressTls {
+        index,
+        hosts: vec![TlsHost { index: 0, host: name(number) }],
+        secret: TlsSecretName::Named(format!("web-{number}")),
+    };
+    let rule = |(index, number)| IngressRule { index, host: Some(name(number)), paths: Vec::new() };
     Object::Ingress(Ingress {
-        metadata: metadata(number),
+        metadata: metadata(hosts.start),
         class: None,
         default_backend: None,
-        tls: vec![IngressTls {
-            index: 0,
-            hosts: vec![TlsHost { index: 0, host: name(number) }],
-            secret: TlsSecretName::Named(format!("web-{number}")),
-        }],
-        rules: vec![IngressRule { index: 0, host: Some(name(number)), paths: Vec::new() }],
+        tls: hosts.clone().enumerate().map(tls).collect(),
+        rules: hosts.enumerate().map(rule).collect(),
     })
 }

@@ -8,6 +8,7 @@ pub mod effects;
 pub mod gateway;
 pub mod references;
 pub mod streams;
+mod tls;
 
 use std::sync::Arc;
 
@@ -18,6 +19,8 @@ use crate::names::object::{ObjectName, ServicePortRef};
 use crate::snapshot::canary::CanaryRules;
 use effects::{Effects, HostEffects};
 pub use references::Reference;
+use references::Use;
+pub use tls::{TlsBinding, TlsBindings, TlsSecret};
 
 /// All routes of one object.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,8 +35,8 @@ pub struct RouteSet {
     /// Options that apply to all rules of the object.
     pub effects: Arc<Effects>,
     pub host_effects: Arc<HostEffects>,
-    pub tls: Box<[TlsBinding]>,
-    /// Objects that this one refers to, except the Services of its rules.
+    pub tls: TlsBindings,
+    /// Objects that this one refers to, except the Services of its rules. Sorted.
     pub references: Box<[Reference]>,
     /// Problems that are visible in the object itself. Reported only if the gateway serves its class.
     pub diagnostics: Box<[Diagnostic]>,
@@ -116,35 +119,6 @@ pub struct ServiceBackend {
     pub port: ServicePortRef,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsBinding {
-    /// Index in `spec.tls`.
-    pub index: usize,
-    /// Sorted.
-    pub hosts: Box<[HostPattern]>,
-    pub secret: TlsSecret,
-}
-
-impl TlsBinding {
-    pub fn names(&self, host: &HostPattern) -> bool {
-        self.hosts.binary_search(host).is_ok()
-    }
-
-    /// Whether it applies to `host` without naming it: it has no hosts, or a matching wildcard.
-    pub fn implies(&self, host: &HostPattern) -> bool {
-        self.hosts.is_empty() || host.wildcard().is_some_and(|wildcard| self.names(&wildcard))
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TlsSecret {
-    /// The entry has no `secretName`: it requests the default certificate.
-    Default,
-    Named(ObjectName),
-    /// The name of the Secret is invalid: treated as a missing Secret.
-    Invalid,
-}
-
 impl RouteSet {
     pub fn name(&self) -> &ObjectName {
         &self.owner.name
@@ -169,6 +143,12 @@ impl RouteSet {
         let mut named: Vec<_> = self.hosts.iter().filter(|rules| rules.host != HostPattern::Any).collect();
         named.sort_by_key(|rules| rules.written_at);
         named.into_iter().map(|rules| &rules.host).collect()
+    }
+
+    /// Whether an entry of `spec.tls` names `secret`.
+    pub fn has_certificate_in(&self, secret: &ObjectName) -> bool {
+        let reference = Reference { kind: Kind::Secret, name: secret.clone(), used_for: Use::Certificates };
+        self.references.binary_search(&reference).is_ok()
     }
 
     /// Canaries define neither hosts nor certificates.

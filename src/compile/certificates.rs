@@ -143,28 +143,26 @@ impl Offer<'_> {
 /// Entries with exactly this host take precedence. Without a certificate from them, all entries whose certificate
 /// covers the host are used.
 fn offer_of<'a>(set: &'a Arc<RouteSet>, host: &HostPattern, resolver: &mut Resolver<'_>) -> Offer<'a> {
-    let names_host = |entry: &TlsBinding| entry.names(host);
-    let (textual, others): (Vec<_>, Vec<_>) = claims_of(set).partition(|(entry, _)| names_host(entry));
-    let wants_default = textual.is_empty() && set.tls.iter().any(names_host);
+    let textual: Vec<_> = set.tls.naming(host).filter_map(|entry| claim_of(set, entry)).collect();
+    let wants_default = textual.is_empty() && set.tls.naming(host).next().is_some();
 
-    let mut bindings: Vec<_> = textual.iter().flat_map(|(_, claim)| resolver.resolve(claim)).collect();
+    let mut bindings: Vec<_> = textual.iter().flat_map(|claim| resolver.resolve(claim)).collect();
     let mut unmatched = textual.is_empty() && !wants_default;
     if bindings.is_empty() && !wants_default {
-        let fitting = others.iter().filter(|(entry, claim)| resolver.fits(claim, entry.implies(host)));
-        let fitting: Vec<_> = fitting.collect();
+        let fitting = |entry: &TlsBinding| {
+            claim_of(set, entry).filter(|claim| resolver.fits(claim, entry.implies(host)))
+        };
+        let fitting: Vec<_> = set.tls.iter().filter(|entry| !entry.names(host)).filter_map(fitting).collect();
         unmatched &= fitting.is_empty();
-        bindings = fitting.into_iter().flat_map(|(_, claim)| resolver.resolve(claim)).collect();
+        bindings = fitting.iter().flat_map(|claim| resolver.resolve(claim)).collect();
     }
     Offer { set, bindings, wants_default, unmatched }
 }
 
-/// Entries with a `secretName`, valid or not.
-fn claims_of(set: &Arc<RouteSet>) -> impl Iterator<Item = (&TlsBinding, Claim<'_>)> {
-    let wanting = set.tls.iter().filter(|entry| entry.secret != TlsSecret::Default);
-    wanting.map(move |entry| {
-        let claimant = Claimant::Routes { set, entry: entry.index };
-        (entry, Claim { claimant, secret: entry.secret.name().cloned() })
-    })
+/// For an entry with a `secretName`, valid or not.
+fn claim_of<'a>(set: &'a Arc<RouteSet>, entry: &TlsBinding) -> Option<Claim<'a>> {
+    let claimant = Claimant::Routes { set, entry: entry.index };
+    (entry.secret != TlsSecret::Default).then(|| Claim { claimant, secret: entry.secret.name().cloned() })
 }
 
 fn winner<'o, 'a>(offers: &'o [Offer<'a>], now: i64) -> Option<&'o Offer<'a>> {

@@ -8,7 +8,6 @@ use super::Compiled;
 use crate::names::HostPattern;
 use crate::snapshot::certificates::{Binding, HostCertificates};
 use crate::store::Store;
-use crate::store::objects::ObjectName;
 
 /// By host; `Any` is the default certificate.
 pub(super) type InheritedCertificates = BTreeMap<HostPattern, Arc<HostCertificates>>;
@@ -27,12 +26,8 @@ impl Compiled {
 
     fn is_in(&self, store: &Store, host: &HostPattern, binding: &Binding) -> bool {
         let Some(secret) = &binding.certificate.secret else { return true };
-        let names = |ingress: &ObjectName| {
-            let mut entries = store.routes_of(ingress).into_iter().flat_map(|set| &set.tls);
-            entries.any(|entry| entry.secret.name() == Some(secret))
-        };
         let is_named = match (&binding.ingress, host) {
-            (Some(ingress), _) => names(ingress),
+            (Some(ingress), _) => store.routes_of(ingress).is_some_and(|set| set.has_certificate_in(secret)),
             (None, HostPattern::Any) => {
                 self.snapshot.settings.default_ssl_certificate.as_ref() == Some(secret)
             }

@@ -18,9 +18,9 @@ impl Compiled {
     /// The Ingress that lists `host` in a `tls` entry without `secretName`, if no other certificate covers the host.
     pub fn certificate_requester(&self, store: &Store, host: &HostPattern) -> Option<ObjectRef> {
         let (snapshot, own) = (&self.snapshot, issued_secret(host));
-        let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default && entry.names(host);
+        let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default;
         let sets = certificate_sets(store, &Classes::new(store, &snapshot.settings), host);
-        let requester = sets.into_iter().find(|set| set.tls.iter().any(requests))?;
+        let requester = sets.into_iter().find(|set| set.tls.naming(host).any(requests))?;
 
         let certificates = &snapshot.certificates;
         let wildcard = host.wildcard().and_then(|wildcard| certificates.get(&wildcard));

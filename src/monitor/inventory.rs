@@ -94,7 +94,7 @@ impl Inventory {
 
 /// Prefers an entry of `spec.tls` with exactly this host to one with a wildcard or without hosts.
 fn secret_for<'a>(store: &'a Store, host: &HostPattern) -> Option<&'a ObjectName> {
-    let entries = store.routes_for(host).into_iter().flat_map(|set| &set.tls);
+    let entries = store.routes_for(host).into_iter().flat_map(|set| set.tls.iter());
     let meant = entries.filter(|entry| entry.names(host) || entry.implies(host));
     meant.min_by_key(|entry| !entry.names(host))?.secret.name()
 }

@@ -12,7 +12,8 @@ use crate::names::object::ObjectName;
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, Use};
 use crate::routes::{
-    Class, HostRules, Owner, RouteSet, Rule, RuleAction, RuleField, ServiceBackend, TlsBinding, TlsSecret,
+    Class, HostRules, Owner, RouteSet, Rule, RuleAction, RuleField, ServiceBackend, TlsBinding, TlsBindings,
+    TlsSecret,
 };
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
@@ -70,7 +71,7 @@ pub fn translate(ingress: &Ingress, prefix: &str) -> RouteSet {
         answer: answer(backend),
         effects: effects.clone(),
     });
-    let tls: Box<[_]> = ingress.tls.iter().map(|entry| binding(entry, &metadata.name)).collect();
+    let tls: TlsBindings = ingress.tls.iter().map(|entry| binding(entry, &metadata.name)).collect();
     references.extend(tls.iter().filter_map(|entry| entry.secret.name()).map(|secret| Reference {
         kind: Kind::Secret,
         name: secret.clone(),

@@ -45,7 +45,7 @@ impl Claim<'_> {
     /// Whether the claimant no longer refers to `secret`.
     fn has_dropped(&self, secret: &ObjectName) -> bool {
         match self.claimant {
-            Claimant::Routes { set, .. } => !set.tls.iter().any(|entry| entry.secret.name() == Some(secret)),
+            Claimant::Routes { set, .. } => !set.has_certificate_in(secret),
             Claimant::PemPair => false,
             Claimant::Default => Some(secret) != self.secret.as_ref(),
         }

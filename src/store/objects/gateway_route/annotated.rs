@@ -50,7 +50,7 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
         default: None,
         effects: effects.into(),
         host_effects: host_effects.into(),
-        tls: Box::default(),
+        tls: Default::default(),
         references: read.references.into(),
         diagnostics: read.diagnostics.into_iter().chain(ignored).collect(),
         own_annotations: read.own.into(),
