@@ -3,6 +3,7 @@
 //! The admin port is read-only. It provides the process ID for a signal, so the operating system checks the
 //! permission.
 
+use std::fs;
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::admin::AdminArgs;
+use super::fields::number;
 
 /// Start a new worker generation of the gateway on this machine
 ///
@@ -31,6 +33,11 @@ pub enum RestartError {
     #[error("the admin port does not report the process ID of the supervisor")]
     NoSupervisor,
     #[error(
+        "the gateway does not run on this machine or in this container. Run this command there, for example with \
+         `kubectl exec`."
+    )]
+    Elsewhere,
+    #[error(
         "cannot send a signal to process {pid}: {source}. Run this command on the same machine, in the same container \
          and as the same user."
     )]
@@ -49,8 +56,8 @@ impl RestartArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         const POLL: Duration = Duration::from_millis(100);
         let before = self.admin.get("/api/v1/status")?;
-        let (supervisor, old) = (before["supervisor"].as_u64().unwrap_or(0), serving(&before));
-        send_hangup(supervisor)?;
+        let old = serving(&before);
+        send_hangup(number(&before, "supervisor"), number(&before, "pid"))?;
         let (started, limit) = (Instant::now(), Duration::from_secs(self.timeout));
         let mut has_started = false;
         while started.elapsed() < limit {
@@ -77,10 +84,22 @@ impl RestartArgs {
     }
 }
 
-fn send_hangup(supervisor: u64) -> Result<(), RestartError> {
+/// Through a forwarded port, the process IDs are those of another machine and belong to other programs here.
+fn send_hangup(supervisor: u64, generation: u64) -> Result<(), RestartError> {
     let pid = i32::try_from(supervisor).ok().and_then(Pid::from_raw).ok_or(RestartError::NoSupervisor)?;
+    if supervisor_of(generation) != Some(supervisor) {
+        return Err(RestartError::Elsewhere);
+    }
     kill_process(pid, Signal::HUP)
         .map_err(|error| RestartError::Signal { pid: supervisor, source: error.into() })
+}
+
+/// The parent of a local process, if that is a worker generation.
+fn supervisor_of(pid: u64) -> Option<u64> {
+    let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    command.split(|byte| *byte == 0).find(|argument| *argument == b"generation")?;
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
 }
 
 /// Number of the newest serving generation, or 0.
@@ -114,7 +133,17 @@ mod tests {
 
     #[test]
     fn invalid_process_ids_are_rejected() {
-        assert!(matches!(send_hangup(0), Err(RestartError::NoSupervisor)));
-        assert!(matches!(send_hangup(u64::MAX), Err(RestartError::NoSupervisor)));
+        assert!(matches!(send_hangup(0, 1), Err(RestartError::NoSupervisor)));
+        assert!(matches!(send_hangup(u64::MAX, 1), Err(RestartError::NoSupervisor)));
+    }
+
+    #[test]
+    fn another_program_with_the_process_id_gets_no_signal() {
+        let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+        let (parent, other) = (std::process::id().into(), child.id().into());
+        let results = [(parent, other), (other, parent), (other, 0)]
+            .map(|(supervisor, generation)| send_hangup(supervisor, generation));
+        child.kill().and_then(|()| child.wait()).unwrap();
+        assert!(results.iter().all(|result| matches!(result, Err(RestartError::Elsewhere))));
     }
 }
