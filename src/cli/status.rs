@@ -108,10 +108,12 @@ fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
     let tone = if errors > 0 { Tone::Bad } else { Tone::Plain };
     let counts = format!("{errors} error, {warnings} warning, {} info", number(diagnostics, "info"));
     let count = |key| Cell::from(number(status, key).to_string());
+    let own = list(status, "generations").iter().find(|generation| generation["pid"] == status["pid"]);
     let mut facts = vec![
         ("ready", ready),
         ("version", string(status, "version").into()),
-        ("generation", count("generation")),
+        ("generation", own.map_or(0, |own| number(own, "generation")).to_string().into()),
+        ("snapshot", count("generation")),
         ("uptime", uptime(number(status, "uptime_seconds")).into()),
         ("hosts", count("hosts")),
         ("routes", count("routes")),
@@ -213,7 +215,7 @@ mod tests {
             "policies": { "workloads": 9, "policies": 4, "dry_run": 1, "dangling": 2, "dangling_keys": ["shop/a", "shop/b"],
                 "rejected": 3, "denied": 5 },
             "pending_restart": [{ "key": "http-port", "reason": "listeners are opened before workers start" }],
-            "last_restart_error": null,
+            "pid": 42, "generations": [{ "generation": 3, "pid": 42 }], "last_restart_error": null,
             "last_crash": { "reason": "generation 2: killed", "at": "2026-01-02T03:04:05Z" },
             "settings": { "error": "settings.yaml:2: \u{1b}[2J\nsettings.yaml:3: foo: unknown setting" },
             "sources": [
@@ -227,7 +229,8 @@ mod tests {
         ITEM          VALUE
         ready         no: draining
         version       0.1.0
-        generation    7
+        generation    3
+        snapshot      7
         uptime        1h 2m
         hosts         2
         routes        3

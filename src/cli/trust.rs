@@ -80,7 +80,7 @@ impl TrustArgs {
             plans.iter().filter_map(|steps| steps.iter().try_for_each(Step::run).err()).collect();
         errors.iter().for_each(|error| eprintln!("error: {}", with_causes(error)));
         println!(
-            "Changed {} of {} trust stores. Restart your browser.",
+            "Changed {} of {} trust stores. Running programs, such as your browser, need a restart.",
             plans.len() - errors.len(),
             plans.len()
         );

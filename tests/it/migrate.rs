@@ -291,9 +291,9 @@ REQUEST           DIFFERS IN  OLD    NEW
 GET a.test/moved  location    /new/  /new
                   status      301    308
 
-3 requests compared, 1 differ
-1 lines skipped: the method is not GET or HEAD
-1 lines skipped: no valid request
+3 requests compared, 1 differs
+1 line skipped: the method is not GET or HEAD
+1 line skipped: no valid request
 ";
     assert_eq!((status, &*text), (Some(1), expected));
     for gateway in [&old, &new] {
@@ -308,7 +308,7 @@ GET a.test/moved  location    /new/  /new
     }
 
     let (status, text) = compare(urls(), &["--limit", "1"], "/same\n/other\n");
-    let expected = "1 requests compared, 0 differ\n1 requests omitted because of --limit or --time\n";
+    let expected = "1 request compared, 0 differ\n1 request omitted because of --limit or --time\n";
     assert_eq!((status, &*text), (Some(0), expected));
 }
 

@@ -21,6 +21,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::cli::diff::{DiffFormat, print};
 use crate::cli::table::{Cell, Table, Tone, colors};
+use crate::monitor::problem::plural;
 use crate::text;
 use crate::tls::client::{ClientTls, Roots};
 use gateway::{Gateway, NO_RESPONSE, Parts};
@@ -223,14 +224,16 @@ impl Comparison {
         }
         let table = if self.differences.is_empty() { String::new() } else { table.render(colors()) + "\n" };
         let differing: BTreeSet<_> = self.differences.iter().map(|it| &it.request).collect();
-        let mut text = format!("{table}{} requests compared, {} differ\n", self.compared, differing.len());
-        for (count, what) in [
-            (self.unsafe_requests, "lines skipped: the method is not GET or HEAD"),
-            (self.unreadable, "lines skipped: no valid request"),
-            (self.left_out, "requests omitted because of --limit or --time"),
+        let (compared, verb) =
+            (plural(self.compared, "request"), if differing.len() == 1 { "differs" } else { "differ" });
+        let mut text = format!("{table}{compared} compared, {} {verb}\n", differing.len());
+        for (count, noun, what) in [
+            (self.unsafe_requests, "line", "skipped: the method is not GET or HEAD"),
+            (self.unreadable, "line", "skipped: no valid request"),
+            (self.left_out, "request", "omitted because of --limit or --time"),
         ] {
             if count > 0 {
-                text += &format!("{count} {what}\n");
+                text += &format!("{} {what}\n", plural(count, noun));
             }
         }
         text
