@@ -169,6 +169,14 @@ fn http3_adds_udp_ports() {
 
 /// `helm upgrade --reuse-values` renders the templates without the defaults that were added since the installation.
 #[test]
+fn kubectl_selects_the_gateway_before_extra_containers() {
+    let Some(helm) = helm() else { return };
+    let manifests = rendered(&helm, "controller: {extraContainers: [{name: sidecar, image: sidecar}]}");
+    let position = |name| manifests.find(&format!("name: {name}\n")).unwrap();
+    assert!(position("controller") < position("sidecar"));
+}
+
+#[test]
 fn renders_without_newer_defaults() {
     let Some(helm) = helm() else { return };
     let values = "{ca: null, mesh: null, defaultBackend: null, \
