@@ -16,9 +16,9 @@ import (
 const (
 	limitHTTP1     = 39_900
 	limitHTTP2     = 35_500
-	limitHandshake = 1_135_000
+	limitHandshake = 1_128_000
 	// Has more room, because the number of acknowledgments depends on timing.
-	limitHTTP3 = 70_000
+	limitHTTP3 = 67_500
 )
 
 // Other work of the worker, such as its timers, falls into some measurements: the lowest count is the one that is
