@@ -43,3 +43,26 @@ impl From<Ingress> for IngressHosts {
         Self { ingress: metadata.name, created: metadata.created, claims, requests }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_entry_with_invalid_hosts_does_not_request_those_of_the_rules() {
+        let tls = json!([
+            "no entry",
+            { "secretName": "typo", "hosts": ["https://a.example"] },
+            { "secretName": "all" },
+        ]);
+        let document = json!({
+            "metadata": { "name": "web", "annotations": { "portcullis.dev/issue-certificate": "true" } },
+            "spec": { "tls": tls, "rules": [{ "host": "b.example" }] },
+        });
+        let ingress = Ingress::read(&serde_json::from_str(&document.to_string()).unwrap()).unwrap();
+        let requests = IngressHosts::from(ingress).requests.into_iter().map(|request| request.hosts);
+        assert_eq!(requests.collect::<Vec<_>>(), [["https://a.example"], ["b.example"]]);
+    }
+}

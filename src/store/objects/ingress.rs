@@ -81,16 +81,18 @@ pub enum IngressBackend {
 }
 
 impl Ingress {
-    /// Decodes the valid hosts and paths without diagnostics, even if the Ingress cannot be served. `None` without a
-    /// valid name.
+    /// Decodes without diagnostics, even if the Ingress cannot be served. `None` without a valid name.
+    ///
+    /// Invalid hosts in `tls` are kept for the caller to reject: an entry without hosts would mean those of all rules.
     pub fn read(document: &Node<'_>) -> Option<Self> {
-        let metadata = Metadata::read(Kind::Ingress, document)?;
-        Some(Self::decode_spec(
-            metadata,
-            None,
-            &Field::root(document).member("spec"),
-            &mut Diagnostics::new(),
-        ))
+        let (metadata, root) = (Metadata::read(Kind::Ingress, document)?, Field::root(document));
+        let mut ingress = Self::decode_spec(metadata, None, &root.member("spec"), &mut Diagnostics::new());
+        for (entry, written) in ingress.tls.iter_mut().zip(document.items_at(["spec", "tls"])) {
+            let host =
+                |(index, host): (_, &Node<'_>)| Some(TlsHost { index, host: host.text_at([])?.into() });
+            entry.hosts = written.items_at(["hosts"]).iter().enumerate().filter_map(host).collect();
+        }
+        Some(ingress)
     }
 
     pub(super) fn decode(
