@@ -30,7 +30,7 @@ pub(super) struct AdminPort {
     pub started: i64,
     pub monitor: Arc<Monitor>,
     pub inventory: Inventory,
-    /// By the changes that the monitor does not know yet.
+    /// Hosts affected by changes that the monitor does not know yet.
     pub affected: Affected,
 }
 

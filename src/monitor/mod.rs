@@ -57,7 +57,7 @@ pub struct Monitor {
 
 struct Input {
     configuration: Arc<Configuration>,
-    /// By the changes since the last survey.
+    /// Hosts affected by changes since the last survey.
     affected: Affected,
 }
 

@@ -15,7 +15,7 @@ use crate::proxy::upstream::stream::BackendStream;
 
 /// With this many bytes collected, a write waits until they are sent.
 const FULL: usize = 64 << 10;
-/// With room for the last frame.
+/// In bytes, with room for one more frame of the default size.
 const CAPACITY: usize = FULL + (17 << 10);
 
 /// h2 owns one handle. The task that polls h2 must call [`Self::poll_uncork`] on another one before it sleeps.
