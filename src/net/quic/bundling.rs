@@ -1,45 +1,54 @@
-//! Lets acknowledgments and stream credit wait for the first response to new requests, which saves a packet. They wait
-//! only if the client does not need them to continue.
+//! Lets acknowledgments and stream credit wait for the next response, which saves packets. They wait only shortly after
+//! a request, and only if the client does not need them to continue.
 
-use std::time::Duration;
+use std::mem;
+use std::time::{Duration, Instant};
 
 /// Below `max_ack_delay`, after which the client would repeat its packet.
-pub const MAX_WAIT: Duration = Duration::from_millis(20);
+const MAX_WAIT: Duration = Duration::from_millis(20);
 /// In bytes. A datagram with PATH_CHALLENGE is at least this long, and must be answered at once (RFC 9000, section
 /// 8.2.2). It is also far below the congestion window of the client.
 const MAX_RECEIVED: usize = 1200;
 
-/// Counts what happened since packets were last sent.
 #[derive(Default)]
 pub struct Bundling {
-    /// In bytes.
+    /// Bytes since packets were last sent.
     pub received: usize,
+    /// A frame that cannot wait was queued since then.
+    pub is_urgent: bool,
     /// Streams that the client counts against its limit.
     used_streams: usize,
-    /// Streams were accepted since the last decision, and nothing was written since.
-    expects_response: bool,
+    /// Streams were accepted since the last decision.
+    has_requests: bool,
+    is_waiting: bool,
+    /// Outlasts the response, so that the credit for its stream can wait without another timer.
+    deadline: Option<Instant>,
 }
 
 impl Bundling {
     pub fn accepted(&mut self) {
         self.used_streams += 1;
-        self.expects_response = true;
+        self.has_requests = true;
     }
 
-    pub fn written(&mut self) {
-        self.expects_response = false;
-    }
-
+    /// Returns until when pending packets can wait.
+    ///
     /// `has_data`: a stream has unacknowledged data, of which more may fit into the congestion window now.
-    pub fn may_wait(&mut self, has_data: bool, stream_limit: u64) -> bool {
-        std::mem::take(&mut self.expects_response)
-            && !has_data
-            && self.received < MAX_RECEIVED
-            && self.used_streams as u64 <= stream_limit / 2
+    pub fn may_wait(&mut self, now: Instant, has_data: bool, stream_limit: u64) -> Option<Instant> {
+        if mem::take(&mut self.has_requests) && !self.is_waiting {
+            self.deadline = Some(now + MAX_WAIT);
+        }
+        let is_needed = self.is_urgent
+            || has_data
+            || self.received >= MAX_RECEIVED
+            || self.used_streams as u64 > stream_limit / 2;
+        let deadline = self.deadline.filter(|deadline| now < *deadline && !is_needed);
+        self.is_waiting = deadline.is_some();
+        deadline
     }
 
     pub fn sent(&mut self, open_streams: usize) {
-        *self = Self { used_streams: open_streams, ..Self::default() };
+        *self = Self { used_streams: open_streams, deadline: self.deadline, ..Self::default() };
     }
 }
 
@@ -54,22 +63,42 @@ mod tests {
     }
 
     #[test]
-    fn waits_once_after_a_few_small_requests() {
+    fn waits_after_a_request_and_not_longer_for_further_ones() {
+        let start = Instant::now();
+        let (later, deadline) = (start + MAX_WAIT / 2, start + MAX_WAIT);
+        assert_eq!(Bundling::default().may_wait(start, false, 128), None);
         let mut bundling = after_requests(10, 500);
-        assert!(bundling.may_wait(false, 128));
-        assert!(!bundling.may_wait(false, 128));
+        assert_eq!(bundling.may_wait(start, false, 128), Some(deadline));
+        bundling.accepted();
+        assert_eq!(bundling.may_wait(later, false, 128), Some(deadline));
+        bundling.accepted();
+        assert_eq!(bundling.may_wait(deadline, false, 128), None);
+    }
+
+    #[test]
+    fn credit_waits_after_a_response_and_the_next_request_starts_again() {
+        let start = Instant::now();
+        let later = start + MAX_WAIT / 2;
+        let mut bundling = after_requests(10, 500);
+        bundling.may_wait(start, false, 128);
+        bundling.sent(10);
+        assert_eq!(bundling.may_wait(later, false, 128), Some(start + MAX_WAIT));
+        bundling.sent(0);
+        bundling.accepted();
+        assert_eq!(bundling.may_wait(later, false, 128), Some(later + MAX_WAIT));
     }
 
     #[test]
     fn does_not_wait_if_either_side_may_be_blocked() {
-        assert!(!after_requests(1, 50).may_wait(true, 128));
-        assert!(!after_requests(1, 1200).may_wait(false, 128));
+        let now = Instant::now();
+        assert_eq!(after_requests(1, 50).may_wait(now, true, 128), None);
+        assert_eq!(after_requests(1, 1200).may_wait(now, false, 128), None);
         let mut near_limit = Bundling::default();
         near_limit.sent(64);
         near_limit.accepted();
-        assert!(!near_limit.may_wait(false, 128));
+        assert_eq!(near_limit.may_wait(now, false, 128), None);
         let mut with_frame = after_requests(1, 50);
-        with_frame.written();
-        assert!(!with_frame.may_wait(false, 128));
+        with_frame.is_urgent = true;
+        assert_eq!(with_frame.may_wait(now, false, 128), None);
     }
 }

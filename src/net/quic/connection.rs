@@ -14,7 +14,6 @@ use bytes::Bytes;
 use quinn_proto::{ConnectionError, ConnectionHandle, Dir, PathStats, Transmit};
 use tokio::time::{Sleep, sleep};
 
-use super::bundling::MAX_WAIT;
 use super::router::Router;
 use super::state::QuicState;
 use super::stream::{RecvStream, SendStream};
@@ -60,7 +59,9 @@ impl QuicConnection {
         let mut state = self.state.borrow_mut();
         state.task = None;
         if self.timer.is_elapsed() {
-            state.quic.handle_timeout(Instant::now());
+            let now = Instant::now();
+            state.bundling.is_urgent |= state.quic.poll_timeout().is_some_and(|due| due <= now);
+            state.quic.handle_timeout(now);
         }
         while let Some(event) = state.quic.poll_endpoint_events() {
             // The handle must not be reused before this connection is dropped.
@@ -77,12 +78,12 @@ impl QuicConnection {
     /// Sends pending packets, and registers the task to be woken for further work.
     pub fn flush(&mut self, cx: &mut Context<'_>) {
         let now = Instant::now();
-        let waits = self.state.borrow_mut().may_wait() && self.blocked.is_none() && !self.timer.is_elapsed();
-        let has_more = !waits && (0..SENDS_PER_TURN).all(|_| self.send(now));
+        let waits_until = self.state.borrow_mut().may_wait(now).filter(|_| self.blocked.is_none());
+        let has_more = waits_until.is_none() && (0..SENDS_PER_TURN).all(|_| self.send(now));
         let mut state = self.state.borrow_mut();
         state.task = Some(cx.waker().clone());
-        let due = if waits {
-            Some(state.quic.poll_timeout().map_or(now + MAX_WAIT, |due| due.min(now + MAX_WAIT)))
+        let due = if let Some(until) = waits_until {
+            Some(state.quic.poll_timeout().map_or(until, |due| due.min(until)))
         } else {
             let open_streams = state.quic.streams().send_streams();
             state.bundling.sent(open_streams);
@@ -95,7 +96,7 @@ impl QuicConnection {
             Pin::new(&mut tokio::task::unconstrained(&mut self.timer)).poll(cx).is_ready()
         });
         if has_more || is_due {
-            state.wake();
+            state.send_now();
         }
     }
 
@@ -147,7 +148,9 @@ impl QuicConnection {
     }
 
     pub fn ping(&self) {
-        self.state.borrow_mut().quic.ping();
+        let mut state = self.state.borrow_mut();
+        state.quic.ping();
+        state.send_now();
     }
 
     /// Sends CONNECTION_CLOSE with the first reason, and aborts all streams.
@@ -155,6 +158,7 @@ impl QuicConnection {
         let (mut state, now) = (self.state.borrow_mut(), Instant::now());
         state.quic.close(now, code.into(), Bytes::from_static(reason.as_bytes()));
         state.set_closed(ConnectionError::LocallyClosed);
+        state.bundling.is_urgent = true;
         drop(state);
         self.blocked = None;
         self.send(now);

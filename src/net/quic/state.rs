@@ -1,6 +1,7 @@
 //! State of a connection, shared by its endpoint, its task and its streams.
 
 use std::task::Waker;
+use std::time::Instant;
 
 use ahash::AHashMap;
 use quinn_proto::{ConnectionError, Dir, Event, StreamEvent, StreamId};
@@ -59,10 +60,16 @@ impl QuicState {
         }
     }
 
-    /// Whether pending packets can wait for a response.
-    pub fn may_wait(&mut self) -> bool {
+    /// Wakes the task for a frame that must not wait for a response.
+    pub fn send_now(&mut self) {
+        self.bundling.is_urgent = true;
+        self.wake();
+    }
+
+    /// Returns until when pending packets can wait for a response.
+    pub fn may_wait(&mut self, now: Instant) -> Option<Instant> {
         let has_data = self.quic.streams().send_streams() > self.streams_without_response;
-        self.bundling.may_wait(has_data, self.quic.max_concurrent_streams(Dir::Bi))
+        self.bundling.may_wait(now, has_data, self.quic.max_concurrent_streams(Dir::Bi))
     }
 
     /// Wakes the streams that can continue.
@@ -81,6 +88,7 @@ impl QuicState {
                 Event::Stream(StreamEvent::Stopped { id, error_code }) => {
                     self.has_uni_event |= id.dir() == Dir::Uni;
                     self.has_stops = true;
+                    self.bundling.is_urgent = true;
                     // RFC 9000, section 3.5. Fails if it was reset before.
                     let _ = self.quic.send_stream(id).reset(error_code);
                     writers.extend(self.writers.remove(&id));

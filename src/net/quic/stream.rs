@@ -70,7 +70,8 @@ impl RecvStream {
             }
         }
         if chunks.finalize().should_transmit() {
-            state.wake();
+            // At the end of a request, the frame is usually stream credit.
+            if self.is_finished { state.wake() } else { state.send_now() }
         }
         if others.is_empty() {
             return Ok(first);
@@ -84,7 +85,7 @@ impl RecvStream {
         let mut state = self.state.borrow_mut();
         // Fails if the stream has ended.
         let _ = state.quic.recv_stream(self.id).stop(code.into());
-        state.wake();
+        state.send_now();
     }
 }
 
@@ -117,8 +118,7 @@ impl SendStream {
                 state.writes += 1;
                 self.last_write = state.writes;
                 state.streams_without_response -= usize::from(self.has_response() && !had_response);
-                state.bundling.written();
-                state.wake();
+                state.send_now();
                 Poll::Ready(Ok(written.bytes))
             }
             Err(WriteError::Blocked) => {
@@ -147,7 +147,7 @@ impl SendStream {
     /// Ends the stream. The connection delivers its data even after the handle is dropped.
     pub fn finish(&mut self) -> Result<(), Aborted> {
         let mut state = self.state.borrow_mut();
-        state.wake();
+        state.send_now();
         state.quic.send_stream(self.id).finish().map_err(|_| Aborted)
     }
 
@@ -155,7 +155,7 @@ impl SendStream {
         let mut state = self.state.borrow_mut();
         // Fails if it was reset before.
         let _ = state.quic.send_stream(self.id).reset(code.into());
-        state.wake();
+        state.send_now();
     }
 }
 
