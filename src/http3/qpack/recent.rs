@@ -34,43 +34,40 @@ impl RecentFields {
     ) -> Result<(), Violation> {
         let mut decoder = Decoder::new(block)?;
         let (mut position, mut total) = (0, 0);
-        while total <= limit
-            && let Some((field, size)) = self.next(&mut decoder, position, total)?
-        {
-            add(field, size);
-            (position, total) = (position + 1, total + size);
+        while total <= limit {
+            let input = decoder.rest;
+            // A line contains its lengths, so none is the start of another.
+            if let Some(Some(line)) = self.0.get(position)
+                && total + line.size <= MAX_SIZE
+                && let Some(rest) = input.strip_prefix(&*line.encoded)
+            {
+                decoder.rest = rest;
+                total += line.size;
+                add(line.field.clone(), line.size);
+            } else {
+                let Some((name, value)) = decoder.next_field()? else { break };
+                let (field, size) = Name::parse(name).with(value);
+                total += size;
+                // The path differs between most requests.
+                let is_kept = total <= MAX_SIZE && !matches!(field, Field::Path(_));
+                let encoded = &input[..input.len() - decoder.rest.len()];
+                self.set(position, || {
+                    is_kept.then(|| Line { encoded: encoded.into(), field: field.clone(), size })
+                });
+                add(field, size);
+            }
+            position += 1;
         }
         self.0.truncate(position);
         Ok(())
     }
 
-    fn next(
-        &mut self,
-        decoder: &mut Decoder<'_>,
-        position: usize,
-        total: usize,
-    ) -> Result<Option<(Field, usize)>, Violation> {
-        let input = decoder.rest;
-        // A line contains its lengths, so none is the start of another.
-        if let Some(Some(line)) = self.0.get(position)
-            && total + line.size <= MAX_SIZE
-            && let Some(rest) = input.strip_prefix(&*line.encoded)
-        {
-            decoder.rest = rest;
-            return Ok(Some((line.field.clone(), line.size)));
-        }
-        let Some((name, value)) = decoder.next_field()? else { return Ok(None) };
-        let (field, size) = Name::parse(name).with(value);
-        // The path differs between most requests.
-        let is_kept = position < MAX_LINES && total + size <= MAX_SIZE && !matches!(field, Field::Path(_));
-        let encoded = &input[..input.len() - decoder.rest.len()];
-        let line = is_kept.then(|| Line { encoded: encoded.into(), field: field.clone(), size });
+    fn set(&mut self, position: usize, line: impl FnOnce() -> Option<Line>) {
         match self.0.get_mut(position) {
-            Some(previous) => *previous = line,
-            None if position < MAX_LINES => self.0.push(line),
+            Some(previous) => *previous = line(),
+            None if position < MAX_LINES => self.0.push(line()),
             None => {}
         }
-        Ok(Some((field, size)))
     }
 }
 
