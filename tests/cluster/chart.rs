@@ -56,6 +56,12 @@ pub fn rendered(helm: &Path, values: &str) -> String {
     succeeded(run(helm, &["template"], false, values), values)
 }
 
+/// Installs or upgrades the release in a cluster, and returns the output with the notes.
+pub fn deployed(helm: &Path, kubeconfig: &Path, flag: &str, values: &str) -> String {
+    let command = ["upgrade", "--install", flag, "--kubeconfig", kubeconfig.to_str().unwrap()];
+    succeeded(run(helm, &command, false, values), values)
+}
+
 /// Returns the notes after an installation.
 fn notes(helm: &Path, defaults: bool, values: &str) -> Vec<String> {
     let text = succeeded(run(helm, &["install", "--dry-run=client"], defaults, values), values);
@@ -167,7 +173,6 @@ fn http3_adds_udp_ports() {
     assert_eq!(with_udp(without_service), ["NetworkPolicy", "Deployment"]);
 }
 
-/// `helm upgrade --reuse-values` renders the templates without the defaults that were added since the installation.
 #[test]
 fn kubectl_selects_the_gateway_before_extra_containers() {
     let Some(helm) = helm() else { return };
@@ -176,6 +181,7 @@ fn kubectl_selects_the_gateway_before_extra_containers() {
     assert!(position("controller") < position("sidecar"));
 }
 
+/// `helm upgrade --reuse-values` renders the templates without the defaults that were added since the installation.
 #[test]
 fn renders_without_newer_defaults() {
     let Some(helm) = helm() else { return };

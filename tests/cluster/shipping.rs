@@ -9,7 +9,7 @@ use std::time::Duration;
 use portcullis::testing::ports;
 use serde_json::Value;
 
-use super::chart::{helm, rendered};
+use super::chart::{deployed, helm, rendered};
 use super::control_plane::ControlPlane;
 use super::eventually;
 use super::gateway::Gateway;
@@ -245,6 +245,32 @@ fn the_chart_is_accepted_with_the_values_of_ingress_nginx() {
     let low = dry_run(&plane, &rendered(&helm, VALUES[2]));
     let container = &named(&low, "Deployment", "portcullis")["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(container["securityContext"]["capabilities"]["add"], serde_json::json!(["NET_BIND_SERVICE"]));
+}
+
+#[test]
+fn an_upgrade_warns_of_merged_ports_and_the_named_flag_repairs_them() {
+    let (Some(helm), Some(plane)) = (helm(), plane()) else { return };
+    let warned = |flag, values| {
+        let output = deployed(&helm, &plane.kubeconfig(), flag, values);
+        let (_, warning) = output.split_once("WARNING").unwrap_or_default();
+        warning.lines().filter_map(|line| line.strip_prefix("- ")).collect::<Vec<_>>().join("; ")
+    };
+    let protocols = "jsonpath={.spec.ports[?(@.port==443)].protocol}";
+    let served = || plane.kubectl(&["-n", "portcullis", "get", "service", "portcullis", "-o", protocols]);
+    let (client_side, server_side) = ("--server-side=false", "--server-side=true");
+    let http3 = "controller: {config: {use-http3: true}}";
+    assert_eq!(warned(client_side, "{}"), "");
+    assert_eq!(warned(client_side, http3), "Service ports: 443; Container ports: 8443");
+    assert_eq!(served(), "UDP");
+    warned(server_side, http3);
+    assert_eq!(served(), "TCP UDP");
+    assert_eq!(warned(server_side, http3), "");
+
+    let dns = "{tcp: {5353: default/dns:53}, udp: {5353: default/dns:53}}";
+    assert_eq!(warned(server_side, dns), "Service ports: 443; Container ports: 8443");
+    assert_eq!(served(), "TCP");
+    let without_udp = "tcp: {5353: default/dns:53}";
+    assert_eq!(warned(server_side, without_udp), "Service ports: 5353; Container ports: 5353");
 }
 
 #[test]
