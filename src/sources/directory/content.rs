@@ -76,11 +76,15 @@ pub fn decode(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &i
     }
 }
 
+pub fn digest([first, second]: &Contents, hasher: &impl BuildHasher) -> u64 {
+    hasher.hash_one((first.as_slice(), second.as_slice()))
+}
+
 fn decode_pair(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &impl BuildHasher) -> Content {
     let name = ObjectName::new(namespace.clone(), unit.secret_name());
     let [certificates, key] = contents;
     let secret = Secret::from_pem(Metadata::named(name), certificates, key);
-    let digest = hasher.hash_one((certificates.as_slice(), key.as_slice()));
+    let digest = digest(contents, hasher);
     Content {
         broken: matches!(secret.pair, Some(Err(_))),
         diagnostics: secret.diagnostics(),

@@ -7,6 +7,7 @@
 mod batches;
 mod objects;
 mod pairing;
+mod parallel;
 #[cfg(test)]
 mod tests;
 
@@ -150,7 +151,8 @@ impl Tree {
         self.folders.retry_watches();
         // All roots are listed first, because a folder of one may be read through a link in another.
         for places in self.list().chunks(PIECE) {
-            self.check_all(places, Check::IfChanged, now);
+            let others = self.add_new_manifests(places, now);
+            self.check_all(&others, Check::IfChanged, now);
             piece(self);
         }
         self.synced = true;
@@ -384,8 +386,7 @@ impl Tree {
             Err(error) => return self.not_read(place, &error, now),
         };
         self.schedule.mark_present(place);
-        let [first, second] = &contents;
-        let digest = self.hasher.hash_one((first.as_slice(), second.as_slice()));
+        let digest = content::digest(&contents, &self.hasher);
         if check != Check::Again
             && let Some(known) = self.units.get_mut(place)
             && known.digest == Some(digest)
@@ -393,8 +394,20 @@ impl Tree {
             known.stamps = stamps;
             return;
         }
-        let mut content = content::decode(unit, &contents, &self.namespace, &self.hasher);
-        if self.is_settings_file(&unit.path) {
+        let content = content::decode(unit, &contents, &self.namespace, &self.hasher);
+        self.take_read(place, content, stamps, digest, now);
+    }
+
+    /// Like [`take`](Self::take), for files that were just read from their folder.
+    fn take_read(
+        &mut self,
+        place: &Arc<Place>,
+        mut content: Content,
+        stamps: Stamps,
+        digest: u64,
+        now: Instant,
+    ) {
+        if self.is_settings_file(&place.unit.path) {
             content.admit_settings();
         }
         self.take(place, content, stamps, digest, now);

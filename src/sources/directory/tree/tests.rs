@@ -63,6 +63,33 @@ fn a_duplicate_takes_over_when_it_becomes_readable() {
     assert!(map.data.is_empty());
 }
 
+#[test]
+fn a_scan_of_many_files_equals_their_single_events() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut touched, now) = (Tree::new(vec![folder.path().into()], "pem"), Instant::now());
+    touched.scan(now);
+    for number in 0..PIECE + 100 {
+        let path = folder.path().join(format!("{number:03}.yaml"));
+        // Includes duplicates, invalid files and files that cannot be read.
+        let text = format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: m{}}}}}", number % 400);
+        match number {
+            7 | 450 => fs::write(&path, &text[..20]),
+            8 | 451 => fs::File::create(&path).unwrap().set_len(read::MAX_FILE_SIZE + 1),
+            _ => fs::write(&path, text),
+        }
+        .unwrap();
+        touched.touch(&path, now);
+    }
+    let mut scanned = Tree::new(vec![folder.path().into()], "pem");
+    scanned.scan(now);
+    let [expected, found] = [touched, scanned].map(|mut tree| {
+        let Batch { origins, diagnostics, events, .. } = tree.take_batch().unwrap();
+        assert_eq!((events.len(), diagnostics.len()), (400, 200));
+        format!("{origins:?} {diagnostics:?}")
+    });
+    assert_eq!(found, expected);
+}
+
 /// The second tree gets the last good manifests of the first, as a new generation does.
 #[test]
 fn a_new_tree_restores_last_good_manifests() {
