@@ -84,6 +84,7 @@ impl Gateway {
         gateway.view.sources = vec![SourceStatus {
             name: "directory".into(),
             synced: true,
+            absent: false,
             since: 0,
             last_error: None,
             stale_since: None,

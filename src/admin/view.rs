@@ -75,6 +75,8 @@ pub struct SourceStatus {
     pub name: Arc<str>,
     /// It has been read completely at least once.
     pub synced: bool,
+    /// The cluster does not have the kind, as without its CRD.
+    pub absent: bool,
     /// Time of the last state change, in Unix seconds.
     #[serde(serialize_with = "super::rfc3339::seconds")]
     pub since: i64,
@@ -123,7 +125,7 @@ mod tests {
 
     fn source(name: &'static str, synced: bool, last_error: Option<&str>) -> SourceStatus {
         let last_error = last_error.map(Into::into);
-        SourceStatus { name: name.into(), synced, since: 0, last_error, stale_since: None }
+        SourceStatus { name: name.into(), synced, absent: false, since: 0, last_error, stale_since: None }
     }
 
     #[test]

@@ -49,6 +49,7 @@ impl SourceState {
             return vec![SourceStatus {
                 name: source.into(),
                 synced: self.synced,
+                absent: false,
                 since: self.since,
                 last_error: match &self.health {
                     Health::Healthy => None,
@@ -60,6 +61,7 @@ impl SourceState {
         let status = |watch: &WatchState| SourceStatus {
             name: watch.name.clone(),
             synced: watch.synced,
+            absent: watch.absent,
             since: watch.since,
             last_error: watch.last_error.clone(),
             stale_since: watch.stale_since,

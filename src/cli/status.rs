@@ -183,6 +183,7 @@ fn describe_source(source: &Value) -> Cell {
             }
             None => Cell::new(format!("{name}: {error}"), Tone::Bad),
         },
+        (Some(true), None) if source["absent"] == true => format!("{name}: not installed").into(),
         (Some(true), None) => format!("{name}: listed").into(),
         _ => Cell::new(format!("{name}: not listed yet"), Tone::Warning),
     }
@@ -220,6 +221,7 @@ mod tests {
             "settings": { "error": "settings.yaml:2: \u{1b}[2J\nsettings.yaml:3: foo: unknown setting" },
             "sources": [
                 { "name": "directory", "synced": true, "last_error": null },
+                { "name": "httproutes", "synced": true, "absent": true, "last_error": null },
                 { "name": "secrets", "last_error": "gone", "stale_since": "2026-01-02T03:04:05Z" },
             ],
             "workers": [{ "worker": 0, "pid": 42, "connections": 1, "requests": 8, "requests_in_flight": 1,
@@ -244,6 +246,7 @@ mod tests {
         rejected      3 policies, see /api/v1/policies
         last crash    2026-01-02T03:04:05Z: generation 2: killed
         source        directory: listed
+        source        httproutes: not installed
         source        secrets: from the on-disk cache of 2026-01-02T03:04:05Z: gone
 
         WORKER  PID  CONNECTIONS  REQUESTS  IN FLIGHT  HANDSHAKES  FAILED

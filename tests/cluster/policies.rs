@@ -128,6 +128,11 @@ fn enforces_policies_while_their_kinds_exist() {
     let absent: Vec<_> = diagnostics.iter().filter(|(_, reason, _)| reason == "KindNotFound").collect();
     assert_eq!(absent.len(), 2, "{diagnostics:?}");
     assert!(absent.iter().all(|(severity, ..)| severity == "info"), "{absent:?}");
+    let is_absent = |gateway: &Gateway, kind: &str| {
+        let status = gateway.status();
+        status["sources"].as_array().unwrap().iter().any(|it| it["name"] == kind && it["absent"] == true)
+    };
+    assert!(is_absent(&mesh.gateway, "peerauthentications") && !is_absent(&mesh.gateway, "secrets"));
 
     apply_crds(&mesh.plane);
     mesh.policy(
@@ -145,6 +150,7 @@ fn enforces_policies_while_their_kinds_exist() {
             Ok(())
         }
     });
+    assert!(!is_absent(&mesh.gateway, "peerauthentications"));
 
     let only = |principal: &str| {
         format!(

@@ -172,7 +172,7 @@ interface Status {
   last_restart_error: string | null;
   last_crash: { reason: string; at: Time } | null;
   generations: { generation: number; pid: number; state: string }[];
-  sources: { name: string; synced: boolean; last_error: string | null; stale_since: Time | null }[];
+  sources: { name: string; synced: boolean; absent: boolean; last_error: string | null; stale_since: Time | null }[];
   hosts: number;
   routes: number;
   certificates: number;

@@ -37,12 +37,13 @@ export async function gatewayView() {
 }
 
 /** @param {Status["sources"][number]} source */
-function sourceItem({ name, synced, last_error, stale_since }) {
+function sourceItem({ name, synced, absent, last_error, stale_since }) {
   const problems = commas([
     !synced && "not listed yet",
     stale_since && ["stale since ", when(stale_since)],
     last_error,
   ]);
   const isCurrent = problems.length === 0;
-  return h("li", {}, mark(isCurrent ? "works" : "degraded"), name, small(isCurrent ? "up to date" : problems));
+  const state = absent ? "not installed" : "up to date";
+  return h("li", {}, mark(isCurrent ? "works" : "degraded"), name, small(isCurrent ? state : problems));
 }
