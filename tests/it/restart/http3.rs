@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::AsFd;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -13,15 +14,14 @@ use portcullis::supervisor::messages::{FromGeneration, ToGeneration};
 use portcullis::testing::backend::Backend;
 use portcullis::testing::client::Client;
 use portcullis::testing::eventually_async;
-use quinn::{ConnectionError, ReadError};
+use quinn::{ConnectionError, ReadError, TransportConfig};
 use rustix::process::Signal;
 use serde_json::json;
-use tokio::sync::RwLock;
 use tokio::task::spawn_blocking;
 
 use super::backend::{self, PIECE, PIECES};
 use super::gateway::{Gateway, HOST, Plan, in_state, is_alive, kill, own_memory};
-use crate::http3::client::{DATA, Http3, frame, head, receive};
+use crate::http3::client::{DATA, Http3, config, frame, head, receive};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Habit {
@@ -31,29 +31,47 @@ enum Habit {
     Downloads,
 }
 
-/// Sends requests until `stop`, and returns the number of its connections. Only a stateless reset after a crash is
-/// tolerated. A request inside a killed process cannot survive, so `crashes` is locked while one is open.
-async fn work(address: SocketAddr, habit: Habit, crashes: &RwLock<u32>, stop: &Cell<bool>) -> usize {
+/// What the clients and the test that disturbs them share.
+#[derive(Default)]
+struct Load {
+    stop: Cell<bool>,
+    crashes_started: Cell<u32>,
+    crashes_ended: Cell<u32>,
+    connections: Cell<u32>,
+    /// Requests that were open in a generation when it was killed.
+    repeated: Cell<u32>,
+}
+
+/// Sends requests without a pause for crashes. Like a browser, the client pings while it waits, and repeats a request
+/// after a stateless reset. Only a connection that is older than a crash may fail.
+async fn work(address: SocketAddr, habit: Habit, load: &Load) {
     let (path, length) = if habit == Habit::Downloads { ("/slow", PIECES * PIECE) } else { ("/", 2) };
-    let mut connections = 0;
-    loop {
-        connections += 1;
-        let mut crashed = crashes.read().await;
-        let (mut client, before) = (Http3::connect(address, HOST).await, *crashed);
+    let mut transport = TransportConfig::default();
+    transport.keep_alive_interval(Some(Duration::from_millis(200)));
+    let transport = Arc::new(transport);
+    let mut must_repeat = false;
+    while must_repeat || !load.stop.get() {
+        load.connections.update(|count| count + 1);
+        let before = load.crashes_ended.get();
+        let has_crashed = || load.crashes_started.get() > before;
+        let mut config = config(None);
+        config.transport_config(transport.clone());
+        let mut client = Http3::with(address, HOST, config).await;
         loop {
             let response = match client.ask(&head("GET", HOST, path, &[])).await {
-                Err(ReadError::ConnectionLost(ConnectionError::Reset)) if *crashed > before => break,
+                Err(ReadError::ConnectionLost(ConnectionError::Reset)) if has_crashed() => {
+                    load.repeated.update(|count| count + 1);
+                    must_repeat = true;
+                    break;
+                }
                 response => response.unwrap(),
             };
             assert_eq!((response.status, response.body.len()), (200, length));
-            drop(crashed);
+            must_repeat = false;
             tokio::time::sleep(Duration::from_millis(10)).await;
-            crashed = crashes.read().await;
-            if stop.get() {
-                return connections;
-            }
-            let is_reset = *crashed > before && client.quic.close_reason().is_some();
-            if habit == Habit::Reconnects || is_reset || client.goaway(0).now_or_never().is_some() {
+            let is_reset = has_crashed() && client.quic.close_reason() == Some(ConnectionError::Reset);
+            let is_over = load.stop.get() || habit == Habit::Reconnects || is_reset;
+            if is_over || client.goaway(0).now_or_never().is_some() {
                 break;
             }
             if habit == Habit::Moves {
@@ -87,24 +105,27 @@ async fn ten_restarts_and_two_crashes_under_load_lose_nothing() {
     for retry in ["false", "true"] {
         let mut gateway =
             Plan::new(backend::start()).with("use-http3", "true").with("quic-retry", retry).start();
-        let (address, crashes, stop) = (gateway.https, RwLock::new(0), Cell::new(false));
+        let (address, load) = (gateway.https, Load::default());
         let habits = [Habit::Reconnects, Habit::Stays, Habit::Moves, Habit::Downloads].repeat(3);
         let restarts = async {
             for workers in ["3", "1", "4", "2", "5", "1", "2", "3", "1", "2"] {
                 tokio::time::sleep(Duration::from_millis(400)).await;
                 gateway = restart(gateway, "workers", workers).await;
                 if workers == "3" {
-                    let mut crashes = crashes.write().await;
+                    // Until then, all downloads may be in earlier generations.
+                    tokio::time::sleep(Duration::from_millis(2500)).await;
+                    load.crashes_started.update(|count| count + 1);
                     crash(&gateway).await;
-                    *crashes += 1;
+                    load.crashes_ended.update(|count| count + 1);
                 }
             }
-            stop.set(true);
+            load.stop.set(true);
             gateway
         };
-        let clients = join_all(habits.into_iter().map(|habit| work(address, habit, &crashes, &stop)));
-        let (gateway, connections) = tokio::join!(restarts, clients);
-        assert!(connections.iter().sum::<usize>() > 30, "{connections:?}");
+        let clients = join_all(habits.into_iter().map(|habit| work(address, habit, &load)));
+        let (gateway, _) = tokio::join!(restarts, clients);
+        assert!(load.connections.get() > 30);
+        assert!((1..=2 * 12).contains(&load.repeated.get()), "{:?}", load.repeated);
         assert_eq!(spawn_blocking(|| gateway.stop()).await.unwrap(), Some(0));
     }
 }
