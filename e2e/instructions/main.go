@@ -19,6 +19,9 @@ const (
 	limitHandshake = 1_128_000
 	// Has more room, because the number of acknowledgments depends on timing.
 	limitHTTP3 = 67_500
+	// Guards the goal of 1.2 times the CPU time of HTTP/2, which the benchmark measures. The ratio of the counts is
+	// higher, because the transport of HTTP/2 is in the kernel.
+	limitHTTP3Streams = 48_500
 )
 
 // Other work of the worker, such as its timers, falls into some measurements: the lowest count is the one that is
@@ -72,6 +75,7 @@ func measure(program string) (bool, error) {
 		{gateway, "HTTP/2 request, 10 streams", limitHTTP2, 1000, http2.requests},
 		{gateway, "full handshake and GET", limitHandshake, 40, gateway.handshakes},
 		{quicGateway, "HTTP/3 request, 1 stream", limitHTTP3, 500, newHTTP3(quicGateway).requests},
+		{quicGateway, "HTTP/3 request, 10 streams", limitHTTP3Streams, 1000, (&quicStreams{gateway: quicGateway}).requests},
 	}
 	withinLimits := true
 	fmt.Printf("%-28s %12s %12s\n", "instructions", "count", "limit")

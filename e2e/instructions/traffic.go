@@ -12,8 +12,6 @@ import (
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/quic-go/quic-go/http3"
 )
 
 const (
@@ -129,35 +127,6 @@ func check(response *http.Response) error {
 	}
 	if response.StatusCode != http.StatusOK || !bytes.Equal(received, body) {
 		return fmt.Errorf("status %s and %d bytes", response.Status, len(received))
-	}
-	return nil
-}
-
-// quicClient sends one request at a time, because concurrent ones would share packets by chance.
-type quicClient struct {
-	client *http.Client
-	url    string
-}
-
-func newHTTP3(g *gateway) quicClient {
-	transport := &http3.Transport{TLSClientConfig: &tls.Config{RootCAs: g.roots, ServerName: host}}
-	return quicClient{&http.Client{Transport: transport, Timeout: timeout}, "https://" + g.address + path}
-}
-
-func (c quicClient) requests(count int) error {
-	request, err := http.NewRequest(http.MethodGet, c.url, nil)
-	if err != nil {
-		return err
-	}
-	request.Host = host
-	for range count {
-		response, err := c.client.Do(request)
-		if err != nil {
-			return err
-		}
-		if err := check(response); err != nil {
-			return err
-		}
 	}
 	return nil
 }
