@@ -49,25 +49,20 @@ impl RecentFields {
                 let (field, size) = Name::parse(name).with(value);
                 total += size;
                 // The path differs between most requests.
-                let is_kept = total <= MAX_SIZE && !matches!(field, Field::Path(_));
+                let is_kept = position < MAX_LINES && total <= MAX_SIZE && !matches!(field, Field::Path(_));
                 let encoded = &input[..input.len() - decoder.rest.len()];
-                self.set(position, || {
-                    is_kept.then(|| Line { encoded: encoded.into(), field: field.clone(), size })
-                });
+                let line = is_kept.then(|| Line { encoded: encoded.into(), field: field.clone(), size });
+                match self.0.get_mut(position) {
+                    Some(previous) => *previous = line,
+                    None if position < MAX_LINES => self.0.push(line),
+                    None => {}
+                }
                 add(field, size);
             }
             position += 1;
         }
         self.0.truncate(position);
         Ok(())
-    }
-
-    fn set(&mut self, position: usize, line: impl FnOnce() -> Option<Line>) {
-        match self.0.get_mut(position) {
-            Some(previous) => *previous = line(),
-            None if position < MAX_LINES => self.0.push(line()),
-            None => {}
-        }
     }
 }
 

@@ -38,7 +38,7 @@ struct Load {
     crashes_started: Cell<u32>,
     crashes_ended: Cell<u32>,
     connections: Cell<u32>,
-    /// Requests that were open in a generation when it was killed.
+    /// Requests that got a stateless reset, including downloads that had started.
     repeated: Cell<u32>,
 }
 
@@ -101,7 +101,7 @@ async fn restart(mut gateway: Gateway, key: &'static str, value: &'static str) -
 }
 
 #[tokio::test]
-async fn ten_restarts_and_two_crashes_under_load_lose_nothing() {
+async fn ten_restarts_lose_nothing_and_requests_can_be_repeated_after_two_crashes() {
     for retry in ["false", "true"] {
         let mut gateway =
             Plan::new(backend::start()).with("use-http3", "true").with("quic-retry", retry).start();
