@@ -73,5 +73,6 @@ mod timeouts;
 mod tls;
 mod traces;
 mod udp_services;
+mod upgrades;
 mod verdicts;
 mod windows_files;

@@ -4,6 +4,7 @@
 pub mod client_fields;
 pub mod forwarded;
 pub mod request_id;
+pub mod upgrade;
 mod via;
 
 use std::borrow::Cow;
@@ -210,12 +211,10 @@ fn strip_connection(headers: &mut HeaderMap) {
     }
 }
 
-/// Returns the protocol of an upgrade request. Upgrades to `h2c` are ignored, because requests on that connection
-/// would bypass all checks.
+/// Returns the protocol of an upgrade request. Upgrades that carry HTTP are ignored.
 fn wanted_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
-    let protocol = headers.get(UPGRADE)?;
     let listed = headers.get_all(CONNECTION).iter().any(|value| has_token(value, "upgrade"));
-    (listed && !has_token(protocol, "h2c")).then(|| protocol.clone())
+    listed.then(|| upgrade::offer(headers))?
 }
 
 /// Whether the client sent `TE: trailers`.

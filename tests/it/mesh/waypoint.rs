@@ -77,6 +77,9 @@ fn a_tunnel_carries_requests() {
     assert_eq!(seen.field("host"), Some("api"));
     assert!(seen.fields.all("x-forwarded-client-cert").all(|value| value.ends_with(WEB)), "{seen:?}");
     assert_eq!(client.get("api", "/admin").status, 403);
+    client.ask("GET /a HTTP/1.1\r\nHost: api\r\nConnection: upgrade\r\nUpgrade: TLS/1.0\r\n\r\n");
+    let offer = backend.requests().pop().unwrap();
+    assert_eq!((&*offer.target, offer.field("upgrade")), ("/a", None), "policies cannot see into TLS");
     // Neither the hosts of Ingresses nor their limits apply.
     assert_eq!(client.get("revision-0.example", "/").status, 200);
     let body = "x".repeat(3 << 20);

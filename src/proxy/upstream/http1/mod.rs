@@ -17,7 +17,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
 
-use http::{Response, StatusCode};
+use http::{HeaderMap, Response, StatusCode};
 
 use self::body::{BodyDecoder, Http1ResponseBody};
 use self::connection::UpstreamConnection;
@@ -33,12 +33,13 @@ use super::upgraded::Upgraded;
 use super::upload_body::UploadBody;
 use crate::net::deadlines::Deadlines;
 use crate::proxy::exchange::chunked::ChunkDecoder;
+use crate::proxy::exchange::headers::upgrade;
 use crate::snapshot::hosts::Persistence;
 
 /// Sends a request and waits for the response head. After the response body, the connection returns to `stack`.
 /// Dropping the future or the body closes it.
 ///
-/// A 101 is accepted only if the request has an `Upgrade` field; its body is [`ResponseBody::Upgraded`].
+/// A 101 is accepted only for a protocol that the request offers; its body is [`ResponseBody::Upgraded`].
 pub async fn send<B: UploadBody>(
     mut connection: Box<UpstreamConnection>,
     stack: Rc<Stack>,
@@ -69,8 +70,7 @@ pub async fn send<B: UploadBody>(
         Err(error) => return Err(SendFailure { error, unsent: exchange.upload.into_unsent() }),
     };
     if head.status == StatusCode::SWITCHING_PROTOCOLS {
-        let wants_upgrade = request::requests_upgrade(&request.parts.headers);
-        return upgrade(exchange, head, wants_upgrade, timeouts.read)
+        return upgrade(exchange, head, &request.parts.headers, timeouts.read)
             .map_err(|error| SendFailure { error, unsent: None });
     }
     if request.persistence != Persistence::KeepAlive {
@@ -115,11 +115,14 @@ fn respond<B: UploadBody>(mut exchange: Http1Exchange<B>, head: ResponseHead) ->
 fn upgrade<B: UploadBody>(
     exchange: Http1Exchange<B>,
     head: ResponseHead,
-    wants_upgrade: bool,
+    request: &HeaderMap,
     idle_timeout: Duration,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-    if !wants_upgrade {
+    if !upgrade::is_offered(request) {
         return Err(FailureReason::InvalidResponse("unexpected 101").into());
+    }
+    if !upgrade::is_agreed(request, &head.headers) {
+        return Err(FailureReason::InvalidResponse("101 for a protocol that was not offered").into());
     }
     if exchange.upload.state() != UploadState::Done {
         return Err(FailureReason::InvalidResponse("101 before the end of the request").into());

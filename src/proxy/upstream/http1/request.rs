@@ -5,6 +5,7 @@ use http::{HeaderMap, Method, Uri, Version};
 use http_body::Body;
 
 use crate::proxy::exchange::field_line::write_field;
+use crate::proxy::exchange::headers::upgrade;
 use crate::proxy::exchange::original_target::OriginalTarget;
 use crate::proxy::upstream::head::OutgoingHead;
 use crate::snapshot::hosts::Persistence;
@@ -43,7 +44,13 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
     }
     let (mut upgrade, mut te, mut expect) = (false, false, false);
     for (name, value) in &parts.headers {
-        upgrade |= *name == header::UPGRADE;
+        if *name == header::UPGRADE {
+            // Header rules can set the field after that of the client was checked.
+            upgrade = upgrade::is_offered(&parts.headers);
+            if !upgrade {
+                continue;
+            }
+        }
         te |= *name == header::TE;
         expect |= *name == header::EXPECT;
         if !is_framing(name) {
@@ -81,17 +88,12 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
 }
 
 fn needs_http11(headers: &HeaderMap, framing: RequestFraming) -> bool {
-    framing == RequestFraming::Chunked || requests_upgrade(headers) || headers.contains_key(header::EXPECT)
+    framing == RequestFraming::Chunked || upgrade::is_offered(headers) || headers.contains_key(header::EXPECT)
 }
 
 /// `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
 fn may_expect_continue(version: Version, framing: RequestFraming) -> bool {
     framing != RequestFraming::None && version >= Version::HTTP_11
-}
-
-/// Whether the request allows a 101 response.
-pub fn requests_upgrade(headers: &HeaderMap) -> bool {
-    headers.contains_key(header::UPGRADE)
 }
 
 /// Returns the origin form (RFC 9112, section 3.2.1) or `*`.
