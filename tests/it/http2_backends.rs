@@ -23,7 +23,7 @@ const GRPC: (&str, &str) = ("backend-protocol", "GRPC");
 
 /// Starts a backend with prior knowledge that handles each stream with `answer`. Also returns the number of
 /// connections.
-fn backend<F: Future<Output = ()> + Send + 'static>(
+pub fn backend<F: Future<Output = ()> + Send + 'static>(
     settings: &Builder,
     answer: impl Fn(Request<RecvStream>, SendResponse<Bytes>) -> F + Clone + Send + 'static,
 ) -> (SocketAddr, Arc<AtomicUsize>) {
@@ -51,7 +51,7 @@ fn backend<F: Future<Output = ()> + Send + 'static>(
     (address, connections)
 }
 
-fn answer(respond: &mut SendResponse<Bytes>, text: &'static str) {
+pub fn answer(respond: &mut SendResponse<Bytes>, text: &'static str) {
     let mut stream = respond.send_response(Response::new(()), false).unwrap();
     stream.send_data(text.into(), true).unwrap();
 }

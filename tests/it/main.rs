@@ -8,6 +8,7 @@ mod architecture;
 mod backend_compatibility;
 mod backend_tls;
 mod backends;
+mod bound_logins;
 mod ca;
 mod canary;
 mod certificate_files;

@@ -15,6 +15,7 @@ use crate::names::HostName;
 use crate::proxy::exchange::guards::{Peer, ServiceTunnel};
 use crate::proxy::exchange::headers::client_fields::ClientFields;
 use crate::proxy::exchange::headers::forwarded::{ConnectionInfo, ForwardedInfo};
+use crate::proxy::upstream::bound::BoundConnections;
 use crate::snapshot::gateways::SiteKey;
 use crate::tls::accept::{ServedIdentity, TlsPort};
 use crate::tls::mesh::MeshClient;
@@ -28,6 +29,8 @@ pub struct ClientConnection {
     pub tls: Option<ServedIdentity>,
     /// Set at a waypoint: the tunnel that carries the connection.
     pub tunnel: Option<Rc<ServiceTunnel>>,
+    /// Backend connections on which this client has logged in.
+    pub bound: BoundConnections,
     /// Fields of the last request, with the port they contain.
     fields: RefCell<Option<(u16, Rc<ClientFields>)>>,
 }
@@ -48,7 +51,16 @@ impl ClientConnection {
         };
         let peer = SocketAddr::new(address, peer.port());
         let site = if tls.is_some() { SiteKey::Https } else { SiteKey::Http };
-        Self { pipeline, peer, info, site, tls, tunnel: None, fields: RefCell::default() }
+        Self {
+            pipeline,
+            peer,
+            info,
+            site,
+            tls,
+            tunnel: None,
+            bound: BoundConnections::default(),
+            fields: RefCell::default(),
+        }
     }
 
     /// Sets the site at which the connection arrived, if it is not one of the shared ports.

@@ -36,8 +36,10 @@ pub async fn forward(
     let forwarded = {
         let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);
         let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, mtls, endpoint);
+        // Only the client's own requests have statistics.
+        let bound = backend.stats.map(|_| &connection.bound);
         let mut forward =
-            pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, request, interim));
+            pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, bound, request, interim));
         poll_fn(|cx| match guard.poll_denied(cx) {
             Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
             Poll::Pending => forward.as_mut().poll(cx),

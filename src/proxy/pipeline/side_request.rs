@@ -93,6 +93,6 @@ impl SideServer {
         };
         let backend =
             SelectedBackend { cluster: &self.cluster, policy: &self.policy, preference: None, stats: None };
-        pipeline.upstream.forward(backend, retries, &admit, client_fields, &mut request, None).await
+        pipeline.upstream.forward(backend, retries, &admit, client_fields, None, &mut request, None).await
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod admission;
 pub mod body;
+pub mod bound;
 pub mod choice;
 mod connect;
 pub mod error;
@@ -13,6 +14,7 @@ mod head;
 mod http1;
 mod http2;
 pub mod pool;
+mod pools;
 mod relayed;
 pub mod retries;
 mod spare;
@@ -27,8 +29,10 @@ mod tunnel;
 pub mod upgraded;
 pub mod upload_body;
 
+use std::cell::RefCell;
 use std::mem;
 use std::net::IpAddr;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use http::request::Parts;
@@ -36,13 +40,14 @@ use http::uri::Scheme;
 use http::{Method, Request, Response, header};
 
 use self::body::ResponseBody;
+use self::bound::{Binding, BoundConnections};
 use self::choice::{Attempts, Choice, Preference};
 use self::connect::Connector;
 use self::error::{FailureReason, Retry, SendFailure, UpstreamError};
 use self::head::OutgoingHead;
 use self::http1::connection::{IdleCheck, UpstreamConnection};
-use self::http2::Http2Pool;
-use self::pool::{Pool, PoolKey, PoolLimits, PoolProtocol, TlsIdentity};
+use self::pool::{PoolKey, PoolLimits, PoolProtocol, TlsIdentity};
+use self::pools::Pools;
 use self::retries::Retries;
 use self::stream::BackendStream;
 use self::timer::Timeouts;
@@ -81,12 +86,22 @@ pub struct SelectedBackend<'a> {
     pub stats: Option<&'a RouteStats>,
 }
 
+/// One attempt to send a request.
+struct Attempt<'a> {
+    pools: &'a Pools,
+    key: &'a PoolKey,
+    choice: &'a Choice<'a>,
+    policy: &'a RoutePolicy,
+    is_retry: bool,
+}
+
 /// Connections of a worker to all backends.
 pub struct Upstream {
     deadlines: Deadlines,
     connector: Connector,
-    pool: Pool,
-    http2: Http2Pool,
+    pools: Pools,
+    /// The pools of logins, to sweep them.
+    bound: RefCell<Vec<Weak<Pools>>>,
     tls: ClientTls,
     mesh: MeshTls,
 }
@@ -96,8 +111,8 @@ impl Upstream {
     pub fn new(limits: PoolLimits, tls: ClientTls, deadlines: Deadlines) -> Self {
         Self {
             connector: Connector::new(deadlines.clone()),
-            pool: Pool::new(limits, deadlines.clone()),
-            http2: Http2Pool::new(limits.idle_timeout, deadlines.clone()),
+            pools: Pools::shared(limits, &deadlines),
+            bound: RefCell::default(),
             tls,
             // Without an identity these handshakes fail.
             mesh: MeshTls::new(&OwnIdentity::default()),
@@ -120,8 +135,8 @@ impl Upstream {
 
     /// The next [`Self::sweep`] closes idle connections above the new limits.
     pub fn set_limits(&self, limits: PoolLimits) {
-        self.pool.set_limits(limits);
-        self.http2.set_idle_timeout(limits.idle_timeout);
+        self.pools.http1.set_limits(limits);
+        self.pools.http2.set_idle_timeout(limits.idle_timeout);
     }
 
     /// Takes `request`, sends it to an endpoint of `backend` and waits for the response head. `admit` is called for each
@@ -129,13 +144,16 @@ impl Upstream {
     ///
     /// Hop-by-hop fields must be removed before, except `Upgrade` in an upgrade request; a 101 then has the body
     /// [`ResponseBody::Upgraded`]. `Upgrade` is not sent to HTTP/2 backends, and CONNECT is not forwarded. Interim
-    /// responses other than 100 are added to `interim`.
+    /// responses other than 100 are added to `interim`. `bound` belongs to the client connection, and is `None` for
+    /// subrequests.
+    #[expect(clippy::too_many_arguments, reason = "a struct would be stored twice in the future")]
     pub async fn forward<B: UploadBody>(
         &self,
         backend: SelectedBackend<'_>,
         retries: Retries,
         admit: &Admit<'_>,
         client_fields: &ClientFields,
+        bound: Option<&BoundConnections>,
         request: &mut Request<B>,
         interim: Option<&Interim>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
@@ -147,6 +165,8 @@ impl Upstream {
         let head =
             OutgoingHead { parts: &parts, client_fields, interim, persistence: backend.policy.persistence };
         let SelectedBackend { cluster, policy, preference, stats } = backend;
+        let binding = Binding::of(head, bound, cluster, preference);
+        let preference = binding.as_ref().map_or(preference, |binding| binding.preference());
         let mut tried = Attempts::default();
         let started = self.deadlines.now();
         let is_late = || !retries.timeout.is_zero() && self.deadlines.now().since(started) >= retries.timeout;
@@ -159,9 +179,15 @@ impl Upstream {
             let transport = admit(endpoint)?;
             let key = self.key(endpoint, transport, policy, head);
             let again = if retries.statuses == 0 { None } else { body.replay() };
-            let error = match self.attempt(&key, &choice, policy, head, &mut body, tried.count > 1).await {
+            let of_login = binding.as_ref().and_then(|binding| binding.pools(&key, || self.bound_pools()));
+            let pools = of_login.as_deref().unwrap_or(&self.pools);
+            let attempt = Attempt { pools, key: &key, choice: &choice, policy, is_retry: tried.count > 1 };
+            let error = match self.attempt(&attempt, head, &mut body).await {
                 Ok(mut response) => {
                     choice.answered();
+                    if let Some(binding) = &binding {
+                        binding.answered(&response);
+                    }
                     match again {
                         Some(whole)
                             if retries.refuse(response.status(), &parts.method)
@@ -188,37 +214,38 @@ impl Upstream {
 
     /// Closes connections that were idle for too long. Must be called about every second.
     pub fn sweep(&self) {
-        self.pool.sweep();
+        self.pools.sweep();
         self.connector.tunnels.sweep();
-        self.http2.sweep();
+        self.bound.borrow_mut().retain(|pools| pools.upgrade().inspect(|pools| pools.sweep()).is_some());
     }
 
     /// Whether there are no connections to sweep.
     pub fn is_empty(&self) -> bool {
-        self.pool.idle() == 0 && self.connector.tunnels.is_empty() && self.http2.is_empty()
+        self.pools.is_empty() && self.connector.tunnels.is_empty() && self.bound.borrow().is_empty()
     }
 
-    /// Number of idle HTTP/1.1 connections.
+    /// Number of idle HTTP/1.1 connections that all clients share.
     pub fn idle(&self) -> usize {
-        self.pool.idle()
+        self.pools.http1.idle()
+    }
+
+    fn bound_pools(&self) -> Rc<Pools> {
+        let pools = Rc::new(Pools::bound(self.pools.http1.limits(), &self.deadlines));
+        self.bound.borrow_mut().push(Rc::downgrade(&pools));
+        pools
     }
 
     /// Sends the request once. If the error allows a retry, `body` is unchanged.
     async fn attempt<B: UploadBody>(
         &self,
-        key: &PoolKey,
-        choice: &Choice<'_>,
-        policy: &RoutePolicy,
+        attempt: &Attempt<'_>,
         head: OutgoingHead<'_>,
         body: &mut B,
-        fresh: bool,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let sent = match key.protocol {
-            PoolProtocol::Http1 | PoolProtocol::Opaque => {
-                self.send_http1(key, choice, policy, head, body, fresh).await
-            }
+        let sent = match attempt.key.protocol {
+            PoolProtocol::Http1 | PoolProtocol::Opaque => self.send_http1(attempt, head, body).await,
             // Boxed, as is connecting, to keep the future of the common case small.
-            PoolProtocol::Http2 => pin_in_place(|| self.send_http2(key, choice, policy, head, body)).await,
+            PoolProtocol::Http2 => pin_in_place(|| self.send_http2(attempt, head, body)).await,
         };
         match sent {
             Ok(response) => Ok(response),
@@ -232,16 +259,14 @@ impl Upstream {
 
     async fn send_http1<B: UploadBody>(
         &self,
-        key: &PoolKey,
-        choice: &Choice<'_>,
-        policy: &RoutePolicy,
+        attempt: &Attempt<'_>,
         head: OutgoingHead<'_>,
         body: &mut B,
-        fresh: bool,
     ) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
-        let stack = self.pool.stack(key);
+        let &Attempt { pools, key, choice, policy, is_retry } = attempt;
+        let stack = pools.http1.stack(key);
         // If one idle connection is stale, others probably are too. Retries therefore use a new one.
-        let idle = if fresh { None } else { stack.take(check(&head.parts.method, body)) };
+        let idle = if is_retry { None } else { stack.take(check(&head.parts.method, body)) };
         let idle = idle.filter(|idle| self.connector.may_use(&key.endpoint, || idle.peer()));
         let connection = match idle {
             Some(connection) => connection,
@@ -258,14 +283,13 @@ impl Upstream {
 
     async fn send_http2<B: UploadBody>(
         &self,
-        key: &PoolKey,
-        choice: &Choice<'_>,
-        policy: &RoutePolicy,
+        attempt: &Attempt<'_>,
         head: OutgoingHead<'_>,
         body: &mut B,
     ) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
+        let &Attempt { pools, key, choice, policy, .. } = attempt;
         let dial = || choice.dial(&self.deadlines, policy.connect_timeout);
-        let lease = self.http2.lease(key, &self.connector, dial);
+        let lease = pools.http2.lease(key, &self.connector, dial);
         let lease = self.deadlines.timeout(policy.connect_timeout, lease).await;
         let lease = match lease.unwrap_or_else(|_| Err(connect_timeout())) {
             Ok(lease) => lease,

@@ -1,4 +1,4 @@
-//! Pool of idle HTTP/1.1 connections, one per worker.
+//! Pool of idle HTTP/1.1 connections: one per worker, and one per login that is [bound](super::bound) to a connection.
 //!
 //! Connections are reused in last-in, first-out order, so that the others can expire. After a response, a connection
 //! returns directly to its stack without a lookup.
@@ -27,6 +27,9 @@ const MIN_BACKEND_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// Limits file descriptors, because clients can cause a key for each host name if the backend uses TLS.
 const MAX_ENDPOINTS: usize = 8192;
+
+/// Spare connections of a login. Only concurrent requests over HTTP/2 or HTTP/3 leave any.
+const MAX_BOUND_SPARE: usize = 3;
 
 /// Requests can share connections with equal keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -89,6 +92,8 @@ struct Shared {
     endpoints: Cell<usize>,
     /// The limit has closed a connection since the last sweep.
     overflowed: Cell<bool>,
+    /// A new connection cannot replace an idle one, because it lacks the login.
+    is_bound: bool,
 }
 
 /// Idle connections with the same key.
@@ -106,14 +111,27 @@ struct Idle {
 
 impl Pool {
     pub fn new(limits: PoolLimits, deadlines: Deadlines) -> Self {
+        Self::with(limits, deadlines, false)
+    }
+
+    pub fn bound(idle_timeout: Duration, deadlines: Deadlines) -> Self {
+        Self::with(PoolLimits { idle_timeout, max_idle: MAX_BOUND_SPARE }, deadlines, true)
+    }
+
+    fn with(limits: PoolLimits, deadlines: Deadlines, is_bound: bool) -> Self {
         let shared = Shared {
             limits: Cell::new(limits),
             deadlines,
             idle: Cell::new(0),
             endpoints: Cell::new(0),
             overflowed: Cell::new(false),
+            is_bound,
         };
         Self { stacks: RefCell::default(), shared: Rc::new(shared) }
+    }
+
+    pub fn limits(&self) -> PoolLimits {
+        self.shared.limits.get()
     }
 
     /// The next [`Self::sweep`] closes connections above the new limits.
@@ -147,11 +165,11 @@ impl Pool {
 }
 
 impl Stack {
-    /// Returns the connection that was used last, and drops dead ones. With [`IdleCheck::Thorough`] it returns none that
-    /// the backend could be closing.
+    /// Returns the connection that was used last, and drops dead ones. With [`IdleCheck::Thorough`] a shared pool
+    /// returns none that the backend could be closing.
     pub fn take(&self, check: IdleCheck) -> Option<Box<UpstreamConnection>> {
         loop {
-            if check == IdleCheck::Thorough && self.may_be_closing() {
+            if check == IdleCheck::Thorough && !self.shared.is_bound && self.may_be_closing() {
                 return None;
             }
             let Idle { mut connection, since, keep_alive } = self.change(Vec::pop)?;

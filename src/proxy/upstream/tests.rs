@@ -156,6 +156,7 @@ impl Upstream {
             retries,
             &|_| Ok(Transport::default()),
             &ClientFields::default(),
+            None,
             &mut request,
             None,
         )

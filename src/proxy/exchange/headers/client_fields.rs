@@ -11,6 +11,8 @@ pub struct ClientFields {
     fields: Vec<(HeaderName, HeaderValue)>,
     /// Encoded for HTTP/1.1.
     lines: Vec<u8>,
+    /// The request comes from a trusted proxy.
+    pub(super) is_proxied: bool,
 }
 
 impl ClientFields {
@@ -33,7 +35,7 @@ impl ClientFields {
         for (name, value) in &fields {
             write_field(&mut lines, name.as_str(), value.as_bytes());
         }
-        Self { fields, lines }
+        Self { fields, lines, is_proxied: false }
     }
 
     /// Returns a copy with a different value for a field, or without the field. `None` if `name` is not one of the
@@ -45,7 +47,7 @@ impl ClientFields {
             Some(value) => fields.get_mut(position)?.1 = value.clone(),
             None => _ = fields.remove(position),
         }
-        Some(Self::of(fields))
+        Some(Self { is_proxied: self.is_proxied, ..Self::of(fields) })
     }
 
     pub fn is_https(&self) -> bool {

@@ -6,7 +6,9 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use ipnet::IpNet;
 
 use super::client_fields::ClientFields;
-use super::{X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PORT, X_FORWARDED_PROTO};
+use super::{
+    X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PORT, X_FORWARDED_PROTO, X_ORIGINAL_FORWARDED_FOR,
+};
 
 /// Client information from a trusted proxy, if `use-forwarded-headers` is enabled.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -61,8 +63,18 @@ impl ForwardedInfo {
         let https = self.https.unwrap_or(connection.https);
         let port = || HeaderValue::from(connection.port(https, port));
         let port = self.port.clone().unwrap_or_else(port);
-        ClientFields::new(client, chain.as_ref().unwrap_or(client), port, https)
+        let mut fields = ClientFields::new(client, chain.as_ref().unwrap_or(client), port, https);
+        fields.is_proxied = true;
+        fields
     }
+}
+
+/// Describes the client of a request that is ready for the backend, if it came through a proxy: a trusted one, or any
+/// that sent `X-Forwarded-For`. The description only tells clients apart, and does not identify them.
+pub fn proxied_client(headers: &HeaderMap, fields: &ClientFields) -> Option<Box<[u8]>> {
+    let claimed = headers.get(X_ORIGINAL_FORWARDED_FOR).map(HeaderValue::as_bytes);
+    (fields.is_proxied || claimed.is_some())
+        .then(|| [fields.lines(), claimed.unwrap_or_default()].concat().into())
 }
 
 /// Client information from the connection.

@@ -121,7 +121,7 @@ async fn opens_another_connection_if_one_is_full() {
     let requests = (0..MAX_STREAMS + 1).map(|_| upstream.forward_plainly(&cluster, &policy, post("")));
     assert!(join_all(requests).await.iter().all(Result::is_ok));
     assert_eq!(connections.get(), 2);
-    let hosts = upstream.http2.hosts.borrow();
+    let hosts = upstream.pools.http2.hosts.borrow();
     let connections = hosts.values().flat_map(|host| host.connections.borrow().clone());
     let now = upstream.deadlines.now();
     assert!(
