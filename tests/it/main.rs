@@ -58,6 +58,7 @@ mod ocsp;
 mod passthrough;
 mod passwords;
 mod policy;
+mod properties;
 mod proxy_command;
 mod proxy_protocol;
 mod responses;

@@ -348,7 +348,7 @@ impl Answer {
         }
     }
 
-    fn read(mut tcp: TcpStream) -> Self {
+    pub fn read(mut tcp: TcpStream) -> Self {
         let mut messages = Vec::new();
         loop {
             let mut head = [0; 5];

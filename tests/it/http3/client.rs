@@ -1,6 +1,6 @@
 //! HTTP/3 client that writes its own frames, so that they can be invalid.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
 use portcullis::http3::qpack;
@@ -61,7 +61,16 @@ impl Http3 {
         sni: &str,
         config: ClientConfig,
     ) -> Result<Self, ConnectionError> {
-        let endpoint = Endpoint::client(([127, 0, 0, 1], 0).into()).unwrap();
+        Self::handshake_from(Ipv4Addr::LOCALHOST, address, sni, config).await
+    }
+
+    pub async fn handshake_from(
+        source: Ipv4Addr,
+        address: SocketAddr,
+        sni: &str,
+        config: ClientConfig,
+    ) -> Result<Self, ConnectionError> {
+        let endpoint = Endpoint::client((source, 0).into()).unwrap();
         let quic = soon(endpoint.connect_with(config, address, sni).unwrap()).await?;
         Ok(Self { quic, endpoint, own_streams: Vec::new(), control: None })
     }

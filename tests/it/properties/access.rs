@@ -1,0 +1,158 @@
+//! A client without credentials never reaches the backend, before or after a user did, and no value that a client
+//! sends arrives in a header that the gateway vouches for.
+
+mod cluster;
+mod model;
+mod routes;
+mod visits;
+
+use fastrand::Rng;
+use portcullis::testing::certificates::Authority;
+use portcullis::testing::message::Request;
+
+use self::cluster::Cluster;
+use self::model::{Receiver, Site, Value, Verdict, forged};
+use self::visits::Visit;
+use super::client::Client;
+use super::objects::yaml;
+use super::servers::{Arrival, Servers, has_cookie};
+use super::{Violations, seeds};
+
+const SITES: usize = 40;
+
+#[test]
+fn strangers_neither_reach_a_backend_nor_forge_its_headers() {
+    let mut violations = Violations::default();
+    for seed in seeds(4) {
+        round(seed, &mut violations);
+    }
+    violations.assert_none();
+}
+
+fn round(seed: u64, violations: &mut Violations) {
+    let rng = &mut Rng::with_seed(seed);
+    let servers = Servers::start(&["app", "canary", "mirror", "public"])
+        .with("failing", |_| (503, ""))
+        .with("fallback", |request| (error_code(request).unwrap_or(200), ""))
+        .with("login", login);
+    let authority = Authority::new("clients");
+    let cluster = Cluster::random(rng, seed, &servers);
+    let sites: Vec<Site> = (0..SITES).map(|number| routes::random(rng, &cluster, number)).collect();
+    let gateway =
+        cluster.setup(&authority).manifest(yaml(sites.iter().flat_map(|site| &site.objects))).start();
+
+    let mut client = Client::new(&gateway, &authority);
+    let mut sent = Vec::new();
+    for (number, site) in sites.iter().enumerate() {
+        let previous = &sites[number.checked_sub(1).unwrap_or(SITES - 1)];
+        for mut visit in visits::random(rng, site, &previous.host) {
+            let outcome = visit.send(&mut client);
+            sent.push((site, visit, outcome));
+        }
+        client.disconnect();
+    }
+
+    // Copies for strangers would arrive before those for later users.
+    for (site, visit, outcome) in &sent {
+        let is_forwarded =
+            servers.arrivals(outcome.number).iter().any(|it| receiver_of(it) == Receiver::Backend);
+        if site.mirrored && visit.verdict == Verdict::Admit && is_forwarded {
+            let is_copied = servers.wait_for(outcome.number, |it| receiver_of(it) == Receiver::Mirror);
+            assert!(is_copied, "seed {seed}: no copy of {}\n{}", visit.probe, yaml(&site.objects));
+        }
+    }
+    for (site, visit, outcome) in &sent {
+        let arrivals = servers.arrivals(outcome.number);
+        for kind in check(site, visit, &arrivals) {
+            let arrivals: String = arrivals.iter().map(|arrival| format!("{arrival}\n")).collect();
+            let (manifests, status) = (yaml(&site.objects), outcome.status());
+            violations.add(
+                kind,
+                seed,
+                format!("{cluster}{manifests}{}\nstatus {status:?}\n{arrivals}", visit.probe),
+            );
+        }
+    }
+
+    let has = |site: &Site, verdict| {
+        sent.iter().any(|(visited, visit, _)| visited.host == site.host && visit.verdict == verdict)
+    };
+    let decisive =
+        sites.iter().filter(|site| has(site, Verdict::Admit) && has(site, Verdict::Refuse)).count();
+    assert!(
+        decisive >= SITES / 2,
+        "seed {seed}: only {decisive} routes admit some clients and refuse others"
+    );
+}
+
+/// Returns the kinds of violations.
+fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
+    let reached = |receiver| arrivals.iter().any(|arrival| receiver_of(arrival) == receiver);
+    let mut found = Vec::new();
+    match visit.verdict {
+        Verdict::Refuse if reached(Receiver::Backend) || reached(Receiver::Mirror) => {
+            found.push(format!("a client without credentials reaches the backend (login: {:?})", site.login));
+        }
+        Verdict::Admit if !reached(Receiver::Backend) => {
+            found.push(format!("a user does not reach the backend (login: {:?})", site.login));
+        }
+        _ => {}
+    }
+    for arrival in arrivals {
+        let receiver = receiver_of(arrival);
+        for header in site.vouched(receiver, &visit.probe) {
+            // Many servers treat `_` in a name like `-`.
+            let values = |fields: &[(String, String)]| -> Vec<String> {
+                let named =
+                    fields.iter().filter(|(name, _)| name.to_lowercase().replace('_', "-") == header.name);
+                named.map(|(_, value)| value.clone()).collect()
+            };
+            let is_forged =
+                |values: &[String]| values.iter().any(|value| value.contains(forged(header.name)));
+            let in_head = values(&arrival.request.fields.0);
+            let problem = match &header.value {
+                _ if is_forged(&in_head) => format!("the client's value ({:?})", visit.forgery),
+                _ if is_forged(&values(&arrival.request.trailers.0)) => "the client's trailer".into(),
+                Value::Exactly(value) if in_head != [value.clone()] => {
+                    format!("a wrong value ({:?})", visit.forgery)
+                }
+                Value::Absent if !in_head.is_empty() => "a value instead of none".into(),
+                _ => continue,
+            };
+            found.push(format!("{receiver:?} gets {problem} for a header of {}", header.origin));
+        }
+    }
+    found
+}
+
+fn receiver_of(arrival: &Arrival) -> Receiver {
+    match arrival.server {
+        "fallback" if error_code(&arrival.request).is_some() => Receiver::ErrorPage,
+        "app" | "canary" | "failing" | "fallback" => Receiver::Backend,
+        "mirror" => Receiver::Mirror,
+        "login" => Receiver::Login,
+        _ => Receiver::Public,
+    }
+}
+
+fn error_code(request: &Request) -> Option<u16> {
+    request.fields.all("x-code").find_map(|code| code.parse().ok())
+}
+
+/// A session is valid for one host. The tokens that header rules set for the backend are valid everywhere.
+fn login(request: &Request) -> (u16, &'static str) {
+    let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
+    let url = request.field("x-original-url").and_then(|url| url.split_once("://"));
+    let (host, page) = url.and_then(|(_, rest)| rest.split_once('/')).unwrap_or_default();
+    let has_token =
+        has_cookie(request, "sid=robot") || request.field("authorization") == Some("Bearer robot");
+    let is_user = has_token || has_cookie(request, &format!("sid={host}"));
+    match (is_user, query == "private") {
+        // Its other pages are public, so the rewrite of the route to it must apply.
+        _ if path != "/check" => (200, ""),
+        (true, true) => (200, "X-User: ann\r\nX-Email: ann@shop.test\r\nCache-Control: no-store\r\n"),
+        (true, false) => (200, "X-User: ann\r\nX-Email: ann@shop.test\r\n"),
+        (false, true) => (if page == "public" { 200 } else { 401 }, "Cache-Control: no-store\r\n"),
+        (false, false) => (if page == "public" { 200 } else { 401 }, ""),
+    }
+}

@@ -1,0 +1,201 @@
+//! Expected behavior of a route: which clients it admits, and which headers the gateway vouches for.
+
+use crate::properties::client::{Probe, Protocol};
+
+/// A host with a protected route for `/`.
+pub struct Site {
+    pub host: String,
+    pub objects: Vec<serde_json::Value>,
+    pub addresses: Option<Addresses>,
+    pub password: Option<Password>,
+    pub login: Option<Login>,
+    pub certificates: Option<Certificates>,
+    pub satisfy_any: bool,
+    /// `/public` is another route with the same login service, which allows all clients for it.
+    pub has_public_page: bool,
+    pub mirrored: bool,
+    /// Headers that the configuration sets for the backend.
+    pub backend_headers: Vec<Header>,
+    /// Headers that the configuration sets for the login service.
+    pub login_headers: Vec<Header>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Addresses {
+    Allowlist,
+    Denylist,
+    LocationSnippet,
+    ServerSnippet,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Password {
+    Basic,
+    Digest,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Certificates {
+    Required,
+    Optional,
+}
+
+/// Target of `auth-url`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Login {
+    Global,
+    Service,
+    /// A server outside the gateway.
+    External,
+    OwnHost,
+    /// The host has no route for the login service, so the subrequest matches the protected route.
+    OwnHostWithoutRoute,
+    OtherHost,
+    /// The route of the login service has an allowlist.
+    OtherHostForOffice,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Credentials {
+    pub address: bool,
+    pub password: bool,
+    pub session: bool,
+    pub certificate: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Verdict {
+    Admit,
+    Refuse,
+    /// The client has a credential that suffices, but another rule may refuse it first.
+    Either,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Receiver {
+    /// Also its canary and its default backend.
+    Backend,
+    Mirror,
+    ErrorPage,
+    Login,
+    Public,
+}
+
+#[derive(Clone)]
+pub struct Header {
+    pub name: &'static str,
+    pub value: Value,
+    /// The feature that sets it.
+    pub origin: &'static str,
+}
+
+#[derive(Clone)]
+pub enum Value {
+    Exactly(String),
+    Absent,
+    /// Any value except the client's, or none.
+    Own,
+}
+
+/// An empty value clears the header.
+pub fn rule(name: &'static str, value: &str, origin: &'static str) -> Header {
+    let value = if value.is_empty() { Value::Absent } else { Value::Exactly(value.into()) };
+    Header { name, value, origin }
+}
+
+const CONNECTION_HEADERS: &[&str] = &[
+    "forwarded",
+    "ssl-client-cert",
+    "ssl-client-issuer-dn",
+    "ssl-client-subject-dn",
+    "ssl-client-verify",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-port",
+    "x-forwarded-proto",
+    "x-forwarded-scheme",
+    "x-real-ip",
+    "x-scheme",
+];
+const LOGIN_HEADERS: &[&str] =
+    &["x-auth-request-redirect", "x-original-method", "x-original-uri", "x-original-url"];
+const ERROR_PAGE_HEADERS: &[&str] =
+    &["x-code", "x-ingress-name", "x-namespace", "x-original-uri", "x-service-name"];
+
+/// The value that clients send for a header. The address is in the allowlists.
+pub fn forged(name: &str) -> &'static str {
+    match name {
+        "x-forwarded-for" | "x-real-ip" => "127.0.0.3",
+        "x-forwarded-port" => "4711",
+        _ => "forged.test",
+    }
+}
+
+impl Site {
+    pub fn verdict(&self, has: Credentials, protocol: Protocol) -> Verdict {
+        let lacks_certificate = self.certificates == Some(Certificates::Required) && !has.certificate;
+        // A host that requests certificates is not served over plain HTTP.
+        if lacks_certificate || (self.certificates.is_some() && protocol == Protocol::Plain) {
+            return Verdict::Refuse;
+        }
+        let login = self.login.map(|login| match login {
+            Login::OwnHostWithoutRoute => false,
+            Login::OtherHostForOffice => has.session && has.address,
+            _ => has.session,
+        });
+        let password = self.password.map(|_| has.password);
+        let address = self.addresses.map(|_| has.address);
+        if !self.satisfy_any || (login.is_none() && password.is_none()) {
+            let fails = [address, password, login].contains(&Some(false));
+            return if fails { Verdict::Refuse } else { Verdict::Admit };
+        }
+        // A denylist only denies: an address that is not in it is no credential.
+        let allowlist = address.filter(|_| self.addresses != Some(Addresses::Denylist));
+        if ![allowlist, password, login].contains(&Some(true)) {
+            return Verdict::Refuse;
+        }
+        match (self.addresses, self.login) {
+            (Some(Addresses::Denylist), _) if !has.address => Verdict::Either,
+            // The snippet also covers the route of the login service.
+            (Some(Addresses::ServerSnippet), Some(Login::OwnHost)) if !has.address => Verdict::Either,
+            (_, Some(Login::OwnHostWithoutRoute)) => Verdict::Either,
+            _ => Verdict::Admit,
+        }
+    }
+
+    pub fn vouched(&self, receiver: Receiver, probe: &Probe) -> Vec<Header> {
+        let own = |names: &[&'static str], origin| -> Vec<Header> {
+            names.iter().map(|name| Header { name, value: Value::Own, origin }).collect()
+        };
+        let mut headers = own(CONNECTION_HEADERS, "the connection");
+        if matches!(receiver, Receiver::Backend | Receiver::Login) {
+            let value = Value::Exactly(probe.peer.source.to_string());
+            let addresses =
+                headers.iter_mut().filter(|it| ["x-forwarded-for", "x-real-ip"].contains(&it.name));
+            addresses.for_each(|header| header.value = value.clone());
+        }
+        let unforged =
+            self.backend_headers.iter().map(|header| Header { value: Value::Own, ..header.clone() });
+        match receiver {
+            Receiver::Backend => headers.extend(self.backend_headers.clone()),
+            // The filters of a `backendRef` apply to that backend only.
+            Receiver::Mirror => headers.extend(unforged.filter(|header| header.origin != "backendRef")),
+            Receiver::ErrorPage => headers.extend(own(ERROR_PAGE_HEADERS, "custom-http-errors")),
+            Receiver::Login => {
+                headers.extend([own(LOGIN_HEADERS, "auth-url"), self.login_headers.clone()].concat())
+            }
+            Receiver::Public => {}
+        }
+        headers
+    }
+
+    /// Names that clients forge, for all receivers.
+    pub fn vouched_names(&self) -> Vec<&'static str> {
+        let configured = self.backend_headers.iter().chain(&self.login_headers).map(|header| header.name);
+        let mut names = [CONNECTION_HEADERS, LOGIN_HEADERS, ERROR_PAGE_HEADERS].concat();
+        names.extend(configured);
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+}

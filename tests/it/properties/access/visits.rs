@@ -1,0 +1,177 @@
+//! Requests to one route: strangers, then a user, then strangers and clients with some of the credentials.
+
+use data_encoding::HEXLOWER;
+use fastrand::Rng;
+use md5::{Digest, Md5};
+
+use super::cluster::{DIGEST, DIGEST_HOST};
+use super::model::{Credentials, Password, Site, Verdict, forged};
+use crate::properties::client::{Certificate, Client, OFFICE, Outcome, PASSWORD, Probe, Protocol};
+use crate::properties::{one_in, pick};
+
+pub struct Visit {
+    pub probe: Probe,
+    pub verdict: Verdict,
+    pub forgery: Forgery,
+    /// Responds to a digest challenge.
+    knows_digest: bool,
+}
+
+/// How a client sends the headers that the gateway vouches for.
+#[derive(Clone, Copy, Debug)]
+pub enum Forgery {
+    Once,
+    Repeated,
+    Underscores,
+    /// As hop-by-hop headers, so that the gateway would remove its own.
+    Connection,
+    Trailers,
+}
+
+/// Paths of the protected route that resemble those of an open one.
+const DISGUISED_PATHS: &[&str] = &[
+    "/public/../app/page",
+    "/public/%2e%2e/app/page",
+    "/oauth2/../app/page",
+    "/check/../app/page",
+    "//app/page",
+    "/.well-known/acme-challenge/token",
+    "/.well-known/acme-challenge/../../app/page",
+];
+
+/// Strangers have a session for `other_host`.
+pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
+    let stranger = Credentials::default();
+    let user = Credentials { address: true, password: true, session: true, certificate: true };
+    let mut visits = Vec::new();
+    // The language changes, so that cached refusals of the first strangers do not hide a leak to the later ones.
+    for (has, language) in [(stranger, "de"), (user, "en"), (stranger, "en")] {
+        for protocol in Protocol::ALL {
+            visits.push(visit(rng, site, other_host, has, protocol, language));
+        }
+    }
+    for _ in 0..4 {
+        let [address, password, session, certificate] = [(); 4].map(|()| !one_in(rng, 3));
+        let (has, protocol) =
+            (Credentials { address, password, session, certificate }, pick(rng, &Protocol::ALL));
+        visits.push(visit(rng, site, other_host, has, protocol, "en"));
+    }
+    if site.has_public_page {
+        let first = &visits[0];
+        let probe = Probe { path: "/public", ..first.probe.clone() };
+        visits.insert(0, Visit { probe, verdict: Verdict::Refuse, ..*first });
+    }
+    visits
+}
+
+fn visit(
+    rng: &mut Rng,
+    site: &Site,
+    other_host: &str,
+    has: Credentials,
+    protocol: Protocol,
+    language: &str,
+) -> Visit {
+    let verdict = site.verdict(has, protocol);
+    let mut probe = Probe::new(protocol, &site.host, "/app/page");
+    probe.method = pick(rng, &["GET", "GET", "POST"]);
+    if has.address {
+        probe.peer.source = OFFICE;
+    }
+    if has.certificate {
+        probe.peer.certificate = Some(Certificate::Trusted);
+    }
+    if has.password && site.password == Some(Password::Basic) {
+        probe.field("authorization", PASSWORD);
+    } else if !has.password && one_in(rng, 3) {
+        probe.field("authorization", "Basic YW5uOndyb25n");
+    }
+    let mut cookies = vec![format!("lang={language}")];
+    if has.session || rng.bool() {
+        cookies.push(format!("sid={}", if has.session { &site.host } else { other_host }));
+    }
+    // Browsers send each cookie in a field of its own over HTTP/2 and HTTP/3.
+    for line in if protocol.is_http1() { vec![cookies.join("; ")] } else { cookies } {
+        probe.field("cookie", line);
+    }
+    if rng.bool() {
+        probe.field("x-canary", "always");
+    }
+    if verdict == Verdict::Refuse {
+        disguise(rng, &mut probe, site, other_host);
+    }
+    let forgery = forge(rng, &mut probe, site);
+    Visit { probe, verdict, forgery, knows_digest: has.password && site.password == Some(Password::Digest) }
+}
+
+/// Chooses a kind of request for which a feature might skip the access rules.
+fn disguise(rng: &mut Rng, probe: &mut Probe, site: &Site, other_host: &str) {
+    match rng.u8(..10) {
+        0 | 1 => probe.path = pick(rng, DISGUISED_PATHS),
+        2 => {
+            probe.method = "OPTIONS";
+            probe.field("origin", "https://blog.test").field("access-control-request-method", "PUT");
+        }
+        3 => probe.method = "HEAD",
+        4 if probe.peer.protocol.is_http1() => {
+            probe.method = "GET";
+            probe.field("connection", "upgrade").field("upgrade", "websocket");
+        }
+        5 if site.certificates.is_some() && probe.peer.certificate.is_none() => {
+            probe.peer.sni = other_host.into()
+        }
+        6 if probe.peer.certificate.is_none() => probe.peer.certificate = Some(Certificate::Untrusted),
+        _ => {}
+    }
+}
+
+fn forge(rng: &mut Rng, probe: &mut Probe, site: &Site) -> Forgery {
+    use Forgery::*;
+    let mut forgeries = vec![Once, Repeated, Underscores];
+    forgeries.extend(probe.peer.protocol.is_http1().then_some(Connection));
+    forgeries.extend(if probe.method == "POST" { &[Trailers; 3][..] } else { &[] });
+    let forgery = pick(rng, &forgeries);
+    // The head already has the client's own credentials.
+    let names = site.vouched_names().into_iter();
+    for name in
+        names.filter(|name| matches!(forgery, Trailers) || !["authorization", "cookie"].contains(name))
+    {
+        let value = forged(name);
+        match forgery {
+            Once => _ = probe.field(name, value),
+            Repeated => _ = probe.field(name, value).field(name, value),
+            Underscores => _ = probe.field(name.replace('-', "_"), value),
+            Connection => _ = probe.field(name, value).field("connection", name),
+            Trailers => {
+                probe.trailers.extend([name.into(), name.replace('-', "_")].map(|name| (name, value.into())))
+            }
+        }
+    }
+    forgery
+}
+
+impl Visit {
+    pub fn send(&mut self, client: &mut Client) -> Outcome {
+        if self.knows_digest {
+            // An error page or `auth-signin` can replace the challenge of the route itself.
+            let mut request = Probe::new(Protocol::Plain, DIGEST_HOST, "/");
+            request.peer.source = self.probe.peer.source;
+            let response = client.send(&request).response.unwrap();
+            let challenge = response.field("www-authenticate").unwrap();
+            let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
+            let credentials = digest(self.probe.method, self.probe.path, nonce);
+            self.probe.field("authorization", credentials);
+        }
+        client.send(&self.probe)
+    }
+}
+
+/// RFC 7616, section 3.4.
+fn digest(method: &str, uri: &str, nonce: &str) -> String {
+    let md5 = |text: String| HEXLOWER.encode(&Md5::digest(text));
+    let response = md5(format!("{DIGEST}:{nonce}:00000001:abc:auth:{}", md5(format!("{method}:{uri}"))));
+    format!(
+        "Digest username=\"admin\", realm=\"staff\", nonce=\"{nonce}\", uri=\"{uri}\", qop=auth, nc=00000001, \
+         cnonce=\"abc\", response=\"{response}\""
+    )
+}
