@@ -209,8 +209,9 @@ async fn forwards_interim_responses() {
         let (admit, client_fields, interim) =
             (|_: &Endpoint| Ok(Transport::default()), ClientFields::default(), Interim::default());
         let mut request = request(Method::GET, "");
-        let answer =
-            upstream.forward(backend, retries, &admit, &client_fields, &mut request, Some(&interim)).await;
+        let answer = upstream
+            .forward(backend, retries, &admit, &client_fields, None, &mut request, Some(&interim))
+            .await;
         assert_eq!(answer.unwrap().status(), StatusCode::OK);
         let (hints, processing) = (interim.take().unwrap(), interim.take().unwrap());
         assert_eq!((hints.status().as_u16(), processing.status().as_u16()), (103, 102));
