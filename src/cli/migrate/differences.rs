@@ -1,6 +1,7 @@
 //! Behavior that differs from ingress-nginx by design, with the condition under which it affects an Ingress.
 //!
 //! Conditions are based on the compiled routes. The compiler reports unsupported annotations.
+//! `tests/oracle` compares the gateway with a real nginx, and tolerates only the differences in these lists.
 
 use regex_syntax::ast::Ast;
 use regex_syntax::ast::parse::Parser;
@@ -69,6 +70,18 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
                   another endpoint.",
         request: session_starts_again,
     },
+    Difference {
+        reason: "EmptyCacheKey",
+        message: "A response of auth-url is not cached if auth-cache-key is empty for the request. ingress-nginx \
+                  caches it, and then allows every client without a key.",
+        request: empty_cache_key,
+    },
+    Difference {
+        reason: "VariablesOfClient",
+        message: "$uri, $args and $arg_NAME describe the request of the client. In the request to auth-url and in \
+                  its cache key, ingress-nginx has an internal path and no query.",
+        request: variables_of_client,
+    },
 ];
 
 pub(super) const GENERAL: &[General] = &[
@@ -87,6 +100,63 @@ pub(super) const GENERAL: &[General] = &[
         request: "a host whose Secret became invalid or was deleted",
         message: "The last good certificate stays in use. ingress-nginx serves its self-signed certificate.",
     },
+    General {
+        reason: "OwnResponseText",
+        request: "a refusal or a redirect",
+        message: "The body is plain text or empty. ingress-nginx sends an HTML page.",
+    },
+    General {
+        reason: "ClosedWhenUnsupported",
+        request: "a path with an unsupported directive or variable in a snippet",
+        message: "The response is 503, because the snippet may restrict access or set an identity. The Ingress is \
+                  listed as refused.",
+    },
+    General {
+        reason: "CanonicalPath",
+        request: "/a/../b",
+        message: "The backend gets the path without dot segments, and a rewrite keeps %2F. ingress-nginx forwards \
+                  dot segments, and a rewrite decodes %2F.",
+    },
+    General {
+        reason: "NoUpgradeToHttp",
+        request: "Upgrade: h2c or TLS/1.0",
+        message: "The backend gets no Upgrade field, because later requests on that connection would bypass access \
+                  control. ingress-nginx forwards it.",
+    },
+    General {
+        reason: "RepeatedFields",
+        request: "a header field that is sent or set twice",
+        message: "Cookie lines of a client are joined, lines from auth-url stay separate, and the last \
+                  proxy_set_header for a name replaces the others. ingress-nginx does the opposite in each case.",
+    },
+    General {
+        reason: "TrustedFieldsInSubrequests",
+        request: "a request to auth-url, a mirror or an error page",
+        message: "X-Forwarded-* and the other fields that the gateway sets for backends never have the values of the \
+                  client. ingress-nginx sets only some of them, and forwards the rest.",
+    },
+    General {
+        reason: "RulesOnEveryResponse",
+        request: "an error page, or the redirect to auth-signin",
+        message: "The response has the header rules of its Ingress; ingress-nginx applies only those of \
+                  server-snippet. It has HSTS, as do the responses of server-snippet and app-root.",
+    },
+    General {
+        reason: "DotsInFieldNames",
+        request: "a header field with a dot in its name",
+        message: "The backend gets the field, unless it could take it for one that the gateway sets. ingress-nginx \
+                  removes it.",
+    },
+    General {
+        reason: "ErrorPageWithoutBody",
+        request: "a POST that gets a page of custom-http-errors",
+        message: "The default backend gets no request body. ingress-nginx sends it again.",
+    },
+    General {
+        reason: "CustomHeaderVariables",
+        request: "a path with $ in a value of custom-headers",
+        message: "Variables are replaced by their values. ingress-nginx sends the text unchanged.",
+    },
 ];
 
 fn alternatives_from_start(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
@@ -97,7 +167,7 @@ fn alternatives_from_start(_: &Ingress, routes: &[Served<'_>]) -> Option<String>
 
 fn password_without_type(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
     let route = routes.iter().find(|it| it.route.policy.auth.is_some())?;
-    (!has_annotation(ingress, "auth-type")).then(|| route.url(route.path()))
+    annotation(ingress, "auth-type").is_none().then(|| route.url(route.path()))
 }
 
 fn certificate_over_http(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
@@ -131,9 +201,24 @@ fn session_starts_again(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
     Some(format!("{} with a cookie of ingress-nginx", route.url(route.path())))
 }
 
+fn empty_cache_key(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
+    let route = annotation(ingress, "auth-cache-key").and(routes.first())?;
+    Some(format!("{} without credentials", route.url(route.path())))
+}
+
+fn variables_of_client(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
+    let names = ["auth-url", "auth-cache-key", "auth-request-redirect", "auth-snippet"];
+    let texts = names.into_iter().filter_map(|name| annotation(ingress, name));
+    let mut variables = texts.flat_map(|text| text.split('$').skip(1)).map(|it| it.trim_start_matches('{'));
+    let starts = ["uri", "document_uri", "arg", "is_args", "query_string"];
+    let route = variables.find(|it| starts.iter().any(|start| it.starts_with(start))).and(routes.first())?;
+    Some(route.url(route.path()))
+}
+
 /// `name` is the name without its prefix.
-fn has_annotation(ingress: &Ingress, name: &str) -> bool {
-    ingress.metadata.annotations.keys().any(|key| key.split_once('/').is_some_and(|(_, it)| it == name))
+fn annotation<'a>(ingress: &'a Ingress, name: &str) -> Option<&'a str> {
+    let mut all = ingress.metadata.annotations.iter();
+    all.find(|(key, _)| key.split_once('/').is_some_and(|(_, it)| it == name)).map(|(_, value)| &**value)
 }
 
 #[cfg(test)]

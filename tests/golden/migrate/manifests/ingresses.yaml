@@ -205,3 +205,18 @@ spec:
     http:
       paths:
       - { path: /, pathType: Prefix, backend: { service: { name: web-next, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: login-cache
+  annotations:
+    nginx.ingress.kubernetes.io/auth-url: http://login.default.svc.cluster.local/check
+    nginx.ingress.kubernetes.io/auth-cache-key: $arg_token
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: reports.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
