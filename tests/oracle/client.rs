@@ -1,0 +1,67 @@
+//! Sends the requests of a case.
+
+use std::collections::HashMap;
+
+use portcullis::testing::client::Client;
+use portcullis::testing::http2::Http2;
+use portcullis::testing::message::Response;
+
+use crate::case::{Case, Request};
+use crate::servers::Ports;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Protocol {
+    /// Without TLS.
+    Http1,
+    Http2,
+    /// With a field for each cookie, as browsers send them (RFC 9113, section 8.2.3).
+    Http2Crumbs,
+}
+
+/// The error describes a malformed or missing response.
+pub type Reply = Result<Response, String>;
+
+pub fn send(case: &Case, protocol: Protocol, ports: Ports) -> Vec<Reply> {
+    if protocol == Protocol::Http1 {
+        return case.requests().map(|request| http1(&request, ports)).collect();
+    }
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let mut connections = HashMap::new();
+        let mut replies = Vec::new();
+        for request in case.requests() {
+            let mut connection = match connections.remove(&request.host) {
+                Some(connection) => connection,
+                None => Http2::connect(ports.https, &request.host).await,
+            };
+            let reply = connection.ask(http2_head(&request, protocol), request.body, None).await;
+            if reply.is_ok() {
+                connections.insert(request.host, connection);
+            }
+            replies.push(reply.map_err(|error| error.to_string()));
+        }
+        replies
+    })
+}
+
+fn http1(request: &Request, ports: Ports) -> Reply {
+    let Request { method, target, host, body, .. } = request;
+    let fields: String = request.fields.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    let mut client = Client::plain(ports.http);
+    client.send(format!("{method} {target} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n{body}"));
+    Response::read(&mut client.wire, method).ok_or("no response".into())
+}
+
+fn http2_head(request: &Request, protocol: Protocol) -> http::Request<()> {
+    let Request { method, target, host, .. } = request;
+    let mut head = http::Request::builder().method(method.as_str()).uri(format!("https://{host}{target}"));
+    for (name, value) in &request.fields {
+        head = match name.to_lowercase().as_str() {
+            "connection" | "upgrade" => head,
+            "cookie" if protocol == Protocol::Http2Crumbs => {
+                value.split("; ").fold(head, |head, cookie| head.header(name, cookie))
+            }
+            _ => head.header(name, value),
+        };
+    }
+    head.body(()).unwrap()
+}

@@ -1,0 +1,104 @@
+//! Runs cases against a real nginx, configured as ingress-nginx would configure it, and against Portcullis. Compares
+//! the responses, and what the backend, the login service, the mirror and the error page service received.
+//!
+//! `docs/testing.md` describes the cases and the environment variables.
+
+mod case;
+mod client;
+mod manifests;
+mod outcome;
+mod random;
+mod servers;
+mod services;
+mod tolerated;
+mod translate;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::env;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use portcullis::testing::TEST_TIMEOUT;
+use rustix::process::Signal;
+
+use case::Case;
+use client::Protocol;
+use outcome::Outcome;
+use servers::{Report, Server};
+use tolerated::{Context, TOLERATED};
+
+#[test]
+fn written_cases() {
+    let Some(nginx) = servers::find_nginx() else { return };
+    let filter = env::var("ORACLE_CASE").unwrap_or_default();
+    let cases = case::written().into_iter().filter(|case| case.name.contains(&filter)).collect();
+    let needed = compare(&nginx, cases);
+    let unused: Vec<_> = TOLERATED.iter().map(|it| it.0).filter(|it| !needed.contains(it)).collect();
+    assert!(unused.is_empty() || !filter.is_empty(), "no written case shows these differences: {unused:?}");
+}
+
+#[test]
+fn random_combinations() {
+    let Some(nginx) = servers::find_nginx() else { return };
+    let number = |name, default| env::var(name).map_or(default, |it| it.parse().expect("a number"));
+    compare(&nginx, random::cases(number("ORACLE_SEED", 1), number("ORACLE_COUNT", 100)));
+}
+
+/// Fails if a difference is not tolerated. Returns the rows that tolerated one.
+fn compare(nginx: &Path, cases: Vec<Case>) -> BTreeSet<&'static str> {
+    assert!(!cases.is_empty(), "no case is selected");
+    let cases: Vec<_> = cases.into_iter().enumerate().map(|(number, case)| case.numbered(number)).collect();
+    let mut report: Option<Report> = None;
+    let mut needed = BTreeSet::new();
+    // The protocols that show a difference, by case, request and description.
+    let mut faults = BTreeMap::<_, BTreeMap<_, Vec<_>>>::new();
+    for protocol in [Protocol::Http1, Protocol::Http2, Protocol::Http2Crumbs] {
+        // New processes have empty caches.
+        let (nginx, portcullis) = (Server::nginx(nginx, &cases), Server::portcullis(&cases));
+        let report = report.get_or_insert_with(|| portcullis.migration_report());
+        let [of_nginx, of_portcullis] = run(&cases, protocol, nginx, &portcullis);
+        for case in &cases {
+            let reported = report.reasons(case);
+            for (index, request) in case.requests().enumerate() {
+                let (nginx, portcullis) = (&of_nginx[&request.step], &of_portcullis[&request.step]);
+                let refused = case.refused.get(&(index + 1));
+                let context = Context { case, request: &request, nginx, portcullis };
+                for text in tolerated::faults(&context, refused, &reported, &mut needed) {
+                    let text = format!("{}\n    {text}", request.line);
+                    faults.entry(case.number).or_default().entry((index, text)).or_default().push(protocol);
+                }
+            }
+        }
+    }
+    for (number, differences) in &faults {
+        println!("\n{}", serde_saphyr::to_string(&[&cases[*number]]).unwrap());
+        for ((index, text), protocols) in differences {
+            println!("  request {}: {text} {protocols:?}", index + 1);
+        }
+    }
+    assert!(faults.is_empty(), "{} of {} cases differ from nginx", faults.len(), cases.len());
+    needed
+}
+
+fn run(
+    cases: &[Case],
+    protocol: Protocol,
+    mut nginx: Server,
+    portcullis: &Server,
+) -> [HashMap<String, Outcome>; 2] {
+    let send =
+        |server: &Server| cases.iter().map(|case| client::send(case, protocol, server.ports)).collect();
+    let (of_portcullis, of_nginx) = (send(portcullis), send(&nginx));
+    // A mirror can get its copy after the client got the response. nginx finishes all copies before it exits.
+    nginx.stop(Signal::QUIT);
+    let copies = |server: &Server| server.services.received("mirror").iter().filter(|it| it.complete).count();
+    let deadline = Instant::now() + TEST_TIMEOUT / 4;
+    while copies(portcullis) < copies(&nginx) && Instant::now() < deadline {
+        sleep(Duration::from_millis(20));
+    }
+    [
+        outcome::collect(cases, of_nginx, &nginx.services),
+        outcome::collect(cases, of_portcullis, &portcullis.services),
+    ]
+}

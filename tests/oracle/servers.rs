@@ -1,0 +1,159 @@
+//! The processes of nginx and Portcullis, each with services of its own.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::client::Client;
+use portcullis::testing::{eventually, ports};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::case::{Case, DOMAIN, USERS};
+use crate::services::Services;
+use crate::{manifests, translate};
+
+const PORTCULLIS: &str = env!("CARGO_BIN_EXE_portcullis");
+
+#[derive(Clone, Copy)]
+pub struct Ports {
+    pub http: SocketAddr,
+    pub https: SocketAddr,
+}
+
+pub struct Server {
+    pub ports: Ports,
+    pub services: Services,
+    process: Child,
+    folder: TempDir,
+}
+
+/// Returns `None` if nginx is missing, except in CI.
+pub fn find_nginx() -> Option<PathBuf> {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("nginx");
+    if folder.join("nginx").exists() {
+        return Some(folder);
+    }
+    assert!(std::env::var_os("CI").is_none(), "nginx is missing: run e2e/nginx/build.sh");
+    eprintln!("skipped: run e2e/nginx/build.sh");
+    None
+}
+
+impl Server {
+    pub fn nginx(installation: &Path, cases: &[Case]) -> Self {
+        let [http, https] = ports::free_addresses();
+        let (ports, services, site) = (Ports { http, https }, Services::start(cases), site());
+        let modules = installation.join("usr/lib/nginx/modules");
+        let modules = ["ndk_http", "ngx_http_set_misc", "ngx_http_headers_more_filter"]
+            .map(|name| format!("load_module {}/{name}_module.so;\n", modules.display()))
+            .concat();
+        // Only root can change the user, and the default user could not read the folder.
+        let main = "daemon off; user root; pid pid; error_log stderr; events {}";
+        let http_block = translate::configuration(cases, ports, &services);
+        let folder = folder_with(&[
+            ("nginx.conf", &format!("{modules}{main}\nhttp {{\n{http_block}}}\n")),
+            ("site.crt", &site.leaf_pem),
+            ("site.key", &site.key_pem),
+            ("users", USERS),
+        ]);
+        let mut command = Command::new(installation.join("nginx"));
+        command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder.path());
+        Self::start(command, ports, services, folder, || TcpStream::connect(http).is_ok())
+    }
+
+    pub fn portcullis(cases: &[Case]) -> Self {
+        let [http, https, admin] = ports::free_addresses();
+        let services = Services::start(cases);
+        let folder = folder_with(&[("manifests/all.yaml", &manifests::all(cases, &services, &site()))]);
+        let program = std::env::var_os("ORACLE_PROGRAM").unwrap_or(PORTCULLIS.into());
+        let mut command = Command::new(fs::canonicalize(program).unwrap());
+        command.args(["serve", "--manifests", "manifests", "--state-dir", "state"]);
+        // Each worker has its own cache for `auth-url`.
+        command
+            .args(["--bind-address", "127.0.0.1", "--workers", "1"])
+            .env("PORTCULLIS_SSL_REDIRECT", "false");
+        command.args(["--controller-class", manifests::CONTROLLER]);
+        for (name, address) in [("http", http), ("https", https), ("admin", admin)] {
+            command.arg(format!("--{name}-port={}", address.port()));
+        }
+        let is_ready = || {
+            TcpStream::connect(admin).is_ok()
+                && Client::plain(admin).get("localhost", "/readyz").status == 200
+        };
+        Self::start(command, Ports { http, https }, services, folder, is_ready)
+    }
+
+    fn start(
+        mut command: Command,
+        ports: Ports,
+        services: Services,
+        folder: TempDir,
+        is_ready: impl Fn() -> bool,
+    ) -> Self {
+        let log = folder.path().join("log");
+        let file = File::create(&log).unwrap();
+        command.current_dir(folder.path()).stdout(file.try_clone().unwrap()).stderr(file);
+        let mut server = Self { ports, services, process: command.spawn().unwrap(), folder };
+        eventually("the server is ready", || {
+            assert!(server.has_not_exited(), "{command:?}: {}", fs::read_to_string(&log).unwrap());
+            is_ready()
+        });
+        server
+    }
+
+    fn has_not_exited(&mut self) -> bool {
+        matches!(self.process.try_wait(), Ok(None))
+    }
+
+    pub fn stop(&mut self, signal: Signal) {
+        if self.has_not_exited() {
+            kill_process(Pid::from_child(&self.process), signal).unwrap();
+            self.process.wait().unwrap();
+        }
+    }
+
+    /// Returns the differences that `migrate` reports for the manifests of this server.
+    pub fn migration_report(&self) -> Report {
+        let mut migrate = Command::new(PORTCULLIS);
+        migrate.current_dir(self.folder.path()).args(["migrate", "manifests", "--output", "json"]);
+        let output = migrate.output().unwrap();
+        Report(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}")))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.stop(Signal::INT);
+    }
+}
+
+pub struct Report(Value);
+
+impl Report {
+    /// Returns the reasons that are reported for all Ingresses, or for one of `case`.
+    pub fn reasons(&self, case: &Case) -> BTreeSet<&str> {
+        let names: Vec<_> = (0..case.ingresses.len()).map(|index| case.ingress_name(index)).collect();
+        let ingresses = self.0["ingresses"].as_array().unwrap().iter();
+        let own = ingresses.filter(|it| names.iter().any(|name| it["name"] == *name));
+        let lists = own.map(|it| &it["differences"]).chain([&self.0["general"]]);
+        lists.filter_map(Value::as_array).flatten().map(|it| it["reason"].as_str().unwrap()).collect()
+    }
+}
+
+fn site() -> PemPair {
+    Authority::new("Oracle").leaf(&[&format!("*.{DOMAIN}")]).issue()
+}
+
+fn folder_with(files: &[(&str, &str)]) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, content) in files {
+        let path = folder.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    folder
+}
