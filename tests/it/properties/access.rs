@@ -6,9 +6,11 @@ mod model;
 mod routes;
 mod visits;
 
+use std::collections::BTreeMap;
+
 use fastrand::Rng;
 use portcullis::testing::certificates::Authority;
-use portcullis::testing::message::Request;
+use portcullis::testing::message::{Fields, Request};
 
 use self::cluster::Cluster;
 use self::model::{Receiver, Site, Value, Verdict, forged};
@@ -100,20 +102,15 @@ fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
     }
     for arrival in arrivals {
         let receiver = receiver_of(arrival);
+        let (head, trailers) = (by_name(&arrival.request.fields), by_name(&arrival.request.trailers));
         for header in site.vouched(receiver, &visit.probe) {
-            // Many servers treat `_` in a name like `-`.
-            let values = |fields: &[(String, String)]| -> Vec<String> {
-                let named =
-                    fields.iter().filter(|(name, _)| name.to_lowercase().replace('_', "-") == header.name);
-                named.map(|(_, value)| value.clone()).collect()
-            };
-            let is_forged =
-                |values: &[String]| values.iter().any(|value| value.contains(forged(header.name)));
-            let in_head = values(&arrival.request.fields.0);
+            let [in_head, in_trailers] =
+                [&head, &trailers].map(|all| all.get(header.name).map_or(&[][..], Vec::as_slice));
+            let is_forged = |values: &[&str]| values.iter().any(|value| value.contains(forged(header.name)));
             let problem = match &header.value {
-                _ if is_forged(&in_head) => format!("the client's value ({:?})", visit.forgery),
-                _ if is_forged(&values(&arrival.request.trailers.0)) => "the client's trailer".into(),
-                Value::Exactly(value) if in_head != [value.clone()] => {
+                _ if is_forged(in_head) => format!("the client's value ({:?})", visit.forgery),
+                _ if is_forged(in_trailers) => "the client's trailer".into(),
+                Value::Exactly(value) if in_head != [value] => {
                     format!("a wrong value ({:?})", visit.forgery)
                 }
                 Value::Absent if !in_head.is_empty() => "a value instead of none".into(),
@@ -123,6 +120,15 @@ fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
         }
     }
     found
+}
+
+/// Many servers treat `_` in a name like `-`.
+fn by_name(fields: &Fields) -> BTreeMap<String, Vec<&str>> {
+    let mut values = BTreeMap::<_, Vec<_>>::new();
+    for (name, value) in &fields.0 {
+        values.entry(name.to_ascii_lowercase().replace('_', "-")).or_default().push(value.as_str());
+    }
+    values
 }
 
 fn receiver_of(arrival: &Arrival) -> Receiver {

@@ -214,7 +214,9 @@ impl Builder<'_> {
     fn header_rules(&mut self) {
         let mut modifiers = [json!({}), json!({})];
         for (name, values) in RULES {
-            if self.site.backend_headers.iter().any(|header| header.name == *name) || !one_in(self.rng, 4) {
+            let is_set = self.site.backend_headers.iter().any(|header| header.name == *name);
+            let is_credential = *name == "authorization" && self.site.password.is_some();
+            if is_set || !one_in(self.rng, if is_credential { 2 } else { 4 }) {
                 continue;
             }
             let value = pick(self.rng, values);
