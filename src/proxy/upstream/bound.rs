@@ -7,7 +7,7 @@
 //! A proxy can send the requests of many users on one connection, and users can share an address. Behind a proxy, a
 //! backend connection is therefore kept only between the steps of a login.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -27,9 +27,11 @@ const SCHEMES: [&str; 4] = ["NTLM", "Nego", "Kerberos", "CredSSP"];
 /// Logins per client connection. A further one closes the oldest.
 const MAX_LOGINS: usize = 16;
 
-/// The logins of a client connection, oldest first.
+/// The logins of a client connection, oldest first. Boxed, because few connections have any.
 #[derive(Default)]
-pub struct BoundConnections(RefCell<Vec<Login>>);
+pub struct BoundConnections(OnceCell<Box<Logins>>);
+
+type Logins = RefCell<Vec<Login>>;
 
 struct Login {
     backend: Arc<ClusterKey>,
@@ -42,7 +44,7 @@ struct Login {
 /// The part of a request in a login: it has credentials, or follows a request that had them.
 pub struct Binding<'a> {
     /// `None` for subrequests, whose connection closes after the response.
-    owner: Option<&'a BoundConnections>,
+    owner: Option<&'a Logins>,
     backend: SelectedEndpoints<'a>,
     proxied: Option<Box<[u8]>>,
     has_credentials: bool,
@@ -65,9 +67,10 @@ impl<'a> Binding<'a> {
         preference: Option<&'a dyn Preference>,
     ) -> Option<Box<Self>> {
         let has_credentials = has_credentials(&head.parts.headers);
-        if !has_credentials && owner.is_none_or(|owner| owner.0.borrow().is_empty()) {
+        if !has_credentials && owner.is_none_or(|owner| owner.0.get().is_none()) {
             return None;
         }
+        let owner = owner.map(|owner| &**owner.0.get_or_init(Box::default));
         let backend = SelectedEndpoints { cluster, of_login: None, otherwise: preference };
         let proxied = proxied_client(&head.parts.headers, head.client_fields);
         Self { owner, backend, proxied, has_credentials }.with_endpoint()
@@ -76,7 +79,7 @@ impl<'a> Binding<'a> {
     #[cold]
     fn with_endpoint(mut self) -> Option<Box<Self>> {
         if let Some(owner) = self.owner {
-            let logins = owner.0.borrow();
+            let logins = owner.borrow();
             let may_follow = |login: &&Login| self.proxied.is_none() && !login.pools.is_empty();
             let login = logins.iter().find(|login| self.is_for(login));
             self.backend.of_login =
@@ -98,7 +101,7 @@ impl<'a> Binding<'a> {
     /// The pools for an attempt. `None` only without credentials, if the attempt does not lead to the login.
     pub fn pools(&self, key: &PoolKey, create: impl FnOnce() -> Rc<Pools>) -> Option<Rc<Pools>> {
         let Some(owner) = self.owner else { return Some(create()) };
-        let mut logins = owner.0.borrow_mut();
+        let mut logins = owner.borrow_mut();
         if let Some(login) = logins.iter().find(|login| self.is_for(login) && login.key == *key) {
             return Some(login.pools.clone());
         }
@@ -117,7 +120,7 @@ impl<'a> Binding<'a> {
     /// Behind a proxy, ends the login unless the response asks for its next step.
     pub fn answered<B>(&self, response: &Response<B>) {
         if let Some(owner) = self.owner.filter(|_| self.proxied.is_some() && !continues_login(response)) {
-            owner.0.borrow_mut().retain(|login| !self.is_for(login));
+            owner.borrow_mut().retain(|login| !self.is_for(login));
         }
     }
 }

@@ -72,6 +72,19 @@ impl CountedConnection {
     pub fn connection(&self) -> &Rc<OpenConnection> {
         &self.connection
     }
+
+    /// Passes the connection through, with the bytes that were read from it. A closure would take space in the future of
+    /// each connection.
+    fn relay(
+        &self,
+        client: (ClientStream, Vec<u8>),
+        host: PassedHost,
+        peer: SocketAddr,
+        destination: Option<SocketAddr>,
+    ) -> impl Future<Output = ()> {
+        self.connection.set_busy();
+        pin_in_place(|| pass_through(&self.worker.pipeline, client, host, peer, destination))
+    }
 }
 
 impl Drop for CountedConnection {
@@ -115,10 +128,6 @@ pub async fn serve(
     connection.set_network(network_of(peer.ip()));
     let drain = worker.drain.watch_for(connection.clone());
     let destination = proxied.map(|proxied| proxied.destination);
-    let relay = |stream, sent, host| {
-        connection.set_busy();
-        pin_in_place(|| pass_through(&worker.pipeline, (stream, sent), host, peer, destination))
-    };
     let (site, tls) = match kind {
         ListenerKind::Http => (SiteKey::Http, None),
         ListenerKind::Tls(port) => (SiteKey::Https, Some(port)),
@@ -129,7 +138,7 @@ pub async fn serve(
             let Some(found) = found else { return };
             if let Some(host) = found.tcp_backend() {
                 let Some(host) = host else { return };
-                return relay(ClientStream::Plain(stream), Vec::new(), host).await;
+                return open.relay((ClientStream::Plain(stream), Vec::new()), host, peer, destination).await;
             }
             (site, found.is_tls.then_some(TlsPort::Https))
         }
@@ -161,7 +170,9 @@ pub async fn serve(
             Ok(AcceptOutcome::Accepted(accepted)) => {
                 worker.count_handshake(&accepted.identity, accepted.resumed, accepted.stapled);
                 if let Some(host) = worker.backend_without_http(site, &accepted) {
-                    return relay(ClientStream::Tls(accepted.stream), Vec::new(), host).await;
+                    return open
+                        .relay((ClientStream::Tls(accepted.stream), Vec::new()), host, peer, destination)
+                        .await;
                 }
                 let mesh_client = accepted.identity.client.clone();
                 let client =
@@ -169,7 +180,7 @@ pub async fn serve(
                 (ClientStream::Tls(accepted.stream), mesh_client, client.at(site), accepted.http2)
             }
             Ok(AcceptOutcome::Passthrough(PassthroughConnection { stream, sent, to })) => {
-                return relay(ClientStream::Plain(stream), sent, to).await;
+                return open.relay((ClientStream::Plain(stream), sent), to, peer, destination).await;
             }
             Ok(AcceptOutcome::Challenged) => return,
             Err(reason) => return worker.stats().handshakes_failed.count(reason),
