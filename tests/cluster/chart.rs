@@ -15,6 +15,8 @@ use portcullis::settings::load::{ConfigMapSettings, Notice, report};
 use portcullis::store::objects::ObjectName;
 use serde_json::Value;
 
+mod releases;
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Returns `None` if Helm has not been built, except in CI.
@@ -34,12 +36,16 @@ pub fn helm() -> Option<PathBuf> {
 
 /// Runs Helm with the chart and `values`. `defaults` adds those of ingress-nginx.
 fn run(helm: &Path, command: &[&str], defaults: bool, values: &str) -> Output {
+    run_as("portcullis", helm, command, defaults, values)
+}
+
+fn run_as(release: &str, helm: &Path, command: &[&str], defaults: bool, values: &str) -> Output {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("values.yaml");
     fs::write(&file, values).unwrap();
     let chart = Path::new(ROOT).join("config/helm/portcullis");
     let mut helm = Command::new(helm);
-    helm.args(command).args(["portcullis", "-n", "portcullis"]).arg(&chart);
+    helm.args(command).args([release, "-n", "portcullis"]).arg(&chart);
     if defaults {
         helm.arg("-f").arg(chart.join("ingress-nginx.yaml"));
     }
@@ -140,7 +146,7 @@ fn values_without_an_effect_are_named_after_the_installation() {
         (
             "{ defaultBackend: { enabled: false, port: 80 }, controller: { service: { internal: { enabled: true } } } }",
             &[
-                "controller.service.internal is not supported: create a second Service for the pods of the release",
+                "controller.service.internal.annotations is empty: add the annotation of your cloud for internal load balancers",
             ],
         ),
         ("controller: { allowSnippetAnnotations: true, image: { chroot: false }, podLabels: { a: b } }", &[]),
@@ -186,6 +192,6 @@ fn kubectl_selects_the_gateway_before_extra_containers() {
 fn renders_without_newer_defaults() {
     let Some(helm) = helm() else { return };
     let values = "{ca: null, mesh: null, defaultBackend: null, \
-                  controller: {service: {targetPorts: null}, gatewayClassResource: null, scope: {enabled: true}}}";
+                  controller: {service: {targetPorts: null, external: null, internal: null}, gatewayClassResource: null, scope: {enabled: true}}}";
     assert!(rendered(&helm, values).contains("targetPort: https"));
 }

@@ -18,18 +18,22 @@ use super::rights::kubeconfig;
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const PROGRAMMED: &str = "{.status.conditions[?(@.type=='Programmed')].reason}";
 
-/// Installs the CRDs, the chart with these settings, and the GatewayClass.
-fn plane(settings: &str) -> Option<ControlPlane> {
-    let (helm, plane) = (helm()?, ControlPlane::start()?);
+pub fn apply_crds(plane: &ControlPlane) {
     let crds = Command::new(format!("{ROOT}/e2e/gatewayapi/crds.sh")).arg("standard").output().unwrap();
     assert!(crds.status.success(), "{}", String::from_utf8_lossy(&crds.stderr));
     plane.kubectl_with(&["apply", "--server-side", "-f", "-"], &String::from_utf8(crds.stdout).unwrap());
+    eventually("CRDs", || plane.try_kubectl(&["wait", "--for=condition=Established", "crd", "--all"], ""));
+}
+
+/// Installs the CRDs, the chart with these settings, and the GatewayClass.
+fn plane(settings: &str) -> Option<ControlPlane> {
+    let (helm, plane) = (helm()?, ControlPlane::start()?);
+    apply_crds(&plane);
     plane.namespace("portcullis");
     let values = format!(
         "controller: {{config: {{{settings}}}, networkPolicy: {{enabled: true}}, admissionWebhooks: {{enabled: false}}}}"
     );
     plane.apply(&rendered(&helm, &values));
-    eventually("CRDs", || plane.try_kubectl(&["wait", "--for=condition=Established", "crd", "--all"], ""));
     let class = object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller");
     eventually("the class", || plane.try_apply(&class));
     Some(plane)

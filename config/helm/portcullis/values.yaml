@@ -55,11 +55,14 @@ controller:
     enabled: true
     name: portcullis
     default: false
-    controllerValue: portcullis.dev/ingress-controller
+    # Default: that of the class if it exists. Otherwise portcullis.dev/ingress-controller, followed by -NAME unless the
+    # name is portcullis, so that two releases do not serve each other's Ingresses.
+    controllerValue: ""
     annotations: {}
     parameters: {}
 
-  # GatewayClass, created if the cluster has the Gateway API. The setting gateway-controller is its controller name.
+  # GatewayClass, created if the cluster has the Gateway API. The setting gateway-controller is its controller name,
+  # by default portcullis.dev/gateway-controller with the same rules as for controllerValue.
   gatewayClassResource:
     enabled: true
     name: portcullis
@@ -172,6 +175,30 @@ controller:
       # By port number in `tcp` or `udp`.
       tcp: {}
       udp: {}
+    external:
+      # With false, the Service above is not created, and the addresses of the internal one are published.
+      enabled: true
+      labels: {}
+    # A second Service for the same pods. Empty values of type, externalTrafficPolicy, ipFamilyPolicy, ports and
+    # targetPorts are taken from above.
+    internal:
+      enabled: false
+      # A load balancer is only created with annotations or a class, which must make it internal.
+      annotations: {}
+      loadBalancerClass: ""
+      labels: {}
+      type: ""
+      clusterIP: ""
+      externalIPs: []
+      loadBalancerIP: ""
+      loadBalancerSourceRanges: []
+      externalTrafficPolicy: ""
+      sessionAffinity: ""
+      ipFamilyPolicy: ""
+      ipFamilies: []
+      ports: {}
+      targetPorts: {}
+      nodePorts: {}
 
   metrics:
     enabled: false

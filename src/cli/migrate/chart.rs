@@ -25,7 +25,7 @@ const FLAGS: [(&str, &str); 5] = [
 ];
 
 /// Values that refer to the image of ingress-nginx, or to something that only one installation can have.
-const EXCLUSIVE: [&str; 10] = [
+const EXCLUSIVE: [&str; 14] = [
     "nameOverride",
     "fullnameOverride",
     "controller.image",
@@ -36,6 +36,10 @@ const EXCLUSIVE: [&str; 10] = [
     "controller.service.externalIPs",
     "controller.service.loadBalancerIP",
     "controller.service.nodePorts",
+    "controller.service.internal.clusterIP",
+    "controller.service.internal.externalIPs",
+    "controller.service.internal.loadBalancerIP",
+    "controller.service.internal.nodePorts",
 ];
 
 /// Starts of flags and keys that are not copied: the chart sets them, or they contain a secret and have no effect.

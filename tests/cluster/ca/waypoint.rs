@@ -2,7 +2,6 @@
 //! test checks the status that istiod reads, and opens the tunnels itself.
 
 use std::net::Ipv4Addr;
-use std::process::Command;
 
 use portcullis::testing::certificates::PemPair;
 use portcullis::testing::hbone::NodeProxy;
@@ -15,13 +14,6 @@ use crate::policies::{apply_crds, apply_pod};
 
 const PAGE: &str = include_str!("../../../docs/waypoint.md");
 const STATUS: &str = "{.status.conditions[?(@.type=='Programmed')].reason} {.status.addresses[*].value}";
-
-fn apply_gateway_crds(plane: &ControlPlane) {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/gatewayapi/crds.sh");
-    let crds = Command::new(script).arg("standard").output().unwrap();
-    plane.kubectl_with(&["apply", "--server-side", "-f", "-"], &String::from_utf8(crds.stdout).unwrap());
-    eventually("CRDs", || plane.try_kubectl(&["wait", "--for=condition=Established", "crd", "--all"], ""));
-}
 
 fn get(plane: &ControlPlane, namespace: &str, object: &str, path: &str) -> String {
     plane.kubectl(&["-n", namespace, "get", object, &format!("-o=jsonpath={path}")]).trim().to_owned()
@@ -60,7 +52,7 @@ async fn send(port: u16, pair: &PemPair, service: &str, request: &str) -> Option
 fn a_gateway_and_a_label_make_a_waypoint() {
     let (Some(helm), Some(plane)) = (helm(), ControlPlane::start()) else { return };
     apply_crds(&plane);
-    apply_gateway_crds(&plane);
+    crate::gateway_api::apply_crds(&plane);
     install_chart(&helm, &plane, "ca.enabled=true,ca.mode=Gateway,mesh.enabled=true");
     let (_gateway, _, port) = start_gateway(&plane);
     plane.namespace("mesh");

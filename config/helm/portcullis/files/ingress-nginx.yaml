@@ -67,8 +67,10 @@ controller:
   service:
     appProtocol: ""
     clusterIPs: ""
-    external: ""
-    internal: create a second Service for the pods of the release
+    internal:
+      appProtocol: ""
+      clusterIPs: ""
+      trafficDistribution: ""
     trafficDistribution: ""
 defaultBackend:
   autoscaling: set defaultBackend.replicaCount

@@ -82,6 +82,13 @@ app.kubernetes.io/component: controller
 {{- if .resourceNames -}}
 {{- $names := list -}}
 {{- range .resourceNames -}}{{- $names = append $names (dig . . $own) -}}{{- end -}}
+{{- if has "services" .resources -}}{{- $names = list (include "portcullis.publishedService" $.root) -}}{{- end -}}
+{{- if has "configmaps" .resources -}}
+{{- /* The gateway is not ready until it has read these. */ -}}
+{{- range $key, $fields := dict "add-headers" $.root.Values.controller.addHeaders "proxy-set-headers" $.root.Values.controller.proxySetHeaders -}}
+{{- if $fields -}}{{- $names = append $names (printf "%s-%s" $fullname $key) -}}{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- $_ := set $rule "resourceNames" $names -}}
 {{- end }}
 {{ toYaml (list $rule) }}

@@ -16,10 +16,12 @@ field with the number. */ -}}
 {{- /* Ports of this upgrade that a client-side patch gets wrong, because it merges the entries of a list by number. */ -}}
 {{- define "portcullis.mergedPorts" -}}
 {{- $name := include "portcullis.fullname" . }}
-{{- $service := include (print .Template.BasePath "/service.yaml") . | fromYaml }}
-{{- with and $service (lookup "v1" "Service" .Release.Namespace $name) }}
+{{- range $suffix := list "" "-internal" }}
+{{- $service := include (printf "%s/service%s.yaml" $.Template.BasePath $suffix) $ | fromYaml }}
+{{- with and $service (lookup "v1" "Service" $.Release.Namespace (print $name $suffix)) }}
 {{- with include "portcullis.mergedNumbers" (dict "key" "port" "old" .spec.ports "new" $service.spec.ports) }}
 - Service ports:{{ . }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- $workload := include (print .Template.BasePath "/controller.yaml") . | fromYaml }}

@@ -4,6 +4,9 @@
 {{- range $key, $fields := $headers }}
 {{- if $fields }}{{ $_ := set $settings $key (printf "%s/%s-%s" $.Release.Namespace $name $key) }}{{ end }}
 {{- end }}
+{{- range $key, $controller := dict "gateway-controller" (include "portcullis.gatewayController" .) "waypoint-controller" (include "portcullis.waypointController" .) }}
+{{- if ne $controller (printf "portcullis.dev/%s" $key) }}{{ $_ := set $settings $key $controller }}{{ end }}
+{{- end }}
 {{- with .Values.defaultBackend }}
 {{- if and .enabled (or .image.repository .image.image) }}
 {{- $_ := set $settings "default-backend-service" (printf "%s/%s-default-backend" $.Release.Namespace $name) }}

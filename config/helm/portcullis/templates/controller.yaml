@@ -99,7 +99,7 @@ spec:
         - --source=kubernetes
         - --configmap={{ .Release.Namespace }}/{{ include "portcullis.fullname" . }}
         - --ingress-class={{ default $controller.ingressClassResource.name $controller.ingressClass }}
-        - --controller-class={{ $controller.ingressClassResource.controllerValue }}
+        - --controller-class={{ include "portcullis.ingressController" . }}
         - --http-port={{ $controller.containerPort.http }}
         - --https-port={{ $controller.containerPort.https }}
         - "--admin-bind-address=::"
@@ -107,7 +107,7 @@ spec:
         - --state-dir=/var/lib/portcullis
         - --election-id={{ include "portcullis.electionID" . }}
         {{- if $controller.publishService.enabled }}
-        - --publish-service={{ default (printf "%s/%s" .Release.Namespace (include "portcullis.fullname" .)) $controller.publishService.pathOverride }}
+        - --publish-service={{ default (printf "%s/%s" .Release.Namespace (include "portcullis.publishedService" .)) $controller.publishService.pathOverride }}
         {{- end }}
         {{- if $controller.reportNodeInternalIp }}
         - --report-node-internal-ip-address

@@ -9,6 +9,6 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  controllerName: {{ get $.Values.controller.config "gateway-controller" | default "portcullis.dev/gateway-controller" }}
+  controllerName: {{ include "portcullis.gatewayController" $ }}
 {{- end }}
 {{- end }}

@@ -15,7 +15,7 @@ metadata:
     {{- end }}
   {{- end }}
 spec:
-  controller: {{ .controllerValue }}
+  controller: {{ include "portcullis.ingressController" $ }}
   {{- with .parameters }}
   parameters: {{- toYaml . | nindent 4 }}
   {{- end }}

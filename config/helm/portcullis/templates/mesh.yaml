@@ -23,6 +23,6 @@ metadata:
   name: {{ include "portcullis.fullname" . }}-waypoint
   labels: {{- include "portcullis.labels" . | nindent 4 }}
 spec:
-  controllerName: {{ get .Values.controller.config "waypoint-controller" | default "portcullis.dev/waypoint-controller" }}
+  controllerName: {{ include "portcullis.waypointController" . }}
 {{- end }}
 {{- end }}
