@@ -13,6 +13,7 @@ mod external_auth;
 mod health_check;
 mod limits;
 mod mirror;
+pub mod misplaced;
 mod readers;
 mod redirects;
 mod replacements;

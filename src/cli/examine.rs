@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use time::OffsetDateTime;
 
+use crate::annotations::misplaced::wrong_object;
 use crate::compile::{Compiled, compile};
-use crate::diagnostics::Diagnostic;
+use crate::diagnostics::{Diagnostic, ObjectRef};
 use crate::settings::Settings;
 use crate::sources::Batch;
 use crate::sources::directory::Directory;
@@ -35,12 +36,24 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
     let objects = batch.events.len();
     let mut origins = Origins::default();
     batch.origins.into_iter().for_each(|origin| origins.apply(origin));
-    let mut ingresses = Vec::new();
+    let (mut ingresses, mut misplaced) = (Vec::new(), Vec::new());
     let mut store = Store::with_annotations_prefix(&settings.annotations_prefix)
         .with_services(settings.tcp_services_configmap.clone(), settings.udp_services_configmap.clone());
     for event in batch.events {
-        if let Event::Apply(Object::Ingress(ingress)) = &event {
-            ingresses.push(ingress.clone());
+        match &event {
+            Event::Apply(Object::Ingress(ingress)) => ingresses.push(ingress.clone()),
+            // The compiler reports the Services that routes use.
+            Event::Apply(
+                object @ (Object::Gateway(_)
+                | Object::GatewayClass(_)
+                | Object::IngressClass(_)
+                | Object::ListenerSet(_)
+                | Object::Namespace(_)),
+            ) => {
+                let about = ObjectRef::new(object.kind(), &object.metadata().name);
+                misplaced.extend(wrong_object(&about, &object.metadata().annotations));
+            }
+            _ => {}
         }
         store.apply(event);
     }
@@ -49,7 +62,8 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
     let changes = store.take_changes();
     let compiled = compile(&store, &changes, &settings, &empty, now);
 
-    let about_objects = compiled.report.all().cloned().map(|diagnostic| origins.locate(diagnostic));
+    let about_objects =
+        compiled.report.all().cloned().chain(misplaced).map(|diagnostic| origins.locate(diagnostic));
     let about_files = batch.diagnostics.into_iter().flat_map(|file| file.diagnostics);
     let decoding = batch.object_diagnostics.into_iter().flat_map(|object| object.diagnostics);
     let mut diagnostics: Vec<_> = about_files.chain(decoding).chain(about_objects).collect();

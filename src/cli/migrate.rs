@@ -9,6 +9,7 @@ mod differences;
 mod gateway_api;
 mod input;
 mod installation;
+mod policies;
 mod report;
 mod served;
 mod verdicts;
@@ -25,8 +26,10 @@ use tokio::task::LocalSet;
 use super::diff::print;
 use super::examine::{Examined, examine_batch};
 use super::table::colors;
+use crate::annotations::misplaced;
 use crate::api_server;
 use crate::diagnostics::{Diagnostic, Severity};
+use crate::sources::foreign_policies;
 use chart::Values;
 use input::Input;
 use installation::Installation;
@@ -97,7 +100,11 @@ impl MigrateArgs {
             let written = File::create_new(file).and_then(|mut file| file.write_all(values.as_bytes()));
             written.with_context(|| format!("cannot create {}", file.display()))?;
         }
+        let is_unenforced =
+            |it: &&Diagnostic| [misplaced::REASON, foreign_policies::REASON].contains(&it.reason);
+        let unenforced: Vec<_> = examined.diagnostics.iter().filter(is_unenforced).cloned().collect();
         if self.convert.to.is_some() {
+            unenforced.iter().for_each(|it| eprintln!("warning: {it}"));
             return self.convert.run(&examined);
         }
         let ingresses = verdicts::judge(&examined);
@@ -110,7 +117,8 @@ impl MigrateArgs {
         let is_general = |it: &Diagnostic| it.object.is_none() && it.severity == Severity::Error;
         let general = examined.diagnostics.into_iter().filter(is_general);
         let (of_settings, unread): (Vec<_>, _) = general.partition(|it| it.reason == "InvalidSetting");
-        let report = Report::new(ingresses, [installation.differences, of_settings].concat(), unread);
+        let report =
+            Report::new(ingresses, [installation.differences, of_settings].concat(), unread, unenforced);
         print(&match self.output {
             Output::Text => report.to_text(colors()),
             Output::Markdown => report.to_markdown(),
@@ -128,8 +136,13 @@ impl MigrateArgs {
         };
         let (class, controller) = (self.ingress_class.clone(), self.controller_class.clone());
         let installation = Installation::read(&input, values, class, controller).await?;
-        let examined =
+        let policies = match &input {
+            Input::Cluster(api) => policies::in_cluster(api).await,
+            Input::Folders { .. } => Vec::new(),
+        };
+        let mut examined =
             examine_batch(input.objects(&installation.settings).await?, installation.settings.clone())?;
+        examined.diagnostics.extend(policies);
         Ok((installation, examined))
     }
 }

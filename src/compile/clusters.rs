@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::classes::Classes;
 use super::external_names;
 use crate::annotations;
-use crate::diagnostics::{Diagnostic, Severity, quoted};
+use crate::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use crate::routes::streams::{StreamService, StreamServices};
 use crate::routes::{RouteSet, Rule, RuleAction, RuleField};
 use crate::settings::Settings;
@@ -20,7 +20,8 @@ use crate::snapshot::endpoint_health::HealthCheck;
 use crate::snapshot::hosts::BackendProtocol;
 use crate::store::Store;
 use crate::store::objects::{
-    EndpointPort, EndpointSlice, ObjectName, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef,
+    EndpointPort, EndpointSlice, Kind, ObjectName, PortProtocol, Service, ServiceKind, ServicePort,
+    ServicePortRef,
 };
 
 /// Limit for the Ingresses with a diagnostic about the same backend. The last one mentions the number of the others.
@@ -151,6 +152,8 @@ fn health_check(
     let Some(service) = store.service(&key.service) else { return (None, Vec::new()) };
     let (check, mut diagnostics) =
         annotations::health_check(&key.service, &service.metadata.annotations, settings);
+    let object = ObjectRef::new(Kind::Service, &key.service);
+    diagnostics.extend(annotations::misplaced::wrong_object(&object, &service.metadata.annotations));
     let check = check.and_then(|(path, interval)| {
         let port_has_tls = match find_port(service, &key.port, PortProtocol::Tcp)? {
             Port::Listed(port) => {

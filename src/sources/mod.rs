@@ -2,6 +2,7 @@
 //! data flows back into a source.
 
 pub mod directory;
+pub mod foreign_policies;
 pub mod kubernetes;
 pub mod mesh_files;
 pub mod ocsp;

@@ -30,6 +30,7 @@ pub fn translate(ingress: &Ingress, prefix: &str) -> RouteSet {
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
     let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
         annotations::read(&object, &metadata.annotations, prefix);
+    diagnostics.extend(annotations::misplaced::wrong_prefix(&object, &metadata.annotations, prefix));
 
     let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
     for (position, rule) in ingress.rules.iter().enumerate() {

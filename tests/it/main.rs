@@ -75,6 +75,7 @@ mod timeouts;
 mod tls;
 mod traces;
 mod udp_services;
+mod unenforced;
 mod upgrades;
 mod verdicts;
 mod windows_files;

@@ -18,11 +18,19 @@ pub(super) struct Report {
     pub general: &'static [General],
     /// Errors of files, which may contain further Ingresses.
     pub unread: Vec<Diagnostic>,
+    /// Annotations and policies that look like restrictions, and have no effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unenforced: Vec<Diagnostic>,
 }
 
 impl Report {
-    pub fn new(ingresses: Vec<IngressReport>, settings: Vec<Diagnostic>, unread: Vec<Diagnostic>) -> Self {
-        Self { ingresses, settings, general: GENERAL, unread }
+    pub fn new(
+        ingresses: Vec<IngressReport>,
+        settings: Vec<Diagnostic>,
+        unread: Vec<Diagnostic>,
+        unenforced: Vec<Diagnostic>,
+    ) -> Self {
+        Self { ingresses, settings, general: GENERAL, unread, unenforced }
     }
 
     pub fn is_refused(&self) -> bool {
@@ -32,6 +40,13 @@ impl Report {
 
     fn of(&self, verdict: MigrationVerdict) -> impl Iterator<Item = &IngressReport> {
         self.ingresses.iter().filter(move |it| it.verdict == verdict)
+    }
+
+    /// The lists of diagnostics that are not empty, with their titles in text and in Markdown.
+    fn notes(&self) -> impl Iterator<Item = ([&'static str; 2], &Vec<Diagnostic>)> {
+        let all =
+            [(["NOT ENFORCED", "Not enforced"], &self.unenforced), (["NOT READ", "Not read"], &self.unread)];
+        all.into_iter().filter(|(_, diagnostics)| !diagnostics.is_empty())
     }
 
     fn summary(&self) -> String {
@@ -53,8 +68,6 @@ impl Report {
         }
         let mut general = Table::new(["FOR EVERY INGRESS", "DIFFERENCE"]);
         self.general.iter().for_each(|it| general.add([it.request.into(), it.message.into()]));
-        let mut unread = Table::new(["NOT READ"]);
-        self.unread.iter().for_each(|it| unread.add([it.to_string().into()]));
 
         let mut parts = vec![general.render(colors), self.summary() + "\n"];
         if !self.settings.is_empty() {
@@ -72,8 +85,10 @@ impl Report {
         if !self.ingresses.is_empty() {
             parts.insert(0, ingresses.render(colors));
         }
-        if !self.unread.is_empty() {
-            parts.insert(0, unread.render(colors));
+        for ([title, _], diagnostics) in self.notes() {
+            let mut table = Table::new([title]);
+            diagnostics.iter().for_each(|it| table.add([it.to_string().into()]));
+            parts.insert(0, table.render(colors));
         }
         parts.join("\n")
     }
@@ -107,9 +122,9 @@ impl Report {
         for it in self.general {
             let _ = writeln!(out, "- {}: {}", it.request, it.message);
         }
-        if !self.unread.is_empty() {
-            out += "\n## Not read\n\n";
-            self.unread.iter().for_each(|it| _ = writeln!(out, "- {}", escaped(&it.to_string())));
+        for ([_, title], diagnostics) in self.notes() {
+            let _ = writeln!(out, "\n## {title}\n");
+            diagnostics.iter().for_each(|it| _ = writeln!(out, "- {}", escaped(&it.to_string())));
         }
         out
     }

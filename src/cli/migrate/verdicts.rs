@@ -61,6 +61,7 @@ const SAME_IN_INGRESS_NGINX: &[&str] = &[
     "InvalidHost",
     "KeyMismatch",
     "KeyPairMissing",
+    "MisplacedAnnotation",
     "MissingField",
     "MissingGroup",
     "NoEndpoints",

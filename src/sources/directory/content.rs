@@ -10,6 +10,7 @@ use super::read::{Contents, ReadError};
 use super::unit::Unit;
 use crate::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
 use crate::node::documents::documents;
+use crate::sources::foreign_policies;
 use crate::store::objects::{
     Decoded, Diagnostics, Kind, Metadata, Node, Object, ObjectName, PairFields, ReadyPolicy, Secret, Unknown,
 };
@@ -209,7 +210,13 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
     fn decode_object(&mut self, line: u64, api_version: &str, kind: &str, node: &Node<'_>) {
         let mut diagnostics = Diagnostics::new();
-        match Object::decode(api_version, kind, node, &mut diagnostics) {
+        let decoded = Object::decode(api_version, kind, node, &mut diagnostics);
+        if let Decoded::Unknown(_) = decoded
+            && let Some(warning) = foreign_policies::unenforced(api_version, kind, node)
+        {
+            return self.diagnostics.push(warning);
+        }
+        match decoded {
             Decoded::Object(mut object) => {
                 if let Object::Pod(pod) = &mut object {
                     pod.read_listed(node, &mut diagnostics);

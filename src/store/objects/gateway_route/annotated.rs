@@ -11,7 +11,10 @@ use crate::store::objects::{Kind, Metadata};
 /// Returns `None` for a route without such annotations.
 pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> {
     let object = ObjectRef::new(owner.kind, &owner.name);
-    let mut ignored = Vec::new();
+    let mut others = metadata.annotations.clone();
+    // Those have their own hints.
+    others.retain(|key, _| key.split_once('/').is_none_or(|(prefix, _)| prefix != NGINX_PREFIX));
+    let mut ignored = annotations::misplaced::wrong_prefix(&object, &others, OWN_PREFIX);
     let mut supported = metadata.annotations.clone();
     supported.retain(|key, _| {
         let hint = match key.split_once('/').map(|(prefix, name)| (prefix, alternative_to(name))) {
