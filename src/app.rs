@@ -18,6 +18,7 @@ mod publish;
 mod replaced;
 mod sockets;
 mod source_state;
+mod standby;
 mod stapler;
 mod start;
 mod successor_state;
@@ -99,7 +100,7 @@ pub fn serve(
         // Reported if waiting takes too long.
         link.send(&FromGeneration::Waiting { reason: format!("waiting for ConfigMap {name}") });
     }
-    let loaded = runtime.block_on(config_map::load(&mut inputs, loaded, start))?;
+    let loaded = runtime.block_on(config_map::load(&mut inputs, loaded, start, &link))?;
     logging.set(&loaded.settings);
     let settings = Arc::new(loaded.settings.clone());
     start::create_state_dir(&settings);

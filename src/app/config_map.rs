@@ -9,15 +9,17 @@ use anyhow::Context;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::api_server::{self, Api};
+use super::standby;
+use crate::api_server::{self, Api, ApiError};
 use crate::settings::Settings;
 use crate::settings::load::{ConfigMapSettings, Inputs, Loaded};
 use crate::sources::kubernetes::{cached_config_map, read_config_map};
 use crate::store::Store;
 use crate::store::objects::{ConfigMap, ObjectName};
+use crate::supervisor::link::Link;
 use crate::supervisor::messages::Start;
 
-/// Time limit for reading the ConfigMap at the first start. After it, the gateway starts without the ConfigMap.
+/// Time limit for reading the ConfigMap at the first start, after which the on-disk cache is used.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn name(settings: &Settings) -> Option<&ObjectName> {
@@ -27,42 +29,50 @@ pub(super) fn name(settings: &Settings) -> Option<&ObjectName> {
 /// Reads the ConfigMap into `inputs` and reloads the settings with it.
 ///
 /// # Errors
-/// The ConfigMap cannot be read or is invalid, and another generation is serving. Without another generation, the
-/// problem is logged instead.
-pub(super) async fn load(inputs: &mut Inputs, loaded: Loaded, start: &Start) -> anyhow::Result<Loaded> {
+/// The settings are invalid, or the ConfigMap cannot be read and another generation is serving.
+pub(super) async fn load(
+    inputs: &mut Inputs,
+    loaded: Loaded,
+    start: &Start,
+    link: &Link,
+) -> anyhow::Result<Loaded> {
     // A replacement of a crashed generation has its settings already and gets the ConfigMap from the watch.
     let Some(name) = name(&loaded.settings).filter(|_| start.settings.is_none()) else { return Ok(loaded) };
     let api = api_server::connect(loaded.settings.kubeconfig.as_deref()).await?;
     inputs.config_map = if start.takes_over {
         read_config_map(&api, name).await.with_context(|| format!("ConfigMap {name}"))?
     } else {
-        read_or_cached(&api, name, &loaded.settings).await
+        read_first(&api, name, &loaded.settings, link).await?
     }
     .map(settings_of);
-    match inputs.load() {
-        Err(error) if !start.takes_over => {
-            tracing::error!(%error, "the settings in the ConfigMap are ignored");
-            Ok(loaded)
-        }
-        read => Ok(read?),
-    }
+    Ok(inputs.load()?)
 }
 
 fn settings_of(config_map: ConfigMap) -> ConfigMapSettings {
     ConfigMapSettings { name: config_map.metadata.name, data: config_map.data }
 }
 
-async fn read_or_cached(api: &Api, name: &ObjectName, settings: &Settings) -> Option<ConfigMap> {
-    let error = match timeout(TIMEOUT, read_config_map(api, name)).await {
-        Ok(Ok(config_map)) => return config_map,
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "the API server did not answer in time".into(),
+/// Reads the ConfigMap, or else uses the on-disk cache, or else waits.
+async fn read_first(
+    api: &Api,
+    name: &ObjectName,
+    settings: &Settings,
+    link: &Link,
+) -> anyhow::Result<Option<ConfigMap>> {
+    let error = match timeout(TIMEOUT, read_config_map(api, name)).await.unwrap_or(Err(ApiError::Timeout)) {
+        Ok(config_map) => return Ok(config_map),
+        Err(error) => error,
     };
     let state_dir = settings.state_dir.as_deref().filter(|_| settings.keep_objects);
     let cached = state_dir.and_then(|dir| cached_config_map(api, object_cache_folder(dir), name));
-    let instead = if cached.is_some() { "using the cached version" } else { "starting without it" };
-    tracing::warn!(config_map = %name, %error, "cannot read the ConfigMap: {instead}");
-    cached
+    // That it did not exist is only good enough during an outage: behind a refusal it may exist by now.
+    let is_refused = matches!(error, ApiError::Refused { code: 400..=404, .. });
+    if let Some(cached) = cached.filter(|cached| cached.is_some() || !is_refused) {
+        tracing::warn!(config_map = %name, %error, "cannot read the ConfigMap: using the cached version");
+        return Ok(cached);
+    }
+    tracing::warn!(config_map = %name, %error, "cannot read the ConfigMap: the gateway is not ready until it can");
+    standby::wait_for(api, name, error, settings, link).await
 }
 
 /// Passes the ConfigMap from the store to the settings reloader.

@@ -83,12 +83,16 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
         let address = SocketAddr::new(settings.ca_bind_address, settings.ca_port);
         listeners.push(SocketRequest { port: Port::CaPort, address, sockets: 1 });
     }
-    let admin = SocketAddr::new(settings.admin_bind_address, settings.admin_port);
-    listeners.push(SocketRequest { port: Port::AdminPort, address: admin, sockets: 1 });
+    listeners.push(admin_port(settings));
     if let Some(address) = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server) {
         listeners.push(SocketRequest { port: Port::WebhookPort, address, sockets: 1 });
     }
     listeners
+}
+
+pub(super) fn admin_port(settings: &Settings) -> SocketRequest {
+    let address = SocketAddr::new(settings.admin_bind_address, settings.admin_port);
+    SocketRequest { port: Port::AdminPort, address, sockets: 1 }
 }
 
 /// Distributes sockets to workers. Each socket has a worker, because its queue must be accepted, and each worker has

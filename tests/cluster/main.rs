@@ -26,6 +26,7 @@ mod outage;
 mod policies;
 mod proxy;
 mod replicas;
+mod restrictions;
 mod rights;
 mod rotation;
 mod scope;

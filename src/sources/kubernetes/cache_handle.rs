@@ -73,6 +73,10 @@ impl CacheHandle {
 }
 
 impl TargetCache {
+    pub fn sibling(&self, partition: String) -> Self {
+        self.cache_handle.of(partition)
+    }
+
     pub async fn objects(&self, objects: Vec<(ObjectName, Option<ObjectJson>)>) {
         for (name, text) in objects {
             self.update(CacheUpdate::Object(name, text)).await;

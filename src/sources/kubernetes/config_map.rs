@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::Resource;
 use super::cache::ObjectCache;
-use super::target::named_partition;
+use super::target::{named_partition, receipt_partition};
 use crate::api_server::{Api, ApiError, List};
 use crate::store::objects::{ConfigMap, Decoded, Diagnostics, Kind, Node, Object, ObjectName};
 
@@ -19,13 +19,16 @@ pub async fn read_config_map(api: &Api, name: &ObjectName) -> Result<Option<Conf
     Ok(page.objects.iter().find_map(|object| decode(resource, &object.document)))
 }
 
-/// Reads the ConfigMap from the on-disk cache in `folder`. Blocks on I/O.
-pub fn cached_config_map(api: &Api, folder: PathBuf, name: &ObjectName) -> Option<ConfigMap> {
+/// Reads the ConfigMap from the on-disk cache in `folder`. `Some(None)` if it is known not to exist. Blocks on I/O.
+pub fn cached_config_map(api: &Api, folder: PathBuf, name: &ObjectName) -> Option<Option<ConfigMap>> {
     let resource = Resource::of(Kind::ConfigMap)?;
     let cache = ObjectCache::new(folder, api.server().to_owned());
     let loaded = cache.load_one(&cache.partition(&named_partition(resource)), name)?;
-    let node: Node = serde_json::from_slice(loaded.objects.first()?).ok()?;
-    decode(resource, &node)
+    let Some(text) = loaded.objects.first() else {
+        let was_read = cache.label(&cache.partition(&receipt_partition(resource, name))).is_some();
+        return (was_read && loaded.unreadable == 0).then_some(None);
+    };
+    decode(resource, &serde_json::from_slice(text).ok()?).map(Some)
 }
 
 fn decode(resource: &Resource, node: &Node<'_>) -> Option<ConfigMap> {

@@ -11,13 +11,13 @@ use tokio::sync::watch::Receiver;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Resource;
 use super::aggregator::Aggregator;
 use super::cache_handle::CacheHandle;
 use super::poller::Poller;
-use super::references::{MAX_WATCHED, NamedObject, named_by};
+use super::references::{MAX_WATCHED, NamedObject, named_by, restricting};
 use super::target::{WatchTarget, named_partition};
 use super::watch::TargetWatch;
+use super::{Requirement, Resource};
 use crate::api_server::Api;
 use crate::settings::Settings;
 use crate::store::objects::Kind;
@@ -33,11 +33,22 @@ pub(super) async fn follow(
     cache_handle: Option<&CacheHandle>,
 ) {
     let first = aggregator.register();
-    let mut named = Named { api, aggregator, cache_handle, watches: HashMap::new(), poller: Poller::new() };
+    let mut named = Named {
+        api,
+        aggregator,
+        cache_handle,
+        restricting: BTreeSet::new(),
+        watches: HashMap::new(),
+        poller: Poller::new(),
+    };
     let mut listed = false;
     let mut announced = false;
     loop {
-        aggregator.set_named_by_settings(named_by(&settings.borrow_and_update()));
+        {
+            let settings = settings.borrow_and_update();
+            aggregator.set_named_by_settings(named_by(&settings));
+            named.restricting = restricting(&settings);
+        }
         // Missing Secrets are only known after all TLS Secrets were listed.
         let newly = !listed && aggregator.all_listed_except(first);
         listed |= newly;
@@ -73,6 +84,7 @@ struct Named<'a> {
     api: &'a Api,
     aggregator: &'a Rc<Aggregator>,
     cache_handle: Option<&'a CacheHandle>,
+    restricting: BTreeSet<NamedObject>,
     /// One task for each watched object.
     watches: HashMap<NamedObject, JoinSet<()>>,
     poller: Poller,
@@ -131,7 +143,10 @@ impl Named<'_> {
     }
 
     fn new_watch(&self, reference: &NamedObject) -> Option<(NamedObject, TargetWatch)> {
-        let target = WatchTarget::one(Resource::of(reference.0)?, &reference.1);
+        let mut target = WatchTarget::one(Resource::of(reference.0)?, &reference.1);
+        if self.restricting.contains(reference) {
+            target.requirement = Requirement::Required;
+        }
         Some((
             reference.clone(),
             TargetWatch::new(self.api.clone(), target, self.aggregator.clone(), self.cache_handle),

@@ -162,6 +162,14 @@ impl References {
     }
 }
 
+/// The ConfigMaps without which more would be allowed: settings, header rules that remove or add protective fields, and
+/// revocation lists. The initial sync waits for them. The absence of any other object closes what depends on it.
+pub(super) fn restricting(settings: &Settings) -> BTreeSet<NamedObject> {
+    let lists = settings.mesh_trust_bundle.lists().filter(|_| follows_mesh(settings));
+    let names = [&settings.configmap, &settings.add_headers, &settings.proxy_set_headers, &lists];
+    names.into_iter().flatten().map(|name| (Kind::ConfigMap, name.clone())).collect()
+}
+
 /// References in the settings.
 pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     let mut named = BTreeSet::new();

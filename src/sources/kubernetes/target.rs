@@ -74,9 +74,21 @@ impl WatchTarget {
             selects: false,
         }
     }
+
+    /// The [`receipt_partition`] of a required single object.
+    pub fn receipt(&self) -> Option<String> {
+        let name = self.object.as_ref().filter(|_| self.requirement == Requirement::Required)?;
+        Some(receipt_partition(self.resource, name))
+    }
 }
 
 /// Folder in the on-disk cache for single objects of a kind.
 pub(super) fn named_partition(resource: &Resource) -> String {
     format!("{}.named", resource.kind.plural())
+}
+
+/// Empty folder in the on-disk cache that records that an object was read. Without it, an object that is missing from
+/// the cache may exist.
+pub(super) fn receipt_partition(resource: &Resource, name: &ObjectName) -> String {
+    format!("{}.read/{name}", resource.kind.plural())
 }

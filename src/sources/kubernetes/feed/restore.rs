@@ -23,6 +23,9 @@ impl Feed {
             }
             Some(_) => {}
         }
+        if let Some(receipt) = self.target.receipt().filter(|_| !self.pruned) {
+            cache_handle.sibling(receipt).confirmed(version).await;
+        }
         self.pruned = true;
         cache_handle.confirmed(version).await;
     }
@@ -44,7 +47,7 @@ impl Feed {
 
     /// Sends the cached objects once, if nothing was listed yet. The target then counts as listed.
     ///
-    /// Single objects and optional kinds count as listed even without a cache entry, if other kinds were restored.
+    /// Optional objects and kinds count as listed even without a cache entry, if other kinds were restored.
     pub async fn restore(&mut self) {
         if self.state.synced || self.state.stale_since.is_some() {
             return;
@@ -56,8 +59,12 @@ impl Feed {
             }
             return;
         };
-        if self.target.object.is_some() && loaded.objects.is_empty() && !self.aggregator.is_restored() {
-            return;
+        if self.target.object.is_some() && loaded.objects.is_empty() {
+            let is_absent =
+                |receipt| loaded.unreadable == 0 && cache_handle.sibling(receipt).restorable().is_some();
+            if !self.aggregator.is_restored() || !self.target.receipt().is_none_or(is_absent) {
+                return;
+            }
         }
         let Loaded { label, objects, mut unreadable } = loaded;
         let mut delta = Delta::default();

@@ -1,0 +1,128 @@
+//! Waits for the ConfigMap with settings at the first start.
+//!
+//! Any setting in it may restrict access, and some cannot change later, so nothing starts before it is read. Only the
+//! admin port responds meanwhile: the pod is alive, is not ready, and reports why.
+
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::sleep;
+
+use super::sockets;
+use super::source_state::SourceState;
+use crate::admin::view::View;
+use crate::admin::{self, AdminState};
+use crate::api_server::{Api, ApiError, Backoff};
+use crate::clock::now;
+use crate::compile::Compiled;
+use crate::monitor::Monitor;
+use crate::monitor::configuration::Configuration;
+use crate::settings::Settings;
+use crate::snapshot::shared::Shared;
+use crate::sources::kubernetes::read_config_map;
+use crate::sources::{Batch, WatchState};
+use crate::store::objects::{ConfigMap, ObjectName};
+use crate::supervisor::link::Link;
+use crate::supervisor::messages::ToGeneration;
+use crate::telemetry::histogram::{APPLY_BOUNDS, Histogram};
+use crate::tls::tickets::Tickets;
+
+/// Retries after `error` until the API server returns the ConfigMap, or reports that it does not exist.
+///
+/// # Errors
+/// The admin port cannot be opened, or the supervisor has exited.
+pub(super) async fn wait_for(
+    api: &Api,
+    name: &ObjectName,
+    mut error: ApiError,
+    settings: &Settings,
+    link: &Link,
+) -> anyhow::Result<Option<ConfigMap>> {
+    let admin = StandbyAdmin::start(settings, link)?;
+    let supervisor = link.messages()?;
+    let read = async {
+        let mut backoff = Backoff::default();
+        loop {
+            admin.report(name, &error);
+            sleep(backoff.next(&error)).await;
+            match read_config_map(api, name).await {
+                Ok(config_map) => return config_map,
+                Err(next) => error = next,
+            }
+        }
+    };
+    let follow = async {
+        while let Some((message, _)) = supervisor.next().await {
+            if let ToGeneration::Status(status) = message {
+                admin.change(|view| {
+                    (view.supervisor, view.generations) = (status.supervisor, status.generations)
+                });
+            }
+        }
+    };
+    tokio::select! {
+        config_map = read => Ok(config_map),
+        () = follow => bail!("the supervisor exited"),
+    }
+}
+
+/// The admin port without a configuration. The supervisor keeps its socket open for the one that follows.
+struct StandbyAdmin {
+    view: watch::Sender<Arc<View>>,
+    task: JoinHandle<()>,
+}
+
+impl StandbyAdmin {
+    fn start(settings: &Settings, link: &Link) -> anyhow::Result<Self> {
+        let listener = link.listen(vec![sockets::admin_port(settings)])?.into_iter().flatten().next();
+        let listener = TcpListener::from_std(listener.context("the admin port has no socket")?)?;
+        let tickets = Tickets::new(settings.ssl_session_timeout)?;
+        let empty = Compiled::empty(&Arc::new(settings.clone()), &tickets, now())?;
+        let shared = Shared::new(Arc::new(empty.snapshot));
+        let view = watch::Sender::new(Arc::new(View { started: now(), ..View::default() }));
+        let state = AdminState {
+            monitor: Monitor::new(Configuration::at_startup(shared.load()), Vec::new()),
+            shared,
+            workers: Vec::new(),
+            access_logs: None,
+            applied: Arc::new(Histogram::new(&APPLY_BOUNDS)),
+            registry: None,
+            view: view.subscribe(),
+        };
+        Ok(Self { view, task: spawn_local(admin::serve(listener, Arc::new(state))) })
+    }
+
+    /// Reports the error in the same way as that of a watch.
+    fn report(&self, name: &ObjectName, error: &ApiError) {
+        let since = self.view.borrow().started;
+        let watch = WatchState {
+            name: format!("configmaps/{name}").into(),
+            synced: false,
+            absent: false,
+            is_requested: true,
+            last_error: Some(error.to_string()),
+            since,
+            stale_since: None,
+        };
+        let mut sources = SourceState::new(since);
+        sources.take(&mut Batch { states: vec![watch], ..Batch::default() }, since);
+        self.change(|view| {
+            (view.sources, view.diagnostics) = (sources.status(""), sources.diagnostics().collect())
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut View)) {
+        self.view.send_modify(|view| change(Arc::make_mut(view)));
+    }
+}
+
+impl Drop for StandbyAdmin {
+    fn drop(&mut self) {
+        self.task.abort();
+        // Closes the open connections.
+        self.change(|view| view.draining = true);
+    }
+}

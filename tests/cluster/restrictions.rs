@@ -1,0 +1,139 @@
+//! A replica never serves without restrictions that it cannot read.
+
+use std::process::Command;
+
+use portcullis::testing::ports;
+use serde_json::{Value, json};
+
+use super::control_plane::ControlPlane;
+use super::eventually;
+use super::gateway::Gateway;
+use super::rights::{RBAC, kubeconfig};
+
+/// The file that marks a folder of the on-disk cache as complete.
+const LABEL: &str = ".label";
+
+const OBJECTS: &str = "---
+{apiVersion: v1, kind: ConfigMap, metadata: {namespace: edge, name: settings},
+  data: {block-cidrs: 127.0.0.0/8, proxy-set-headers: edge/sent, add-headers: edge/added,
+    mesh-trust-bundle: edge/roots}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {namespace: edge, name: sent}, data: {X-User: ''}}
+";
+
+/// Lets the gateway read only these ConfigMaps.
+fn permit(plane: &ControlPlane, names: &[&str]) {
+    let role = plane.kubectl(&["get", "clusterrole", "portcullis", "-o", "json"]);
+    let mut role: Value = serde_json::from_str(&role).unwrap();
+    let rules = role["rules"].as_array_mut().unwrap();
+    for resources in rules.iter_mut().filter_map(|rule| rule["resources"].as_array_mut()) {
+        resources.retain(|resource| resource != "configmaps");
+    }
+    rules.retain(|rule| rule["resources"] != json!([]));
+    let verbs = ["list", "watch"];
+    rules.push(
+        json!({"apiGroups": [""], "resources": ["configmaps"], "resourceNames": names, "verbs": verbs}),
+    );
+    plane.kubectl_with(&["replace", "-f", "-"], &role.to_string());
+}
+
+fn plane() -> Option<ControlPlane> {
+    let plane = ControlPlane::start()?;
+    plane.namespace("portcullis");
+    plane.namespace("edge");
+    plane.apply(RBAC);
+    plane.apply(OBJECTS);
+    Some(plane)
+}
+
+/// Waits until the gateway reports the error of `name`, and has given up on `optional`, an unreadable object that
+/// restricts nothing. It must then be alive and serve nothing.
+fn expect_waiting(gateway: &Gateway, name: &str, optional: Option<&str>) {
+    eventually("the cause is not reported", || match gateway.admin("/readyz")? {
+        answer
+            if answer.body.contains(&format!("{name} ("))
+                && optional.is_none_or(|it| !answer.body.contains(it)) =>
+        {
+            Ok(())
+        }
+        answer => Err(answer.body),
+    });
+    assert_eq!(["/readyz", "/healthz"].map(|path| gateway.admin(path).unwrap().status), [503, 200]);
+    let diagnostics = gateway.general_diagnostics();
+    assert!(diagnostics.iter().any(|(_, reason, text)| reason == "NotWatched" && text.contains(name)));
+    assert!(gateway.http("a.example").is_err(), "the HTTP port is open");
+}
+
+#[test]
+fn a_replica_waits_for_each_config_map_that_restricts() {
+    let Some(plane) = plane() else { return };
+    permit(&plane, &["none"]);
+    let [mesh] = ports::free();
+    let mesh = format!("--mesh-port={mesh}");
+    let flags = ["--configmap=edge/settings", "--tcp-services-configmap=edge/tcp", &mesh];
+    let gateway = Gateway::start_only(&kubeconfig(&plane, "portcullis"), &flags);
+    expect_waiting(&gateway, "configmaps/edge/settings", None);
+    assert_eq!(gateway.status()["ready"], false);
+    assert_eq!(gateway.admin("/metrics").unwrap().status, 200);
+
+    permit(&plane, &["settings"]);
+    for name in ["sent", "added", "istio-ca-crl"] {
+        expect_waiting(&gateway, &format!("configmaps/edge/{name}"), Some("edge/tcp"));
+    }
+    permit(&plane, &["settings", "sent", "added", "istio-ca-crl"]);
+    gateway.wait_until_ready();
+    assert_eq!(gateway.http("a.example").unwrap().status, 403);
+    assert_eq!(gateway.serving().1, 1, "it has started with its settings");
+}
+
+#[test]
+fn the_cache_tells_a_missing_config_map_from_an_unread_one() {
+    let Some(mut plane) = plane() else { return };
+    permit(&plane, &["missing", "tcp"]);
+    let config = kubeconfig(&plane, "portcullis");
+    let state = tempfile::tempdir_in(plane.path()).unwrap();
+    let start = |name: &str| {
+        let flags = [format!("--state-dir={}", state.path().display()), format!("--configmap=edge/{name}")];
+        Gateway::start_only(&config, &[&flags[0], &flags[1], "--tcp-services-configmap=edge/tcp"])
+    };
+    let mut gateway = start("missing");
+    gateway.wait_until_ready();
+    let cached = [
+        "configmaps.read/edge/missing",
+        "configmaps.named",
+        "ingresses",
+        "services",
+        "endpointslices",
+        "secrets",
+    ];
+    eventually("nothing is cached", || {
+        let has_label = |folder: &&str| state.path().join("objects").join(folder).join(LABEL).exists();
+        cached.iter().find(|folder| !has_label(folder)).map_or(Ok(()), |folder| Err((*folder).into()))
+    });
+    gateway.kill();
+    plane.kill_api_server();
+    let mut gateway = start("missing");
+    gateway.wait_until_ready();
+    gateway.kill();
+    expect_waiting(&start("settings"), "configmaps/edge/settings", None);
+}
+
+#[test]
+fn migrate_warns_of_a_policy_of_another_implementation() {
+    let Some(plane) = ControlPlane::start() else { return };
+    plane.apply(
+        "---\n{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
+          metadata: {name: securitypolicies.gateway.envoyproxy.io},
+          spec: {group: gateway.envoyproxy.io, scope: Namespaced, names: {kind: SecurityPolicy, plural: securitypolicies},
+            versions: [{name: v1alpha1, served: true, storage: true,
+              schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}",
+    );
+    let policy = "---\n{apiVersion: gateway.envoyproxy.io/v1alpha1, kind: SecurityPolicy, \
+                  metadata: {namespace: default, name: staff}, spec: {targetRefs: [{kind: HTTPRoute, name: panel}]}}";
+    eventually("the kind is not served", || plane.try_apply(policy));
+    let mut migrate = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let output =
+        migrate.args(["migrate", "--cluster", "--kubeconfig"]).arg(plane.kubeconfig()).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("NOT ENFORCED") && report.contains("default/staff"), "{output:?}");
+}
