@@ -6,6 +6,7 @@
 
 mod admin_port;
 mod announcement;
+mod api_addresses;
 mod config_map;
 mod diagnostics;
 mod drain;

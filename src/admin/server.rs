@@ -27,6 +27,7 @@ use super::{
 };
 use crate::clock::now;
 use crate::names::canonical_host;
+use crate::net::connect::{AdminClient, record_connections_to};
 use crate::net::limited::LimitedListener;
 
 /// Maximum concurrent connections; further ones wait in the kernel's queue.
@@ -39,6 +40,10 @@ const GRACE: Duration = Duration::from_secs(60);
 const HEADER_TIMEOUT: Duration = Duration::from_secs(12);
 /// Maximum bytes of a request head.
 const HEAD: usize = 16 * 1024;
+
+/// Fields that the gateway adds to requests. Other proxies, such as that of the API server, send `X-Forwarded-For` but
+/// not these.
+const OF_GATEWAY: [&str; 2] = ["x-forwarded-scheme", "x-scheme"];
 
 type Answer = Response<Body>;
 /// The last argument is the time in Unix seconds.
@@ -61,6 +66,9 @@ pub(super) const API: [(&str, Render); 12] = [
 
 /// Accepts connections until the task is dropped.
 pub async fn serve(listener: TcpListener, state: Arc<AdminState>) {
+    if let Ok(address) = listener.local_addr() {
+        record_connections_to(address.port());
+    }
     let listener = LimitedListener::new(listener, CONNECTIONS, "admin");
     let admin = Arc::new(Admin { state, turn: Arc::default() });
     loop {
@@ -82,6 +90,7 @@ struct Admin {
 
 impl Admin {
     async fn connection(self: Arc<Self>, stream: TcpStream) {
+        let Ok(client) = stream.peer_addr().map(AdminClient::new) else { return };
         let mut view = self.state.view.clone();
         let draining = async move {
             // A client that connects during the drain may want to see its progress, so it gets a response.
@@ -90,8 +99,8 @@ impl Admin {
             }
         };
         let service = service_fn(move |request| {
-            let admin = self.clone();
-            async move { Ok::<_, Infallible>(admin.answer(&request).await) }
+            let (admin, is_from_gateway) = (self.clone(), client.is_gateway());
+            async move { Ok::<_, Infallible>(admin.answer(&request, is_from_gateway).await) }
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -110,10 +119,15 @@ impl Admin {
     }
 
     /// hyper omits the body for HEAD requests.
-    async fn answer(&self, request: &Request<Incoming>) -> Answer {
+    async fn answer(&self, request: &Request<Incoming>, is_from_gateway: bool) -> Answer {
         let names = self.state.shared.load().settings.admin_hosts.clone();
-        let mut answer = match check_host(request.version(), request.headers(), request.uri().host(), &names)
-        {
+        let (headers, authority) = (request.headers(), request.uri().host());
+        let is_proxied = is_from_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
+        let mut answer = match check_host(request.version(), headers, authority, &names) {
+            Ok(()) if is_proxied && !is_published(headers, authority, &names) => text(
+                StatusCode::FORBIDDEN,
+                "the admin port refuses requests that the gateway proxied, unless their host is in admin-hosts",
+            ),
             Err(refusal) => text(StatusCode::MISDIRECTED_REQUEST, refusal),
             Ok(()) => match *request.method() {
                 Method::GET | Method::HEAD => self.resource(request.uri()).await,
@@ -246,14 +260,24 @@ fn check_host(
 fn check_name(host: &str, names: &[String]) -> Result<(), String> {
     let host =
         canonical_host(host).map_err(|error| format!("the Host header is not a valid host name: {error}"))?;
-    let is_ours = |name: &String| canonical_host(name).is_ok_and(|name| name == host);
-    if host == "localhost" || is_address(&host) || names.iter().any(is_ours) {
+    if host == "localhost" || is_address(&host) || is_listed(&host, names) {
         Ok(())
     } else {
         Err(format!(
             "host name {host} is not allowed on the admin port: add it to admin-hosts, or use an IP address"
         ))
     }
+}
+
+/// Whether the request names a host, and only hosts that the operator has listed.
+fn is_published(headers: &HeaderMap, authority: Option<&str>, names: &[String]) -> bool {
+    let is_allowed = |host: &str| canonical_host(host).is_ok_and(|host| is_listed(&host, names));
+    headers.get(HOST).is_some_and(|host| host.to_str().is_ok_and(is_allowed))
+        && authority.is_none_or(is_allowed)
+}
+
+fn is_listed(canonical: &str, names: &[String]) -> bool {
+    names.iter().any(|name| canonical_host(name).is_ok_and(|name| name == canonical))
 }
 
 fn is_address(host: &str) -> bool {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Cluster, Control, replaced};
+use super::{Cluster, Control, api_addresses, replaced};
 use crate::clock::now;
 use crate::compile::compile;
 use crate::monitor::affected::Affected;
@@ -52,6 +52,9 @@ impl Control {
                 self.compile_changes();
             }
             self.share_ticket_keys();
+            if let Some(addresses) = &self.workers.api_server {
+                api_addresses::update(addresses, &self.store);
+            }
             if self.workers.shared.load().generation != self.compiled.snapshot.generation {
                 self.workers.shared.publish(Arc::new(self.compiled.snapshot.clone()));
             }

@@ -3,12 +3,13 @@
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use rustix::fs::{Access, access};
 use tokio::sync::mpsc;
 
 use super::workload_ca::WorkloadCa;
-use super::{Cluster, Control, config_map};
+use super::{Cluster, Control, api_addresses, config_map};
 use crate::api_server;
 use crate::health_checks;
 use crate::settings::Settings;
@@ -64,6 +65,7 @@ impl Control {
             }
             Source::Kubernetes => {
                 let api = api_server::connect(self.settings.kubeconfig.as_deref()).await?;
+                self.workers.api_server = Some(Arc::new(api_addresses::configured(&api)));
                 let outbox = Outbox::start(api.client().clone(), self.settings.clone(), &self.pod);
                 self.cluster = Some(Cluster { api: api.clone(), outbox });
                 let cache_options = self

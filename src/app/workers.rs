@@ -12,7 +12,7 @@ use crate::net::drain::Closing;
 use crate::net::quic::EndpointSocket;
 use crate::proxy::exchange::limiter::Limiter;
 use crate::proxy::exchange::password_cache::PasswordCache;
-use crate::proxy::worker::{self, Command, ListenerKind, WorkerListener, WorkerParts};
+use crate::proxy::worker::{self, ApiServerAddresses, Command, ListenerKind, WorkerListener, WorkerParts};
 use crate::snapshot::shared::Shared;
 use crate::telemetry::access_log::AccessLogs;
 use crate::telemetry::route_stats;
@@ -25,6 +25,8 @@ pub(super) struct Workers {
     listeners: Vec<Vec<WorkerListener>>,
     pub shared: Shared,
     mesh_tls: MeshTls,
+    /// Set before the start, in a cluster.
+    pub api_server: Option<Arc<ApiServerAddresses>>,
     pub stats: Vec<Arc<WorkerStats>>,
     pub access_logs: Arc<AccessLogs>,
     /// Restored from the previous generation before the start.
@@ -50,6 +52,7 @@ impl Workers {
             listeners,
             shared,
             mesh_tls,
+            api_server: None,
             access_logs: Arc::new(AccessLogs::start(std::io::stdout())?),
             limiter: Arc::default(),
             password_cache: Arc::default(),
@@ -90,6 +93,7 @@ impl Workers {
                 // As in ingress-nginx, backend certificates are only verified if an annotation requires it.
                 upstream_tls: ClientTls::unverified(),
                 mesh_tls: self.mesh_tls.clone(),
+                api_server: self.api_server.clone(),
             };
             let name = format!("worker-{index}");
             let ended = Ended(name.clone(), self.end.clone());

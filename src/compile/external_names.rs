@@ -2,13 +2,14 @@
 //!
 //! In a cluster, a tenant who can write Services must not reach services that only the gateway can reach: names and
 //! addresses of the local machine, of metadata services and of the API server are rejected. Other names can still
-//! resolve to such addresses, which is checked for each connection. With the directory source, all targets are
+//! resolve to such addresses, which `snapshot::address_rule` judges. With the directory source, all targets are
 //! allowed, because the author of the manifests owns the machine.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
 use crate::names::{HostName, HostNameError};
 use crate::settings::Settings;
+pub(super) use crate::snapshot::address_rule::is_local;
 use crate::snapshot::clusters::Endpoint;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,10 +44,12 @@ pub(super) fn guarded_endpoint(
 ) -> Result<Endpoint, ExternalNameError> {
     let guarded = settings.source.capabilities().shared;
     if let Ok(address) = target.parse::<IpAddr>() {
-        if guarded && is_local(&address) {
-            return Err(ExternalNameError::Local);
-        }
-        return Ok(Endpoint::Address(SocketAddr::new(address, port)));
+        return match guarded {
+            false => Ok(Endpoint::Address(SocketAddr::new(address, port))),
+            true if is_local(&address) => Err(ExternalNameError::Local),
+            // Judged like a name, because only the running gateway knows its own addresses.
+            true => Ok(Endpoint::Name { host: address.to_string().into(), port }),
+        };
     }
     // `externalName` has neither a port nor brackets.
     if target.contains([':', '[']) {
@@ -60,30 +63,6 @@ pub(super) fn guarded_endpoint(
         return Err(ExternalNameError::Local);
     }
     Ok(Endpoint::Name { host: host.as_str().into(), port })
-}
-
-/// Loopback, link-local, unspecified, multicast and broadcast addresses, also if they are IPv4-mapped.
-pub(super) fn is_local(address: &IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => is_local_v4(address),
-        IpAddr::V6(address) => match address.to_ipv4_mapped() {
-            Some(mapped) => is_local_v4(&mapped),
-            None => {
-                address.is_loopback()
-                    || address.is_unspecified()
-                    || address.is_unicast_link_local()
-                    || address.is_multicast()
-            }
-        },
-    }
-}
-
-fn is_local_v4(address: &Ipv4Addr) -> bool {
-    address.is_loopback()
-        || address.is_link_local()
-        || address.is_multicast()
-        || address.is_broadcast()
-        || address.octets().starts_with(&[0])
 }
 
 /// Resolvers accept `127.1`, `0x7f.1` and `2130706433` as IPv4 addresses.
@@ -142,6 +121,9 @@ mod tests {
         }
         let name = Endpoint::Name { host: "example.com".into(), port: 80 };
         assert_eq!(endpoint("Example.com.", 80, &settings), Ok(name));
+        let judged = Endpoint::Name { host: "2001:db8::1".into(), port: 80 };
+        assert_eq!(judged.to_string(), "[2001:db8::1]:80");
+        assert_eq!(endpoint("2001:DB8::1", 80, &settings), Ok(judged));
         assert_eq!(endpoint("example.com", 0, &settings), Err(ExternalNameError::Port));
     }
 

@@ -38,6 +38,7 @@ pub fn describe(reason: &str) -> &'static str {
         "source_denied" => "The client address is not allowed.",
         "unauthorized" => "Credentials are missing or wrong.",
         "unsupported_protection" => "The route is closed, because its access control cannot be enforced.",
+        "upstream_address_refused" => "The name of the backend leads to a local address or the API server.",
         "upstream_body_truncated" | "upstream_closed" => "The endpoint closed the connection too early.",
         "upstream_connect_failed" | "upstream_connect_timeout" => "The endpoint is unreachable.",
         "upstream_connect_refused" => "The endpoint refused the connection.",

@@ -5,6 +5,7 @@ pub mod connections;
 pub mod deadlines;
 pub mod drain;
 pub mod handshakes;
+pub mod interfaces;
 pub mod limited;
 pub mod listen;
 pub mod proxy_protocol;

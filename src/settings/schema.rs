@@ -162,6 +162,7 @@ settings! {
         Dynamic, None, "request_size, response_size";
 
 /// Host names that are allowed in requests to the admin port, in addition to IP addresses and `localhost`.
+    /// Requests that the gateway proxied are allowed for these names only.
     admin_hosts: Vec<String> = Vec::new(),
         Dynamic, None, "portcullis-admin.ingress.svc";
     /// Expects a PROXY protocol header on every connection to the HTTP and HTTPS ports.

@@ -11,6 +11,7 @@ use aws_lc_rs::digest;
 
 use super::SharedMap;
 use super::endpoint_health::{EndpointHealth, Failure, HealthCheck, Moment, SavedHealth};
+use super::endpoint_host::EndpointHost;
 use crate::names::object::{ObjectName, ServicePortRef};
 use crate::telemetry::worker_stats::Counter;
 
@@ -211,18 +212,30 @@ pub fn hash(texts: &[&str]) -> u64 {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Endpoint {
     Address(SocketAddr),
-    /// Target of an ExternalName Service, resolved for each new connection.
+    /// Target of an ExternalName Service or of a URL, resolved and judged when connecting.
     Name {
-        host: Box<str>,
+        host: EndpointHost,
         port: u16,
     },
+}
+
+impl Endpoint {
+    /// Marks an endpoint from the settings, to which the address rule does not apply.
+    #[must_use]
+    pub fn of_operator(self) -> Self {
+        match self {
+            Self::Address(_) => self,
+            Self::Name { host, port } => Self::Name { host: host.of_operator(), port },
+        }
+    }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => address.fmt(f),
-            Self::Name { host, port } => write!(f, "{host}:{port}"),
+            Self::Name { host, port } if host.contains(':') => write!(f, "[{}]:{port}", &**host),
+            Self::Name { host, port } => write!(f, "{}:{port}", &**host),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! types except names.
 
 pub mod access;
+pub mod address_rule;
 pub mod affinity;
 pub mod canary;
 pub mod certificates;
@@ -14,6 +15,7 @@ pub mod clusters;
 pub mod conditions;
 pub mod cors;
 pub mod endpoint_health;
+pub mod endpoint_host;
 pub mod endpoint_load;
 pub mod error_pages;
 pub mod external_auth;

@@ -10,6 +10,7 @@ mod control_plane;
 mod gateway;
 
 mod acme;
+mod addresses;
 mod admission;
 mod ca;
 mod chart;

@@ -3,6 +3,7 @@
 mod access;
 mod acme;
 mod admin;
+mod admin_routes;
 mod affinity;
 mod architecture;
 mod backend_compatibility;

@@ -1,33 +1,24 @@
 //! Opens connections to backends: resolves ExternalName Services, connects, and performs TLS handshakes. The caller
 //! applies the connect timeout.
 
-use std::cell::RefCell;
 use std::net::{IpAddr, SocketAddr};
-use std::rc::Rc;
-use std::time::Duration;
 
-use ahash::AHashMap;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 
 use super::error::{FailureReason, Retry, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol};
+use super::resolver::Resolver;
 use super::stream::BackendStream;
 use super::tcp::connect_address;
 use super::tunnel::Tunnels;
-use crate::net::deadlines::{Deadlines, Tick};
+use crate::net::deadlines::Deadlines;
 use crate::snapshot::clusters::Endpoint;
 use crate::snapshot::policies;
 use crate::tls::client::Alpn;
 
-/// How long a DNS result is cached. The resolver of the operating system does not return its TTL.
-const NAME_LIFETIME: Duration = Duration::from_secs(5);
-/// When full, the cache is cleared.
-const MAX_NAMES: usize = 1024;
-
 /// One per worker.
 pub struct Connector {
-    deadlines: Deadlines,
-    names: RefCell<AHashMap<Endpoint, Resolved>>,
+    pub resolver: Resolver,
     is_protected: Box<IsProtected>,
     pub tunnels: Tunnels,
 }
@@ -36,15 +27,10 @@ pub struct Connector {
 /// request was authorized for the name only.
 pub type IsProtected = dyn Fn(IpAddr) -> bool;
 
-struct Resolved {
-    addresses: Rc<[SocketAddr]>,
-    at: Tick,
-}
-
 impl Connector {
     pub fn new(deadlines: Deadlines) -> Self {
         let tunnels = Tunnels::new(deadlines.clone());
-        Self { deadlines, names: RefCell::default(), is_protected: Box::new(|_| false), tunnels }
+        Self { resolver: Resolver::new(deadlines), is_protected: Box::new(|_| false), tunnels }
     }
 
     /// Rejects DNS results for which `is_protected` returns `true`.
@@ -87,7 +73,7 @@ impl Connector {
             Endpoint::Address(address) => connect_address(*address).await,
             Endpoint::Name { host, port } => {
                 let (mut last, mut is_protected) = (UpstreamError::new(FailureReason::NameNotFound), false);
-                for address in self.resolve(endpoint, host, *port).await?.iter() {
+                for address in self.resolver.resolve(host, *port).await?.iter() {
                     if (self.is_protected)(address.ip()) {
                         is_protected = true;
                         continue;
@@ -111,36 +97,12 @@ impl Connector {
         match endpoint {
             Endpoint::Address(address) => Ok(*address),
             Endpoint::Name { host, port } => {
-                let addresses = self.resolve(endpoint, host, *port).await?;
+                let addresses = self.resolver.resolve(host, *port).await?;
                 let mut open = addresses.iter().filter(|address| !(self.is_protected)(address.ip()));
                 open.next()
                     .copied()
                     .ok_or_else(|| FailureReason::Denied(policies::Reason::Undecidable).into())
             }
         }
-    }
-
-    async fn resolve(
-        &self,
-        endpoint: &Endpoint,
-        host: &str,
-        port: u16,
-    ) -> Result<Rc<[SocketAddr]>, UpstreamError> {
-        let now = self.deadlines.now();
-        if let Some(known) = self.names.borrow().get(endpoint)
-            && now.since(known.at) < NAME_LIFETIME
-        {
-            return Ok(known.addresses.clone());
-        }
-        let found = lookup_host((host, port)).await;
-        let addresses: Rc<[SocketAddr]> = found
-            .map_err(|error| UpstreamError::new(FailureReason::NameNotFound).caused_by(error))?
-            .collect();
-        let mut names = self.names.borrow_mut();
-        if names.len() >= MAX_NAMES {
-            names.clear();
-        }
-        names.insert(endpoint.clone(), Resolved { addresses: addresses.clone(), at: now });
-        Ok(addresses)
     }
 }

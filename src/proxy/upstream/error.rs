@@ -8,6 +8,7 @@ use rustix::io::Errno;
 
 use crate::proxy::exchange::body_error::RequestBodyError;
 use crate::proxy::exchange::chunked::ChunkError;
+use crate::snapshot::address_rule::Reserved;
 use crate::snapshot::policies;
 use crate::tls::client::ClientTlsError;
 
@@ -127,6 +128,8 @@ pub enum FailureReason {
     /// The cluster has no endpoint, with the cause.
     NoEndpoint(&'static str),
     NameNotFound,
+    /// The name of a tenant resolves only to addresses that the address rule refuses.
+    AddressRefused(Reserved),
     ConnectRefused,
     ConnectFailed,
     ConnectTimeout,
@@ -175,6 +178,7 @@ impl FailureReason {
         match self {
             Self::NoEndpoint(_) => "upstream_no_endpoint",
             Self::NameNotFound => "upstream_name_not_found",
+            Self::AddressRefused(_) => "upstream_address_refused",
             Self::ConnectRefused => "upstream_connect_refused",
             Self::ConnectFailed => "upstream_connect_failed",
             Self::ConnectTimeout => "upstream_connect_timeout",
@@ -217,6 +221,7 @@ impl FailureReason {
         match self {
             Self::NoEndpoint(_)
             | Self::NameNotFound
+            | Self::AddressRefused(_)
             | Self::ConnectRefused
             | Self::ConnectFailed
             | Self::ConnectTimeout => Phase::Connect,
@@ -248,6 +253,7 @@ impl fmt::Display for FailureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoEndpoint(why) | Self::InvalidResponse(why) => write!(f, "{}: {why}", self.name()),
+            Self::AddressRefused(why) => write!(f, "{}: {}", self.name(), why.describe()),
             Self::Denied(why) => write!(f, "{}: {}", self.name(), why.to_client()),
             _ => f.write_str(self.name()),
         }

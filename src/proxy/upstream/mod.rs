@@ -16,6 +16,7 @@ mod http2;
 pub mod pool;
 mod pools;
 mod relayed;
+pub mod resolver;
 pub mod retries;
 mod spare;
 pub mod stream;
@@ -33,6 +34,7 @@ use std::cell::RefCell;
 use std::mem;
 use std::net::IpAddr;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::request::Parts;
@@ -48,6 +50,7 @@ use self::head::OutgoingHead;
 use self::http1::connection::{IdleCheck, UpstreamConnection};
 use self::pool::{PoolKey, PoolLimits, PoolProtocol, TlsIdentity};
 use self::pools::Pools;
+use self::resolver::ApiServerAddresses;
 use self::retries::Retries;
 use self::stream::BackendStream;
 use self::timer::Timeouts;
@@ -130,6 +133,13 @@ impl Upstream {
     #[must_use]
     pub fn protecting_addresses(mut self, is_protected: impl Fn(IpAddr) -> bool + 'static) -> Self {
         self.connector.protect_addresses(Box::new(is_protected));
+        self
+    }
+
+    /// With the addresses of an API server, the address rule applies to the names of tenants.
+    #[must_use]
+    pub fn in_cluster(mut self, api_server: Option<Arc<ApiServerAddresses>>) -> Self {
+        self.connector.resolver.api_server = api_server;
         self
     }
 

@@ -1,5 +1,6 @@
 //! Test backends and a small gateway. The tests are in the submodules.
 
+mod addresses;
 mod bodies;
 mod failing;
 mod framing;
@@ -12,7 +13,6 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 

@@ -31,6 +31,7 @@ use super::exchange::worker_state::WorkerState;
 use super::pipeline::shared::Pipeline;
 use super::upstream::Upstream;
 use super::upstream::pool::PoolLimits;
+pub use super::upstream::resolver::ApiServerAddresses;
 use crate::net::connections::Connections;
 use crate::net::deadlines::{Deadlines, TICK};
 use crate::net::drain::Drain;
@@ -55,6 +56,8 @@ pub struct WorkerParts {
     pub upstream_tls: ClientTls,
     /// For workloads of the mesh.
     pub mesh_tls: MeshTls,
+    /// `None` outside a cluster.
+    pub api_server: Option<Arc<ApiServerAddresses>>,
 }
 
 /// Runs until the worker has drained or its shutdown timeout has passed.
@@ -69,7 +72,8 @@ pub fn run(parts: WorkerParts) -> io::Result<()> {
 
 async fn serve(parts: WorkerParts) -> io::Result<()> {
     let WorkerParts { commands, shared, stats, access_log, .. } = parts;
-    let WorkerParts { limiter, password_cache, untrusted_peers, upstream_tls, mesh_tls, .. } = parts;
+    let WorkerParts { limiter, password_cache, untrusted_peers, upstream_tls, mesh_tls, api_server, .. } =
+        parts;
     let deadlines = Deadlines::new();
     let snapshot = shared.load();
     // Called after each DNS lookup, which is rare. Loads the snapshot instead of keeping it.
@@ -81,6 +85,7 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
     let journal = Journal::new(stats, access_log, deadlines.clone(), &snapshot.settings);
     let upstream = Upstream::new(PoolLimits::new(&snapshot.settings), upstream_tls, deadlines.clone())
         .with_mesh(mesh_tls)
+        .in_cluster(api_server)
         .protecting_addresses(is_protected);
     let state = WorkerState::new(shared.reader(), deadlines.clone(), journal);
     let worker = Rc::new(Worker {

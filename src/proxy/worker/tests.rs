@@ -43,6 +43,7 @@ fn opens_and_closes_listeners_at_runtime() {
         untrusted_peers: Arc::default(),
         upstream_tls: ClientTls::unverified(),
         mesh_tls: MeshTls::new(&OwnIdentity::default()),
+        api_server: None,
     };
     let worker = thread::spawn(|| run(parts));
     let first = listen_on_new_port(&commands);

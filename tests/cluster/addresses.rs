@@ -1,0 +1,38 @@
+//! Names of tenants that resolve to the machine of the gateway.
+
+use std::fs;
+use std::net::TcpListener;
+
+use portcullis::testing::tcp::TcpBackend;
+
+use super::control_plane::ControlPlane;
+use super::gateway::Gateway;
+
+#[test]
+fn a_name_of_the_own_machine_is_refused_when_connecting() {
+    let Some(plane) = ControlPlane::shared() else { return };
+    // Unlike `localhost`, this name shows only after resolution where it leads.
+    let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_lowercase();
+    let server = TcpBackend::serve(TcpListener::bind((&*name, 0)).unwrap(), drop);
+    let port = server.address.port();
+    let ingress = |host: &str, annotations: &str| {
+        format!(
+            "---\n{{apiVersion: networking.k8s.io/v1, kind: Ingress,
+              metadata: {{namespace: addresses, name: {host}, annotations: {{{annotations}}}}},
+              spec: {{ingressClassName: portcullis, rules: [{{host: {host}.example, http: {{paths: [{{path: /,
+                pathType: Prefix, backend: {{service: {{name: own, port: {{number: {port}}}}}}}}}]}}}}]}}}}\n"
+        )
+    };
+    plane.namespace("addresses");
+    plane.apply(&format!(
+        "---\n{{apiVersion: v1, kind: Service, metadata: {{namespace: addresses, name: own}},
+          spec: {{type: ExternalName, externalName: {name}}}}}\n{}{}",
+        ingress("plain", &format!("portcullis.dev/mirror-target: 'http://{name}:{port}/'")),
+        ingress("login", &format!("portcullis.dev/auth-url: 'http://{name}:{port}/'")),
+    ));
+    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=addresses"]);
+    let answer = gateway.http("plain.example").unwrap();
+    assert!(answer.status == 502 && answer.body.contains("upstream_address_refused"), "{answer:?}");
+    assert_eq!(gateway.http("login.example").unwrap().status, 500);
+    assert_eq!(server.accepted(), 0);
+}
