@@ -64,16 +64,11 @@ impl Builder<'_> {
 
     fn login(&mut self) {
         use Login::*;
-        let kinds = [
-            Service,
-            Service,
-            External,
-            OwnHost,
-            OwnHost,
-            OwnHostWithoutRoute,
-            OtherHost,
-            OtherHostForOffice,
-        ];
+        let mut kinds = vec![Service, Service, External, OwnHostWithoutRoute];
+        // A token for all backends would also reach a login service behind a route, which accepts it.
+        if !self.cluster.headers.iter().any(|header| header.name == "authorization") {
+            kinds.extend([OwnHost, OwnHost, OtherHost, OtherHostForOffice]);
+        }
         let login = match self.rng.u8(..3) {
             0 if self.cluster.has_global_login => {
                 self.route.annotate("enable-global-auth", "false");
