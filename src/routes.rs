@@ -125,7 +125,12 @@ impl RouteSet {
     }
 
     pub fn object(&self) -> ObjectRef {
-        ObjectRef::new(self.owner.kind, &self.owner.name)
+        self.owner.object()
+    }
+
+    /// Whether a rule has exactly this host pattern, with or without paths.
+    pub fn has_host(&self, host: &HostPattern) -> bool {
+        self.hosts.binary_search_by(|rules| rules.host.cmp(host)).is_ok()
     }
 
     /// The rules for exactly this host pattern.
@@ -165,10 +170,29 @@ impl RouteSet {
 }
 
 impl Owner {
+    pub fn object(&self) -> ObjectRef {
+        ObjectRef::new(self.kind, &self.name)
+    }
+
+    /// Whether both are in the same namespace.
+    pub fn is_beside(&self, other: &Self) -> bool {
+        self.name.namespace == other.name.namespace
+    }
+
     /// Sort key for conflicts: the oldest owner first, then by namespace and name. Objects without a creation time
     /// come last.
     pub fn age_order(&self) -> (i64, &ObjectName) {
         (self.created.unwrap_or(i64::MAX), &self.name)
+    }
+}
+
+impl RuleField {
+    /// The field that determines the path.
+    pub fn of_path(self) -> String {
+        match self {
+            Self::Path { .. } => format!("{self}.path"),
+            Self::DefaultBackend => self.to_string(),
+        }
     }
 }
 

@@ -40,7 +40,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `ssl-client-subject-dn` and `ssl-client-issuer-dn`. It applies to all routes of the host, including those of
     /// other Ingresses; if several Ingresses set it, the oldest one applies. If the Secret is missing or has no
     /// usable CA, every request to the host gets 403. Plain HTTP is redirected to HTTPS, or gets 403 if
-    /// `ssl-redirect` is `false`. See [client-certificates.md](client-certificates.md).
+    /// `ssl-redirect` is `false`. See [client-certificates.md](client-certificates.md), and
+    /// [shared-hosts.md](shared-hosts.md) for a host of another namespace.
     "auth-tls-secret": ROUTE_SECRET => |stated, secret| stated.host.client_certificates.secret = Some(secret),
         Ignored, "no client certificate is requested", "shop/client-ca";
     /// `on` requires a valid certificate. `optional` also allows clients without a certificate. `optional_no_ca` also

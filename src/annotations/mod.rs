@@ -40,7 +40,7 @@ pub use without_effect::{Treatment, WITHOUT_EFFECT};
 
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use crate::names::object::ObjectName;
-use crate::routes::Reference;
+use crate::routes::{Reference, RouteSet};
 use crate::settings;
 use row::{AnnotationValue, Invalid, OnInvalid};
 
@@ -234,6 +234,11 @@ pub fn requests_certificate(annotations: &BTreeMap<String, String>) -> bool {
 pub fn field_of(name: &str, own: &[&'static str], prefix: &str) -> String {
     let prefix = if own.contains(&name) { OWN_PREFIX } else { prefix };
     format!("metadata.annotations[{}]", quoted(&format!("{prefix}/{name}")))
+}
+
+/// Like [`field_of`], for an annotation of a route set.
+pub fn field_in(set: &RouteSet, name: &str, settings: &settings::Settings) -> String {
+    field_of(name, &set.own_annotations, &settings.annotations_prefix)
 }
 
 fn unknown(name: &str) -> String {

@@ -87,10 +87,11 @@ const CLOSES_BOTH_SYNTAXES: OnInvalid = OnInvalid::Narrows {
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Paths are regular expressions. Like in ingress-nginx, this applies to all paths of the hosts, including those
-    /// of other Ingresses, which get the warning `PathsArePatterns`. A path matches if the request path starts with a
-    /// match, regardless of case and `pathType`. If several paths match, the longest one applies; if they are equally
-    /// long, the last one in alphabetical order. The expression is compared with the canonical path: ASCII, with
-    /// escapes such as `%2F`. Lookaround and backreferences are not supported; paths that use them are reported
+    /// of other Ingresses, which get the warning `PathsArePatterns`. On a host of
+    /// [another namespace](shared-hosts.md), it applies only within its own. A path matches if the request path starts
+    /// with a match, regardless of case and `pathType`. If several paths match, the longest one applies; if they are
+    /// equally long, the last one in alphabetical order. The expression is compared with the canonical path: ASCII,
+    /// with escapes such as `%2F`. Lookaround and backreferences are not supported; paths that use them are reported
     /// (`InvalidPattern`) and not served.
     "use-regex": SWITCH => |stated, on| stated.host.paths = if on { PathSyntax::Patterns } else { PathSyntax::Plain },
         BOTH_SYNTAXES, "`false`", "true";
@@ -118,11 +119,13 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Wildcards cover one label; regular expressions (`~…`) are reported and ignored. A name is not used if it has
     /// its own rules or if an older Ingress uses it as alias of another host. If several Ingresses of a host set
     /// aliases, those of the oldest one apply (`AliasConflict`). The certificate comes from a `tls` entry for the
-    /// alias, or from the host if its certificate covers the alias.
+    /// alias, or from the host if its certificate covers the alias. Only the [owner of a host](shared-hosts.md) can
+    /// define aliases, and younger rules of other namespaces do not replace them.
     "server-alias": ALIASES => |stated, hosts| stated.host.aliases = hosts.into(),
         Ignored, "none", "shop.example.org, *.shop.example.org";
     /// Lets HTTPRoutes and GRPCRoutes serve the hosts of this Ingress even if they are younger. Hosts without such a
-    /// route are not affected. See [Migrating to the Gateway API](migrating-to-gateway-api.md).
+    /// route in the namespace that owns them are not affected. See [Migrating to the Gateway
+    /// API](migrating-to-gateway-api.md).
     "prefer-gateway-api": SWITCH => |stated, on| stated.host.prefers_gateway_api = on,
         Ignored, "`false`", "true";
 };

@@ -46,8 +46,12 @@ pub const ROWS: &[Annotation] = annotations! {
     /// assigned by `set`, and `$1` to `$9`. Regular expressions do not support look-around and backreferences.
     /// `return 444` results in 403. With any other directive, requests get 503, because it may restrict access; the
     /// diagnostic contains the directive and an alternative. Does not apply to paths in the setting
-    /// `no-tls-redirect-locations`.
-    "server-snippet": OF_SERVER => |stated, snippet| stated.host.snippet = Some(snippet.into()),
+    /// `no-tls-redirect-locations`. On a host of [another namespace](shared-hosts.md), it applies only to the paths of
+    /// its own namespace. The setting `allow-snippet-annotations` can forbid all snippet annotations.
+    "server-snippet": OF_SERVER => |stated, snippet| {
+            stated.route.snippet_annotation = Some("server-snippet");
+            stated.host.snippet = Some(snippet.into());
+        },
         CLOSES_HOSTS, "none", "location = /internal { deny all; }";
     /// nginx configuration for the routes of the Ingress. Supports the directives of `server-snippet` except
     /// `location`. `auth_request_set` with `proxy_set_header` forwards a response header of `auth-url`.
@@ -59,10 +63,14 @@ pub const ROWS: &[Annotation] = annotations! {
             if let Some(sends_name) = snippet.backend_tls.sends_name {
                 stated.route.backend.tls().hides_name = !sends_name;
             }
+            stated.route.snippet_annotation = Some("configuration-snippet");
             stated.route.snippet = Some(snippet.into());
         },
         Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";";
     /// Headers for requests to `auth-url`. Supports only `proxy_set_header`.
-    "auth-snippet": REQUEST_FIELDS => |stated, fields| stated.login.snippet_fields = fields,
+    "auth-snippet": REQUEST_FIELDS => |stated, fields| {
+            stated.route.snippet_annotation = Some("auth-snippet");
+            stated.login.snippet_fields = fields;
+        },
         Closes, "none", "proxy_set_header X-Tenant $host;";
 };

@@ -1,11 +1,15 @@
-//! Client certificate authentication of hosts (`auth-tls-*`). The oldest route set of a host with a CA Secret
-//! configures it for all routes. If a restriction cannot be enforced, all requests to the host are rejected.
+//! Client certificate authentication of hosts (`auth-tls-*`). The oldest route set of the owner with a CA Secret
+//! configures it for all routes. If its restriction cannot be enforced, all requests to the host are rejected.
+//!
+//! If the owner has no such annotation, the oldest usable requirement of a guest applies to all routes. One that cannot
+//! be enforced closes only the paths of the guest's namespace.
 
 use std::sync::Arc;
 
+use super::ownership::{CLOSES, Ownership};
 use crate::annotations;
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
-use crate::names::HostPattern;
+use crate::names::object::ObjectName;
 use crate::routes::RouteSet;
 use crate::routes::effects::ClientCertificates;
 use crate::settings::Settings;
@@ -17,6 +21,8 @@ use crate::tls::client_auth::ClientAuthorities;
 use crate::tls::policy::TlsPolicy;
 
 const AUTH_TLS_SECRET: &str = "auth-tls-secret";
+const HOST_CLOSED: &str = "all requests to the host get 403";
+const GUEST_CLOSED: &str = "the paths of its namespace get 503";
 
 #[derive(Default)]
 pub(super) struct CompiledClientAuth {
@@ -24,8 +30,11 @@ pub(super) struct CompiledClientAuth {
     pub found: Vec<Diagnostic>,
     /// When to compile the host again without a change, in seconds since the Unix epoch.
     pub recheck_at: Option<i64>,
+    /// Guests whose paths are closed, each with the annotation that cannot be enforced.
+    pub closed: Vec<(ObjectName, &'static str)>,
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct ClientAuths<'a> {
     pub store: &'a Store,
     pub settings: &'a Settings,
@@ -39,80 +48,132 @@ impl ClientAuths<'_> {
     /// `sets` are the route sets of the host, the oldest first.
     pub fn compile(
         &self,
-        pattern: &HostPattern,
+        ownership: Ownership<'_>,
         sets: &[&Arc<RouteSet>],
         previous: Option<&Arc<ClientAuth>>,
     ) -> CompiledClientAuth {
-        let Some(first) = sets.iter().find(|set| certificates_of(set).secret.is_some()) else {
-            return self.without_authorities(sets);
-        };
         let mut outcome = CompiledClientAuth::default();
-        let check = self.check(first, &mut outcome);
-        let auth = match check {
-            Some(check) => ClientAuth::Checked(check),
-            None => ClientAuth::Refused,
+        let stating = sets.iter().filter(|set| *certificates_of(set) != ClientCertificates::default());
+        let stating: Vec<_> = stating.map(|set| &***set).collect();
+        let (guests, own): (Vec<_>, Vec<_>) = stating.iter().partition(|set| ownership.is_guest(&set.owner));
+        let first = |wanted: fn(&ClientCertificates) -> bool| {
+            own.iter().copied().find(|set: &&RouteSet| wanted(certificates_of(set)))
         };
-        outcome.auth = Some(match previous.filter(|previous| previous.is_same(&auth)) {
-            Some(previous) => previous.clone(),
-            None => Arc::new(auth),
-        });
-        for other in sets {
-            let required = certificates_of(other);
-            let is_first = other.name() == first.name();
-            if is_first || *required == ClientCertificates::default() || required == certificates_of(first) {
-                continue;
+        let (deciding, check) = match (first(|it| it.secret.is_some()), first(|it| it.protection().is_some()))
+        {
+            (Some(set), _) => (Some(set), self.check(set, HOST_CLOSED, &mut outcome)),
+            (None, Some(set)) => (Some(set), None),
+            (None, None) => self.check_of_guests(ownership, &guests, &mut outcome).unzip(),
+        };
+        if deciding.is_some() {
+            let auth = check.map_or(ClientAuth::Refused, ClientAuth::Checked);
+            let previous = previous.filter(|previous| previous.is_same(&auth));
+            outcome.auth = Some(previous.map_or_else(|| Arc::new(auth), Arc::clone));
+        }
+        for set in stating {
+            let is_closed = outcome.closed.iter().any(|(name, _)| name == set.name());
+            match deciding.filter(|first| certificates_of(first).secret.is_some()) {
+                _ if is_closed => {}
+                Some(first) => self.report_conflict(ownership, first, set, &mut outcome),
+                None => self.report_missing_authorities(ownership, set, &mut outcome),
             }
-            let message = format!(
-                "The older {} {} configures client certificates for host {pattern}; the annotation has no effect \
-                 there.",
-                first.owner.kind,
-                first.name()
-            );
-            let name = name_of(required);
-            outcome.add(self, other, name, Severity::Warning, "ClientAuthConflict", message);
         }
         outcome
     }
 
-    /// Without a CA, clients cannot be verified: an annotation that restricts access closes the host.
-    fn without_authorities(&self, sets: &[&Arc<RouteSet>]) -> CompiledClientAuth {
-        let mut outcome = CompiledClientAuth::default();
-        for set in sets {
-            let required = certificates_of(set);
-            if *required == ClientCertificates::default() {
+    /// The oldest requirement of a guest that can be enforced.
+    fn check_of_guests<'s>(
+        &self,
+        ownership: Ownership<'_>,
+        guests: &[&'s RouteSet],
+        outcome: &mut CompiledClientAuth,
+    ) -> Option<(&'s RouteSet, ClientCheck)> {
+        for guest in guests.iter().filter(|set| certificates_of(set).secret.is_some()) {
+            let Some(mut check) = self.check(guest, GUEST_CLOSED, outcome) else {
+                outcome.close(self, ownership, guest, AUTH_TLS_SECRET);
                 continue;
-            }
-            let (severity, name, consequence) = match required.protection() {
-                Some(name) => {
-                    outcome.auth = Some(Arc::new(ClientAuth::Refused));
-                    (Severity::Error, name, "all requests to its hosts get 403")
-                }
-                None => (Severity::Warning, name_of(required), "it has no effect"),
             };
-            let message = format!(
-                "{name} requires {AUTH_TLS_SECRET}, which no Ingress of the host has; {consequence}."
-            );
-            outcome.add(self, set, name, severity, "ClientCaMissing", message);
+            let consequence = "requires client certificates for the paths of the owner too. If that is intended, \
+                               move it to an object of the owner";
+            outcome.contest(self, ownership, guest, AUTH_TLS_SECRET, Severity::Warning, consequence);
+            // It would send the clients of the owner to a page of the guest.
+            if check.error_page.take().is_some() {
+                let consequence = "has no effect: move it to an object of the owner";
+                outcome.contest(
+                    self,
+                    ownership,
+                    guest,
+                    "auth-tls-error-page",
+                    Severity::Warning,
+                    consequence,
+                );
+            }
+            return Some((guest, check));
         }
-        outcome
+        None
     }
 
-    fn check(&self, set: &RouteSet, outcome: &mut CompiledClientAuth) -> Option<ClientCheck> {
+    /// `first` configures client certificates for the host.
+    fn report_conflict(
+        &self,
+        ownership: Ownership<'_>,
+        first: &RouteSet,
+        other: &RouteSet,
+        outcome: &mut CompiledClientAuth,
+    ) {
+        let required = certificates_of(other);
+        if other.owner == first.owner || required == certificates_of(first) {
+            return;
+        }
+        let is_older = other.owner.age_order() < first.owner.age_order();
+        // The owner replaces a requirement that the guest could rely on.
+        if is_older && required.secret.is_some() && ownership.is_guest(&other.owner) {
+            return outcome.close(self, ownership, other, AUTH_TLS_SECRET);
+        }
+        let message = format!(
+            "The {}{} configures client certificates for host {}; the annotation has no effect there.",
+            if is_older { "" } else { "older " },
+            first.object(),
+            ownership.host
+        );
+        outcome.add(self, other, name_of(required), Severity::Warning, "ClientAuthConflict", message);
+    }
+
+    /// Without a CA, clients cannot be verified: an annotation that restricts access closes the host, or the paths of a
+    /// guest.
+    fn report_missing_authorities(
+        &self,
+        ownership: Ownership<'_>,
+        set: &RouteSet,
+        outcome: &mut CompiledClientAuth,
+    ) {
         let required = certificates_of(set);
-        let authorities = self.authorities(set, outcome);
+        let (severity, name, consequence) = match required.protection() {
+            // The owner has closed the host.
+            _ if required.secret.is_some() => return outcome.close(self, ownership, set, AUTH_TLS_SECRET),
+            Some(name) if ownership.is_guest(&set.owner) => {
+                outcome.close(self, ownership, set, name);
+                (Severity::Error, name, GUEST_CLOSED)
+            }
+            Some(name) => (Severity::Error, name, "all requests to its hosts get 403"),
+            None => (Severity::Warning, name_of(required), "it has no effect"),
+        };
+        let message =
+            format!("{name} requires {AUTH_TLS_SECRET}, which no Ingress of the host has; {consequence}.");
+        outcome.add(self, set, name, severity, "ClientCaMissing", message);
+    }
+
+    /// `closed` is the consequence of a problem, for diagnostics.
+    fn check(&self, set: &RouteSet, closed: &str, outcome: &mut CompiledClientAuth) -> Option<ClientCheck> {
+        let required = certificates_of(set);
+        let authorities = self.authorities(set, closed, outcome);
         let subject = match required.subject.clone().transpose() {
             Ok(subject) => subject,
             Err(_) => {
-                let message = "auth-tls-match-cn must be a regular expression without lookaround and backreferences; \
-                               all requests to the host get 403.";
-                outcome.add(
-                    self,
-                    set,
-                    "auth-tls-match-cn",
-                    Severity::Error,
-                    "InvalidAnnotation",
-                    message.into(),
+                let message = format!(
+                    "auth-tls-match-cn must be a regular expression without lookaround and backreferences; {closed}."
                 );
+                outcome.add(self, set, "auth-tls-match-cn", Severity::Error, "InvalidAnnotation", message);
                 return None;
             }
         };
@@ -144,10 +205,11 @@ impl ClientAuths<'_> {
     fn authorities(
         &self,
         set: &RouteSet,
+        closed: &str,
         outcome: &mut CompiledClientAuth,
     ) -> Option<Arc<ClientAuthorities>> {
         let mut refuse = |reason, why: String| {
-            let message = format!("{why}; all requests to the host get 403.");
+            let message = format!("{why}; {closed}.");
             outcome.add(self, set, AUTH_TLS_SECRET, Severity::Error, reason, message);
         };
         let name = match certificates_of(set).secret.as_ref()? {
@@ -226,6 +288,30 @@ impl ClientAuths<'_> {
 }
 
 impl CompiledClientAuth {
+    fn close(
+        &mut self,
+        all: &ClientAuths<'_>,
+        ownership: Ownership<'_>,
+        guest: &RouteSet,
+        name: &'static str,
+    ) {
+        self.closed.push((guest.name().clone(), name));
+        self.contest(all, ownership, guest, name, Severity::Error, CLOSES);
+    }
+
+    fn contest(
+        &mut self,
+        all: &ClientAuths<'_>,
+        ownership: Ownership<'_>,
+        guest: &RouteSet,
+        annotation: &str,
+        severity: Severity,
+        consequence: &str,
+    ) {
+        let field = annotations::field_in(guest, annotation, all.settings);
+        self.found.extend(ownership.report(guest.object(), field, severity, consequence));
+    }
+
     fn add(
         &mut self,
         all: &ClientAuths<'_>,
@@ -235,8 +321,7 @@ impl CompiledClientAuth {
         reason: &'static str,
         message: String,
     ) {
-        let prefix = &all.settings.annotations_prefix;
-        let field = annotations::field_of(annotation, &set.own_annotations, prefix);
+        let field = annotations::field_in(set, annotation, all.settings);
         self.found.push(Diagnostic::new(severity, set.object(), field, reason, message));
     }
 }

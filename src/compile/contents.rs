@@ -20,7 +20,8 @@ use crate::store::Store;
 type Content = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
 type Outcome = Result<(), Problem>;
 
-const CONTENTS: &[Content] = &[users, login, backend_certificates, response_fields, mirror];
+const CONTENTS: &[Content] =
+    &[snippet_annotations, users, login, backend_certificates, response_fields, mirror];
 
 struct Problem {
     severity: Severity,
@@ -39,6 +40,16 @@ impl Problem {
     fn closing(annotation: &'static str, reason: &'static str, error: &dyn Display) -> Self {
         let message = format!("{error}. Requests get 503 until this is corrected.");
         Self { closes: true, ..Self::new(annotation, reason, message) }
+    }
+}
+
+fn snippet_annotations(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+    match effects.snippet_annotation.filter(|_| !settings.allow_snippet_annotations) {
+        Some(annotation) => {
+            let problem = "The setting allow-snippet-annotations forbids snippets: remove the annotation";
+            Err(Problem::closing(annotation, "SnippetRefused", &problem))
+        }
+        None => Ok(()),
     }
 }
 

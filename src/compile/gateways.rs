@@ -4,7 +4,7 @@
 //!
 //! 1. [`parents`]: addresses, listeners and certificates of Gateways and ListenerSets.
 //! 2. [`attach`]: the listeners and hosts of each route.
-//! 3. [`hosts`]: the rules of each host, in order of precedence.
+//! 3. [`hosts`]: the owner of each host, and its rules in order of precedence.
 //! 4. [`sites`]: the listeners of each port in the snapshot.
 //! 5. [`status`]: conditions and diagnostics.
 
@@ -13,6 +13,7 @@ mod attach;
 mod backend_tls;
 mod backends;
 mod certificates;
+mod cession;
 mod conditions;
 mod conflicts;
 pub mod features;
@@ -97,18 +98,21 @@ impl Compiled {
     fn check_listeners(&mut self, store: &Store, all_routes: bool, dirty: &mut Dirty) {
         let inherited = std::mem::take(&mut self.gateways.inherited);
         let mut checked = parents::check_all(store, &self.snapshot, &self.gateways.parents, &inherited);
+        let (before, mut changed) = (self.gateways.parents.clone(), Vec::new());
         let known = &mut self.gateways.parents;
         let removed = known.keys().filter(|key| !checked.contains_key(key));
         for key in removed.chain(checked.keys()).cloned().collect::<Vec<_>>() {
             let (old, new) = (known.get(&key).map(Arc::as_ref), checked.remove(&key));
             if all_routes || !old.zip(new.as_ref()).is_some_and(|(old, new)| old.routes_like(new)) {
                 dirty.routes.extend(store.gateways().routes_using(&key));
+                changed.push(key.clone());
             }
             if old != new.as_ref() {
                 state::set(known, &key, new);
                 dirty.parents.insert(key);
             }
         }
+        self.gateways.track_cessions(&before, &changed, dirty);
     }
 
     fn check_listener_certificates(&mut self, store: &Store, dirty: &Dirty) {

@@ -1,10 +1,8 @@
 //! The routes of one host, merged from all route sets with rules for it.
 //!
-//! The oldest owner keeps a path, so the result does not depend on the order of arrival. Unchanged parts keep their
-//! `Arc`, and a route keeps its counters when its policy or backend changes.
-//!
-//! As in ingress-nginx, one set with `use-regex` or `rewrite-target` turns all paths of its host into regular
-//! expressions. The owners of the other sets get a diagnostic.
+//! The oldest set keeps a path, so the result does not depend on the order of arrival. Sets of other namespaces than
+//! the owner of the host are limited to their own paths: see [`super::ownership`]. Unchanged parts keep their `Arc`,
+//! and a route keeps its counters when its policy or backend changes.
 
 mod canaries;
 mod claims;
@@ -13,17 +11,19 @@ pub(super) mod passthrough;
 mod paths;
 pub(super) mod policies;
 pub(super) mod routes;
-pub(super) mod snippets;
+mod syntax;
 
 use std::sync::Arc;
 
-use super::aliases::Aliases;
 use super::classes::Classes;
-use super::client_auth::{ClientAuths, CompiledClientAuth};
-use crate::diagnostics::Diagnostic;
+use super::client_auth::ClientAuths;
+use super::host_wide::HostWide;
+use super::ownership::CONTESTED;
+use super::residents::Residents;
+use crate::annotations;
+use crate::diagnostics::{Diagnostic, Severity};
 use crate::names::HostPattern;
-use crate::routes::effects::PathSyntax;
-use crate::routes::{Role, RouteSet};
+use crate::routes::RouteSet;
 use crate::settings::Settings;
 use crate::snapshot::clusters::ClusterMap;
 use crate::snapshot::hosts::Host;
@@ -31,9 +31,10 @@ use crate::snapshot::paths::{PathMap, PathMatch};
 use crate::snapshot::redirects::{Location, Redirect};
 use crate::store::Store;
 use crate::tls::policy::TlsPolicy;
-use claims::{Claimed, PathClaim, PathClaims, serving};
+use claims::{Claimed, PathClaim, PathClaims, guests};
 use paths::Patterns;
 use policies::{PolicyDefaults, RoutePolicies};
+use syntax::Syntax;
 
 /// Compiles the hosts of one store. Shared parts are compiled once.
 pub(super) struct Hosts<'a> {
@@ -74,15 +75,18 @@ impl<'a> Hosts<'a> {
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
-        let aliases = Aliases { store: self.store, classes: self.classes };
-        let mut found = aliases.diagnose(pattern, self.settings);
-        let origin = aliases.origin(pattern);
-        let mut compiled = self.merge(origin.as_ref().unwrap_or(pattern), pattern, clusters, previous);
-        // Diagnostics about the routes of an alias belong to the host itself.
-        if origin.is_none() {
-            found.append(&mut compiled.found);
+        let residents = Residents::of(self.store, self.classes, self.settings, pattern);
+        let mut compiled = self.merge(&residents, clusters, previous);
+        if residents.origin.is_some() {
+            // Diagnostics about the routes of an alias belong to the host itself.
+            let with_rules =
+                residents.sets.iter().chain(&residents.canaries).filter(|it| it.has_host(pattern));
+            let with_rules: Vec<_> = with_rules.map(|set| Some(set.object())).collect();
+            let is_new = |it: &Diagnostic| it.reason == CONTESTED && !with_rules.is_empty();
+            compiled.found.retain(|it| with_rules.contains(&it.object) || is_new(it));
         }
-        CompiledHost { found, ..compiled }
+        compiled.found.extend(residents.diagnose(self.store, self.classes, self.settings));
+        compiled
     }
 
     /// The default backend for requests that match no rule.
@@ -101,100 +105,106 @@ impl<'a> Hosts<'a> {
         }))
     }
 
-    /// Merges the rules for `origin` into the host `pattern`, which is the same unless it is an alias.
     fn merge(
         &mut self,
-        origin: &HostPattern,
-        pattern: &HostPattern,
+        residents: &Residents<'a, '_>,
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
-        let (sets, canaries) = self.serving_sets(origin);
-        let mut found = Vec::new();
+        let (pattern, mut found) = (residents.host, Vec::new());
         previous.into_iter().for_each(|host| self.patterns.keep(host));
-        let has_patterns = report_syntax(&sets, origin, &mut found);
-        let mut claims = self.claims(&sets, origin, has_patterns, &mut found);
-        self.redirect_root(&mut claims);
-        self.redirect_as_nginx(&sets, &mut claims);
-        let canaries = self.canaries(&canaries, origin, has_patterns, &claims, &mut found);
+        let syntax = Syntax::of(residents, &mut found);
+        let mut claims = self.claims(residents, &syntax, &mut found);
+        let redirecting = self.redirect_www(residents, &mut claims, &mut found);
+        self.redirect_as_nginx(&mut claims);
+        self.redirect_root(residents, &mut claims, &mut found);
+        let canaries = self.canaries(residents, &syntax, &claims, &mut found);
 
         // A host without paths still exists: its requests get 404, not the routes of a wildcard.
-        let is_declared = *pattern != HostPattern::Any && !sets.is_empty();
-        let redirecting = if origin == pattern { self.redirect_www(pattern, &mut claims) } else { None };
-        if claims.is_empty() && !is_declared {
+        let is_declared = *pattern != HostPattern::Any && !residents.sets.is_empty();
+        let Some(ownership) = residents.ownership().filter(|_| is_declared || !claims.is_empty()) else {
             return CompiledHost { host: None, found, recheck_at: None };
-        }
+        };
+        let context =
+            ClientAuths { store: self.store, settings: self.settings, tls: &self.tls, now: self.now };
         let auth = previous.and_then(|previous| previous.client_auth.as_ref());
-        let ciphers = sets.iter().find_map(|set| set.host_effects.ciphers.as_ref());
-        // The annotation only accepts supported suites.
-        let tls = ciphers.and_then(|ciphers| self.tls.with_ciphers(ciphers).ok());
-        let policy = tls.as_ref().unwrap_or(&self.tls);
-        let client_auths =
-            ClientAuths { store: self.store, settings: self.settings, tls: policy, now: self.now };
-        let CompiledClientAuth { auth: client_auth, found: about_clients, recheck_at } =
-            client_auths.compile(pattern, &sets, auth);
-        found.extend(about_clients);
-        let refusal = sets.iter().find_map(|set| set.host_effects.refusal);
-        let mut with_tls = sets.iter().copied().chain(redirecting.filter(|_| !is_declared));
-        // Rules without a host have no certificate of their own, so there is no HTTPS to redirect to.
-        let has_tls = *pattern != HostPattern::Any && with_tls.any(|set| !set.tls.is_empty());
-        let routes = self.routes(pattern, claims, &canaries, refusal, clusters, previous);
-        let snippet = snippets::of_host(self.settings, &sets);
+        let mut options = HostWide::compile(context, ownership, &residents.sets, auth, &mut found);
+        self.close_passthrough_of_guests(residents, &mut options, &mut found);
+        let has_tls = self.has_tls(residents, redirecting, &mut found);
+        let reservations = self.reservations(residents, &claims, &mut found);
+        let routes = self.routes(pattern, claims, &canaries, &options, clusters, previous);
+        let HostWide { tls, client_auth, snippet, recheck_at, .. } = options;
+        let routes = routes.reserving(&reservations);
         let mut host =
             Host { pattern: pattern.clone(), routes, has_tls, tls, client_auth, passthrough: None, snippet };
-        host.passthrough = self.passthrough(&host, &sets, &mut found);
+        host.passthrough = self.passthrough(&host, residents, &mut found);
         CompiledHost { host: Some(routes::reuse_host(host, previous)), found, recheck_at }
     }
 
-    /// The sets that serve `host`, the oldest first, and the canaries among them.
-    fn serving_sets(&self, host: &HostPattern) -> (Vec<&'a Arc<RouteSet>>, Vec<&'a Arc<RouteSet>>) {
-        let sets = self.store.routes_for(host).into_iter().filter(|set| self.classes.serves(set));
-        let (canaries, mut sets): (Vec<_>, Vec<_>) = sets.partition(|set| set.is_canary());
-        // A set that may be a canary must not take a path from another set.
-        sets.sort_by_key(|set| set.role == Role::Unreadable);
-        (sets, canaries)
+    /// Whether the owner has `spec.tls`, which redirects the host to HTTPS.
+    fn has_tls(
+        &self,
+        residents: &Residents<'a, '_>,
+        redirecting: Option<&'a Arc<RouteSet>>,
+        found: &mut Vec<Diagnostic>,
+    ) -> bool {
+        // Rules without a host have no certificate of their own, so there is no HTTPS to redirect to.
+        if *residents.host == HostPattern::Any {
+            return false;
+        }
+        let mut own = residents.own().chain(redirecting.filter(|_| residents.own().next().is_none()));
+        let has_tls = own.any(|set| !set.tls.is_empty());
+        for guest in residents.guests().filter(|set| !has_tls && !set.tls.is_empty()) {
+            let consequence = "redirects only the paths of its own namespace to HTTPS. For the whole host, add \
+                               spec.tls to an Ingress of the owner";
+            found.extend(residents.report(guest, "spec.tls".into(), Severity::Warning, consequence));
+        }
+        has_tls
     }
 
-    /// Applies `app-root` of the set that serves `/`.
-    fn redirect_root(&self, claims: &mut PathClaims<'a>) {
-        if claims.values().all(|claim| claim.set.host_effects.app_root.is_none()) {
+    /// Applies `app-root` of the set that serves `/`. With the controller class of ingress-nginx, the oldest one of the
+    /// owner applies in any case.
+    fn redirect_root(
+        &self,
+        residents: &Residents<'a, '_>,
+        claims: &mut PathClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let mut stating = residents.sets.iter().copied().filter(|set| set.host_effects.app_root.is_some());
+        if stating.clone().next().is_none() {
             return;
         }
-        let Some(PathClaim { set, .. }) = serving(claims, &self.patterns).find("/").copied() else { return };
-        if let Some(redirect) = &set.host_effects.app_root {
-            let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.clone()) };
-            claims.insert((PathMatch::Exact, "/".into()), claim);
+        let root = self.serving(residents, claims).find("/").map(|claim| claim.set);
+        let may_redirect = |set: &&Arc<RouteSet>| {
+            !residents.is_guest(set) || root.is_none_or(|root| root.owner.is_beside(&set.owner))
+        };
+        for guest in stating.clone().filter(|set| self.is_nginx() && !may_redirect(set)) {
+            let field = annotations::field_in(guest, "app-root", self.settings);
+            found.extend(residents.report(guest, field, Severity::Warning, "has no effect there: remove it"));
+        }
+        let set = if self.is_nginx() { stating.find(may_redirect) } else { root };
+        if let Some((set, redirect)) = set.and_then(|set| Some((set, set.host_effects.app_root.clone()?))) {
+            claims.insert(
+                (PathMatch::Exact, "/".into()),
+                PathClaim { set, claimed: Claimed::Redirect(redirect) },
+            );
         }
     }
 
-    /// Redirects requests that no rule of the host `pattern` matches to the host with or without `www.`, if a set
-    /// requests it (`from-to-www-redirect`). Returns that set.
-    fn redirect_www(&self, pattern: &HostPattern, claims: &mut PathClaims<'a>) -> Option<&'a Arc<RouteSet>> {
-        let HostPattern::Exact(name) = pattern else { return None };
-        let mut redirecting = self.store.routes_redirecting(pattern).into_iter();
-        let set = redirecting.find(|set| self.classes.serves_as_main(set))?;
+    /// Redirects requests that no rule of the host matches to the host with or without `www.`, if a set requests it
+    /// (`from-to-www-redirect`). Returns that set.
+    fn redirect_www(
+        &self,
+        residents: &Residents<'a, '_>,
+        claims: &mut PathClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) -> Option<&'a Arc<RouteSet>> {
+        let (HostPattern::Exact(name), None) = (residents.host, residents.origin) else { return None };
+        let set = *residents.redirecting.first()?;
         let location = Location::of_host(name.with_or_without_www()?.as_str());
         let redirect = Redirect { status: Redirect::status(self.settings.http_redirect_code), location };
         let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.into()) };
-        claims.entry((PathMatch::Prefix, "/".into())).or_insert(claim);
+        guests::claim_rest(residents, claims, claim, found);
         Some(set)
     }
-}
-
-/// Whether the paths of `host` are regular expressions. Sets that did not request it get a diagnostic.
-fn report_syntax(sets: &[&Arc<RouteSet>], host: &HostPattern, found: &mut Vec<Diagnostic>) -> bool {
-    let Some(cause) = sets.iter().find(|set| makes_patterns(set, host)) else { return false };
-    let affected = sets.iter().filter(|set| !makes_patterns(set, host));
-    found.extend(affected.filter_map(|set| paths::turned_into_patterns(set, host, cause.name())));
-    true
-}
-
-/// Whether a set turns the paths of `host` into regular expressions, by `use-regex` or a rewrite.
-fn makes_patterns(set: &RouteSet, host: &HostPattern) -> bool {
-    set.host_effects.paths == PathSyntax::Patterns
-        || set.effects.rewriting.redirect.is_some()
-        || set.rules_of(host).iter().chain(&set.default).any(|rule| {
-            let target = rule.effects.rewriting.target.as_ref();
-            target.is_some_and(|target| target.as_str() != &*rule.path)
-        })
 }

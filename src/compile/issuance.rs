@@ -1,7 +1,9 @@
 //! Selection of the hosts that get a certificate from ACME or the local CA.
 
+use super::Compiled;
 use super::classes::Classes;
-use super::{Compiled, certificate_sets};
+use super::host_certificates::Providers;
+use super::residents::Residents;
 use crate::diagnostics::ObjectRef;
 use crate::names::HostPattern;
 use crate::names::object::ObjectName;
@@ -19,7 +21,8 @@ impl Compiled {
     pub fn certificate_requester(&self, store: &Store, host: &HostPattern) -> Option<ObjectRef> {
         let (snapshot, own) = (&self.snapshot, issued_secret(host));
         let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default;
-        let sets = certificate_sets(store, &Classes::new(store, &snapshot.settings), host);
+        let classes = Classes::new(store, &snapshot.settings);
+        let sets = Providers::of(&Residents::of(store, &classes, &snapshot.settings, host)).all();
         let requester = sets.into_iter().find(|set| set.tls.naming(host).any(requests))?;
 
         let certificates = &snapshot.certificates;

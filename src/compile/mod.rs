@@ -4,7 +4,6 @@
 //! not affect other objects. Only changed hosts, backends and Ingresses are recompiled; everything else keeps its
 //! `Arc`, so the cost depends on the size of the change. The result does not depend on the order of events.
 
-mod aliases;
 mod auth;
 mod backend_tls;
 pub mod certificates;
@@ -17,14 +16,18 @@ mod external_auth;
 mod external_names;
 pub mod gateways;
 mod header_fields;
+mod host_certificates;
+mod host_wide;
 mod hosts;
 mod inherited_certificates;
 pub mod issuance;
 mod mesh;
 mod mesh_services;
+mod ownership;
 pub mod policies;
 mod rechecks;
 pub mod report;
+mod residents;
 mod scope;
 pub mod staples;
 mod streams;
@@ -53,7 +56,6 @@ use crate::tls::hbone::HboneTls;
 use crate::tls::keys::{GenerateError, KeyPair};
 use crate::tls::policy::{TlsPolicy, TlsPolicyError};
 use crate::tls::tickets::{SharedKeys, Tickets};
-use aliases::Aliases;
 use certificates::StapleWaits;
 use classes::Classes;
 pub use clusters::not_ready::not_ready_endpoints;
@@ -80,6 +82,8 @@ pub struct Compiled {
     pub ticket_keys: Option<SharedKeys>,
     /// Certificates of the previous generation, until the first compile.
     inherited_certificates: InheritedCertificates,
+    /// Hosts for which only guests have certificates.
+    open_to_guests: imbl::OrdSet<HostPattern>,
     leaves: Leaves,
     rechecks: Rechecks,
     ingress_defaults: Arc<PolicyDefaults>,
@@ -121,6 +125,7 @@ impl Compiled {
             staple_demand: StapleDemand::default(),
             ticket_keys: None,
             inherited_certificates: InheritedCertificates::default(),
+            open_to_guests: imbl::OrdSet::new(),
             leaves: Leaves::default(),
             rechecks: Rechecks::default(),
             ingress_defaults: PolicyDefaults::new(&store, settings, RouteDefaults::of_settings(settings)),
@@ -218,6 +223,9 @@ pub fn compile(
     if scope.default_certificate {
         next.compile_default_certificate(store, &mut staples, now);
     }
+    for pattern in next.heirs_of(next.recertified.get(previous.recertified.len()..).unwrap_or_default()) {
+        next.compile_host_certificates(store, &classes, &pattern, &mut staples, now);
+    }
     next.compile_staples(store, staples);
     next.compile_workloads(store, changes, &scope);
     if scope.trust {
@@ -303,39 +311,6 @@ impl Compiled {
         self.report.set(subject.clone(), after.found);
         self.rechecks.set(subject, after.recheck_at);
     }
-}
-
-impl Compiled {
-    fn compile_host_certificates(
-        &mut self,
-        store: &Store,
-        classes: &Classes,
-        pattern: &HostPattern,
-        staples: &mut StapleChanges,
-        now: i64,
-    ) {
-        let grace = self.snapshot.settings.secret_grace_period.as_secs();
-        let grace = i64::try_from(grace).unwrap_or(i64::MAX);
-        let before = self.snapshot.certificates.get(pattern).cloned();
-        let waits = StapleWaits::of(&self.snapshot.settings);
-        let outcome = certificates::compile_host_certificates(
-            store,
-            pattern,
-            &certificate_sets(store, classes, pattern),
-            before.as_ref().or(self.inherited_certificates.get(pattern)),
-            grace,
-            waits,
-            now,
-        );
-        if !same(&before, &outcome.certificates) {
-            self.replace_leaves(staples, before.as_deref(), outcome.certificates.as_deref());
-            self.snapshot.certificates.set(pattern, outcome.certificates);
-            self.recertified.push(pattern.clone());
-        }
-        let subject = Subject::Certificates(pattern.clone());
-        self.report.set(subject.clone(), outcome.diagnostics);
-        self.rechecks.set(subject, outcome.recheck_at);
-    }
 
     fn compile_default_certificate(&mut self, store: &Store, staples: &mut StapleChanges, now: i64) {
         let secret = self.snapshot.settings.default_ssl_certificate.as_ref();
@@ -412,20 +387,6 @@ impl Compiled {
         let found = store.secret(name).map(|secret| secret.diagnostics());
         self.report.set(Subject::Object(ObjectRef::new(Kind::Secret, name)), found.unwrap_or_default());
     }
-}
-
-/// The route sets that provide the certificates of a host, the oldest first: those with rules for it or for the host
-/// that it is an alias of (`server-alias`), otherwise those that redirect it (`from-to-www-redirect`).
-fn certificate_sets<'a>(store: &'a Store, classes: &Classes, host: &HostPattern) -> Vec<&'a Arc<RouteSet>> {
-    let decides = |set: &&Arc<RouteSet>| !set.tls.is_empty() && classes.serves_as_main(set);
-    let origin = Aliases { store, classes }.origin(host);
-    let mut sets = store.routes_for(origin.as_ref().unwrap_or(host));
-    sets.retain(decides);
-    if sets.is_empty() {
-        sets = store.routes_redirecting(host);
-        sets.retain(decides);
-    }
-    sets
 }
 
 fn same<T>(before: &Option<Arc<T>>, after: &Option<Arc<T>>) -> bool {

@@ -5,10 +5,13 @@ mod backends;
 mod canaries;
 mod certificates;
 mod client_auth;
+mod gateway_fields;
+mod gateway_owners;
 mod gateways;
 mod incremental;
 mod mutations;
 mod objects;
+mod owners;
 mod properties;
 mod ready_policies;
 mod redirects;
@@ -131,6 +134,15 @@ impl World {
         for pattern in snapshot.hosts.patterns() {
             let host = snapshot.hosts.get(&pattern).unwrap();
             lines.push(format!("host {pattern} tls={} {}", host.has_tls, client_auth::view(host)));
+            let passthrough = host.passthrough.as_ref().map(|it| (&it.route.ingress, it.closed_by));
+            lines.push(format!(
+                "options {pattern} {:?} {} {passthrough:?}",
+                host.snippet,
+                host.tls.is_some()
+            ));
+            let found =
+                ["/", "/a", "/a/b", "/ab"].map(|path| host.routes.find(path).map(|route| &route.path));
+            lines.push(format!("matches {pattern} {found:?}"));
             for (kind, path, route) in host.routes.entries() {
                 let Route {
                     host,

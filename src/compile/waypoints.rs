@@ -40,7 +40,7 @@ struct Candidate {
 struct Rejection {
     field: &'static str,
     reason: &'static str,
-    message: &'static str,
+    message: Box<str>,
 }
 
 /// Waypoint requested by the labels of a Service and its namespace.
@@ -126,7 +126,7 @@ impl Waypoints {
         let diagnose = |(name, candidate): (_, &Candidate)| {
             let Rejection { field, message, .. } = candidate.namespaces.as_ref().err()?;
             let object = ObjectRef::new(Kind::Gateway, name);
-            Some(Diagnostic::new(Severity::Error, object, *field, "InvalidWaypoint", *message))
+            Some(Diagnostic::new(Severity::Error, object, *field, "InvalidWaypoint", &**message))
         };
         self.0.iter().filter_map(diagnose).collect()
     }
@@ -170,7 +170,7 @@ fn accept(
     class: &GatewayClass,
     settings: &Settings,
 ) -> Result<AllowedNamespaces, Rejection> {
-    let reject = |field, reason, message| Err(Rejection { field, reason, message });
+    let reject = |field, reason, message: &str| Err(Rejection { field, reason, message: message.into() });
     let traffic = [&gateway.metadata, &class.metadata].into_iter().find_map(|it| it.labels.get(WAYPOINT_FOR));
     if settings.hbone_port.is_none() {
         return reject("spec.gatewayClassName", "Invalid", "the gateway has no HBONE port: set hbone-port");
@@ -179,7 +179,16 @@ fn accept(
         let message = "only waypoints for Services are supported: set istio.io/waypoint-for to service";
         return reject("metadata.labels", "Invalid", message);
     }
-    match gateway.listeners.iter().find(|listener| is_hbone(listener)) {
+    let listener = gateway.listeners.iter().find(|listener| is_hbone(listener));
+    if let Some(fields) = listener
+        .and_then(|it| it.not_understood.as_ref())
+        .or(gateway.not_understood.as_ref())
+        .or(class.not_understood.as_ref())
+    {
+        let message = format!("{fields}, which could restrict access: correct or remove the field").into();
+        return Err(Rejection { field: "spec", reason: "UnsupportedValue", message });
+    }
+    match listener {
         Some(listener) => Ok(listener.namespaces.clone()),
         None => {
             reject("spec.listeners", "ListenersNotValid", "add a listener with protocol HBONE and port 15008")

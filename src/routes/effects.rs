@@ -53,6 +53,8 @@ pub struct Effects {
     pub downloads: DownloadEffects,
     /// `configuration-snippet`.
     pub snippet: Option<Arc<Snippet>>,
+    /// One of the valid snippet annotations of the object, which the settings can forbid.
+    pub snippet_annotation: Option<&'static str>,
     pub cors: Option<Arc<Cors>>,
     pub affinity: Option<Arc<Affinity>>,
     pub hash_by: Option<Arc<Hashing>>,
@@ -183,7 +185,8 @@ pub struct ErrorEffects {
     pub keeps_backend: Option<bool>,
 }
 
-/// Options for whole hosts, including the rules of other objects.
+/// Options for whole hosts, including the rules of other objects. `compile::ownership` limits them if another namespace
+/// owns the host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostEffects {
     /// Annotation that may restrict access to the hosts but cannot be enforced: all requests get 503.

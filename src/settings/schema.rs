@@ -120,6 +120,14 @@ settings! {
     /// Allows Services of type ExternalName as backends.
     allow_external_name: bool = true,
         Dynamic, None, "false";
+    /// Allows other namespaces to add paths to a host, which belongs to the namespace of its oldest Ingress or route.
+    /// With `false`, their rules for that host are not served. See [shared-hosts.md](shared-hosts.md).
+    allow_shared_hosts: bool = true,
+        Dynamic, None, "false";
+    /// Allows the annotations `server-snippet`, `configuration-snippet` and `auth-snippet`. With `false`, no such
+    /// snippet runs, and the paths of an object that has one get 503. Snippets of the settings are not affected.
+    allow_snippet_annotations: bool = true,
+        Dynamic, None, "false";
     /// How long the certificate of a deleted Secret stays in use, so that a Secret can be re-created without
     /// interruption.
     secret_grace_period: Duration = seconds(60),

@@ -57,7 +57,7 @@ impl UdpListeners {
 }
 
 /// A listener serves the hosts for which no other listener of its site is more specific, even if it has no route or no
-/// certificate for them.
+/// certificate for them, unless it cedes them.
 #[derive(Clone)]
 pub struct Listener {
     /// `Kind namespace/name/listener`, unique.
@@ -71,6 +71,8 @@ pub struct Listener {
     pub mode: ListenerMode,
     /// Backends of TLS connections without HTTP.
     pub backends: HostTree<Arc<Passthrough>>,
+    /// Hosts that stay with a wider listener, because they belong to another namespace.
+    pub ceded: Option<HostTree<()>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +127,8 @@ impl Site {
 
     /// The listener for a canonical host or server name.
     pub fn listener(&self, host: Option<&str>) -> Option<&Arc<Listener>> {
-        self.listeners.covering(host).next()
+        let cedes = |ceded: &HostTree<()>| ceded.covering(host).next().is_some();
+        self.listeners.covering(host).find(|listener| !listener.ceded.as_ref().is_some_and(cedes))
     }
 }
 

@@ -18,7 +18,7 @@ use std::cmp::{Ordering, Reverse};
 use std::iter::successors;
 use std::sync::Arc;
 
-use ahash::HashSet;
+use ahash::{HashMap, HashSet};
 pub use canonical::{PathError, assembled_path, canonical_path, forwarded_path};
 pub use covering::covering_path;
 use patterns::PathPattern;
@@ -52,7 +52,12 @@ pub struct PathMap<T> {
     /// In order of precedence; with the index of the route.
     patterns: Box<[(Arc<PathPattern>, usize)]>,
     texts: Texts,
+    /// By the index of the route; empty for most hosts.
+    reserved: Box<[Option<Arc<PathMap<()>>>]>,
 }
+
+/// By the text of a regular expression, the paths that it does not match.
+pub type Reservations = HashMap<Box<str>, Arc<PathMap<()>>>;
 
 #[derive(Clone, Debug)]
 struct Entry<T> {
@@ -77,6 +82,7 @@ impl<T> Default for PathMap<T> {
             prefixes: Box::default(),
             patterns: Box::default(),
             texts: Texts::default(),
+            reserved: Box::default(),
         }
     }
 }
@@ -116,13 +122,30 @@ impl<T> PathMap<T> {
             patterns: patterns.collect(),
             texts: Texts::new(paths_of(PathMatch::Text)),
             routes: routes.into(),
+            reserved: Box::default(),
         }
+    }
+
+    #[must_use]
+    pub fn reserving(mut self, reservations: &Reservations) -> Self {
+        if !reservations.is_empty() {
+            self.reserved = self.routes.iter().map(|entry| reservations.get(&entry.path).cloned()).collect();
+        }
+        self
+    }
+
+    /// Whether both maps reserve the same paths for the routes at the same positions.
+    pub fn reserves_like(&self, other: &Self) -> bool {
+        fn paths(reserved: &Option<Arc<PathMap<()>>>) -> Vec<(PathMatch, &str, &())> {
+            reserved.iter().flat_map(|map| map.entries()).collect()
+        }
+        self.reserved.iter().map(paths).eq(other.reserved.iter().map(paths))
     }
 
     /// `path` must be canonical.
     pub fn find(&self, path: &str) -> Option<&T> {
         let found = self.find_exact(path);
-        found.or_else(|| self.find_pattern(path)).or_else(|| self.find_start(path))
+        found.or_else(|| self.matching_patterns(path).next()).or_else(|| self.find_start(path))
     }
 
     /// The first result of `pick` for the routes that match `path`, in order of precedence. Routes of the kind
@@ -131,8 +154,7 @@ impl<T> PathMap<T> {
         if let Some(picked) = self.find_exact(path).and_then(&mut pick) {
             return Some(picked);
         }
-        let patterns = self.patterns.iter().filter(|(pattern, _)| pattern.matches(path));
-        if let Some(picked) = patterns.filter_map(|(_, index)| self.route(*index)).find_map(&mut pick) {
+        if let Some(picked) = self.matching_patterns(path).find_map(&mut pick) {
             return Some(picked);
         }
         self.covering_prefixes(path).filter_map(|prefix| self.route(prefix.route)).find_map(pick)
@@ -154,6 +176,11 @@ impl<T> PathMap<T> {
         self.patterns.iter().filter_map(move |(pattern, index)| Some((text(*index)?, pattern)))
     }
 
+    /// Whether the route with this configured path has a regular expression.
+    pub fn is_pattern(&self, path: &str) -> bool {
+        self.patterns().any(|(text, _)| text == path)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.routes.is_empty()
     }
@@ -163,9 +190,16 @@ impl<T> PathMap<T> {
         self.route(self.exact.get(found)?.1)
     }
 
-    fn find_pattern(&self, path: &str) -> Option<&T> {
-        let (_, index) = self.patterns.iter().find(|(pattern, _)| pattern.matches(path))?;
-        self.route(*index)
+    fn matching_patterns<'a>(&'a self, path: &str) -> impl Iterator<Item = &'a T> {
+        let is_reserved = move |index: usize| match self.reserved.get(index) {
+            Some(Some(reserved)) => reserved.find(path).is_some(),
+            _ => false,
+        };
+        let matching = self
+            .patterns
+            .iter()
+            .filter(move |(pattern, index)| pattern.matches(path) && !is_reserved(*index));
+        matching.filter_map(|(_, index)| self.route(*index))
     }
 
     /// The longest prefix first. The last one that is not greater than `path` is the longest one that covers it, or is

@@ -6,10 +6,10 @@ use std::hash::{Hash, Hasher};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::compile::gateways::verdicts::{self, ACCEPTED, PROGRAMMED, RESOLVED_REFS};
+use crate::compile::gateways::verdicts::{self, ACCEPTED, HOST_CONFLICT, PROGRAMMED, RESOLVED_REFS};
 
 /// Types that this gateway writes into objects of the Gateway API.
-const TYPES: [&str; 7] = [
+const TYPES: [&str; 8] = [
     ACCEPTED,
     "Conflicted",
     "InsecureFrontendValidationMode",
@@ -17,6 +17,7 @@ const TYPES: [&str; 7] = [
     "PartiallyInvalid",
     PROGRAMMED,
     RESOLVED_REFS,
+    HOST_CONFLICT,
 ];
 
 /// Comparison ignores the time of the last transition.

@@ -71,6 +71,7 @@ mod site;
 mod snippets;
 mod starting;
 mod tcp_services;
+mod tenants;
 mod tickets;
 mod timeouts;
 mod tls;

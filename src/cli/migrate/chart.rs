@@ -87,7 +87,11 @@ impl Values {
         for (name, value) in strings(self.get("controller.extraArgs")) {
             flags.insert(name, if value.is_empty() { "true".into() } else { value });
         }
-        Controller { flags, config: strings(self.get("controller.config")) }
+        let mut config = strings(self.get("controller.config"));
+        if self.get("controller.allowSnippetAnnotations") == false {
+            config.entry("allow-snippet-annotations".into()).or_insert_with(|| "false".into());
+        }
+        Controller { flags, config }
     }
 
     pub fn differences(&self) -> anyhow::Result<Vec<Diagnostic>> {

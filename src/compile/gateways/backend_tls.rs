@@ -77,6 +77,9 @@ fn compile(store: &Store, policy: &BackendTlsPolicy, own: Option<&KeyPair>) -> (
         (ca, resolved) => (ca.map(|ca| BackendTrust::Named(ca, policy.names.clone().into())), resolved),
     };
     let compiled = accepted.and_then(|accepted| {
+        if let Some(fields) = &policy.not_understood {
+            return Err(GatewayProblem::not_understood(fields, "requests to its Services get 500"));
+        }
         let options =
             client::BackendTlsOptions { own, accepted, versions: &[], ciphers: &[], sends_name: true };
         let tls = ClientTls::to_backends(&options);

@@ -10,9 +10,11 @@ use super::parents::Parent;
 use super::services::GatewayService;
 use super::state::{Attachment, GatewayState};
 use super::verdicts::{
-    ACCEPTED, Condition, ConditionResult, GatewayProblem, GatewayVerdict, ListenerVerdict, PENDING,
-    PROGRAMMED, ParentVerdict, RESOLVED_REFS, RouteVerdict, SetVerdict, condition,
+    ACCEPTED, Condition, ConditionResult, GatewayProblem, GatewayVerdict, HOST_CONFLICT, ListenerVerdict,
+    PENDING, PROGRAMMED, ParentVerdict, RESOLVED_REFS, RouteVerdict, SetVerdict, condition,
 };
+use crate::compile::ownership::{CONTESTED, NOT_OWNED};
+use crate::diagnostics::Diagnostic;
 use crate::names::HostPattern;
 use crate::names::kind::Kind;
 use crate::names::object::ObjectName;
@@ -120,6 +122,15 @@ impl GatewayState {
                            for the other listener get 421.";
             conditions.push(Condition::notice("OverlappingTLSConfig", "OverlappingHostnames", message));
         }
+        let ceded = routes.and_then(|routes| routes.ceded.values().next());
+        let ceded = ceded.map(|message| Condition::notice(HOST_CONFLICT, NOT_OWNED, message));
+        conditions.extend(ceded.or_else(|| {
+            let message = format!(
+                "The younger listener {} conflicts with this one, and is not served.",
+                listener.contested_by.as_ref()?
+            );
+            Some(Condition::notice(HOST_CONFLICT, CONTESTED, message))
+        }));
         let attached = routes.map_or(0, |routes| routes.attached);
         ListenerVerdict {
             name: listener.spec.name.clone(),
@@ -137,8 +148,14 @@ impl GatewayState {
         });
         let has_valid_rule = route.rules.iter().any(|rule| rule.unsupported.is_none());
         let parents = route.parents.iter().enumerate().filter_map(|(index, parent)| {
-            let accepted = match (self.attach(store, route, parent)?, &unsupported) {
+            let attached = self.attach(store, route, parent)?;
+            let conflict =
+                attached.as_ref().ok().and_then(|attachments| self.host_conflict(route, attachments));
+            let accepted = match (attached, &unsupported) {
                 (Err(problem), _) => condition(ACCEPTED, &Err(problem)),
+                (Ok(attachments), _) if attachments.iter().all(|it| self.is_unserved(it)) => {
+                    Condition::fails(ACCEPTED, NOT_OWNED, conflict.map_or("", |it| &it.message))
+                }
                 (_, Some(message)) if !has_valid_rule => {
                     Condition::fails(ACCEPTED, "UnsupportedValue", message)
                 }
@@ -148,10 +165,25 @@ impl GatewayState {
             let partial =
                 partial.map(|message| Condition::notice("PartiallyInvalid", "UnsupportedValue", message));
             let mut conditions = vec![accepted, condition(RESOLVED_REFS, &resolved)];
+            conditions.extend(conflict.map(|it| Condition::notice(HOST_CONFLICT, it.reason, &it.message)));
             conditions.extend(partial);
             Some(ParentVerdict { index, parent: parent.clone(), conditions })
         });
         RouteVerdict { generation: route.generation, parents: parents.collect() }
+    }
+
+    /// The most severe diagnostic about the ownership of the route's hosts.
+    fn host_conflict(&self, route: &GatewayRoute, attachments: &[Attachment]) -> Option<&Diagnostic> {
+        let object = Some(route.owner.object());
+        let hosts = attachments.iter().filter_map(|it| self.hosts.get(&it.host));
+        hosts.filter_map(|host| host.conflicts.iter().rfind(|it| it.object == object)).max()
+    }
+
+    fn is_unserved(&self, attachment: &Attachment) -> bool {
+        let is_same = |it: &Arc<Attachment>| {
+            it.listener == attachment.listener && it.route.owner == attachment.route.owner
+        };
+        self.hosts.get(&attachment.host).is_some_and(|host| host.unserved.iter().any(is_same))
     }
 
     fn kept_from(&self, attachments: &[Attachment]) -> String {

@@ -25,13 +25,13 @@ pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
             let mut own = Rivals::default();
             for (index, checked) in siblings {
                 match served.conflict(*index, checked) {
-                    Some(problem) => _ = conflicts.entry(*index).or_insert(problem),
+                    Some(conflict) => _ = conflicts.entry(*index).or_insert(conflict),
                     None => own.add(*index, checked),
                 }
             }
             for (index, checked) in own.listeners.clone() {
                 match own.conflict(index, checked) {
-                    Some(problem) => _ = conflicts.entry(index).or_insert(problem),
+                    Some(conflict) => _ = conflicts.entry(index).or_insert(conflict),
                     None => served.add(index, checked),
                 }
             }
@@ -43,10 +43,15 @@ pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
             checked.overlaps = true;
         }
     }
-    for (index, problem) in conflicts {
-        if let Some(checked) = listeners.get_mut(index) {
-            checked.accepted = Err(problem);
-            checked.sites.clear();
+    for (index, (rival, problem)) in conflicts {
+        let Some(checked) = listeners.get_mut(index) else { continue };
+        checked.accepted = Err(problem);
+        checked.sites.clear();
+        let id = checked.id.clone();
+        if let Some(rival) =
+            listeners.get_mut(rival).filter(|it| it.id.parent.1.namespace != id.parent.1.namespace)
+        {
+            rival.contested_by.get_or_insert(id);
         }
     }
 }
@@ -86,20 +91,21 @@ impl<'a> Rivals<'a> {
         covering.filter(|indexes| indexes.len() > 1).flatten().collect()
     }
 
-    fn conflict(&self, index: usize, checked: &CheckedListener) -> Option<GatewayProblem> {
+    /// Also returns the index of the rival.
+    fn conflict(&self, index: usize, checked: &CheckedListener) -> Option<(usize, GatewayProblem)> {
         let name = |rival: &CheckedListener| {
             format!("Listener {} of {} {}", rival.id.name, rival.id.parent.0, rival.id.parent.1)
         };
         let port = checked.spec.port;
         let protocol = shared_protocol(checked);
-        if let Some((_, (_, rival))) = self.protocols.iter().find(|(other, _)| *other != protocol) {
+        if let Some((_, (at, rival))) = self.protocols.iter().find(|(other, _)| *other != protocol) {
             let message = format!("{} has another protocol on port {port}.", name(rival));
-            return Some(GatewayProblem::new("ProtocolConflict", message));
+            return Some((*at, GatewayProblem::new("ProtocolConflict", message)));
         }
         let (first, second) = self.hosts.get(&checked.spec.host)?;
-        let (_, rival) = Some(first).filter(|(other, _)| *other != index).or(second.as_ref())?;
+        let (at, rival) = Some(first).filter(|(other, _)| *other != index).or(second.as_ref())?;
         let message = format!("{} has the same hostname on port {port}.", name(rival));
-        Some(GatewayProblem::new("HostnameConflict", message))
+        Some((*at, GatewayProblem::new("HostnameConflict", message)))
     }
 }
 

@@ -1,24 +1,34 @@
-//! Hosts of listeners: the rules of all attached routes, in order of precedence.
+//! Hosts of listeners: which of the attached routes serve them, with which options.
+
+mod paths;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::attach::ByHost;
+use super::cession::{self, Cession};
+use super::parents::Parent;
 use super::rules::{Candidate, RouteBuilder, RuleTarget};
 use super::sharing;
 use super::state::{self, Attachment, Dirty, GatewayState, HostState, ListenerRoutes, MatchKey};
 use crate::compile::Compiled;
 use crate::compile::classes::Classes;
-use crate::compile::client_auth::{ClientAuths, CompiledClientAuth};
-use crate::compile::hosts::snippets;
+use crate::compile::client_auth::ClientAuths;
+use crate::compile::host_wide::HostWide;
+use crate::compile::host_wide::snippets;
+use crate::compile::ownership::{CONTESTED, NOT_OWNED, Ownership};
 use crate::compile::report::Subject;
+use crate::compile::residents::Residents;
+use crate::diagnostics::{Diagnostic, Severity};
 use crate::names::HostPattern;
+use crate::routes::RouteSet;
 use crate::routes::gateway::GatewayRoute;
 use crate::snapshot::Snapshot;
-use crate::snapshot::hosts::{Conditional, Host, Passthrough, Route, RouteAction};
-use crate::snapshot::paths::{PathMap, PathMatch};
+use crate::snapshot::hosts::{Host, Passthrough, Route, RouteAction};
 use crate::store::Store;
 use crate::telemetry::route_stats::RouteStats;
+
+const HOSTNAMES: &str = "spec.hostnames";
 
 impl Compiled {
     /// Compiles the dirty hosts. `added` replaces the attachments of the dirty routes.
@@ -35,7 +45,7 @@ impl Compiled {
         let mut contested = Vec::new();
         // All are cleared first: if a listener changes, the hostname of a route can move to another host.
         let cleared: Vec<_> = dirty.hosts.iter().map(|host| (host, state.clear_host(host))).collect();
-        for (host, (previous, was_kept)) in cleared {
+        for (host, previous) in cleared {
             let unchanged = previous.attachments.iter().filter(|it| !dirty.routes.contains(&it.route.key()));
             let mut attachments: Vec<_> =
                 unchanged.cloned().chain(added.remove(host).unwrap_or_default()).collect();
@@ -47,20 +57,28 @@ impl Compiled {
                 now,
                 previous_stats: previous.stats.iter().cloned().collect(),
                 stats: HashMap::new(),
-                about_clients: CompiledClientAuth::default(),
+                found: Vec::new(),
+                recheck_at: None,
             };
-            if builder.add_to_listeners(state, classes, host, &attachments) || was_kept {
+            let mut new = builder.add_to_listeners(state, classes, host, &attachments);
+            let HostBuilder { stats, mut found, recheck_at, .. } = builder;
+            found.sort();
+            found.dedup();
+            new.conflicts =
+                found.iter().filter(|it| [NOT_OWNED, CONTESTED].contains(&it.reason)).cloned().collect();
+            if previous.is_contested() || new.is_contested() {
                 contested.extend(attachments.iter().map(|it| it.route.key()));
             }
-            let affected = previous.attachments.iter().chain(&attachments);
-            dirty.parents.extend(affected.map(|it| it.listener.parent.clone()));
-            report.set(Subject::GatewayHost(host.clone()), builder.about_clients.found);
-            rechecks.set(Subject::GatewayHost(host.clone()), builder.about_clients.recheck_at);
+            let attached = previous.attachments.iter().chain(&attachments).map(|it| &it.listener);
+            let affected = attached.chain(&previous.ceding).chain(&new.ceding);
+            dirty.parents.extend(affected.map(|listener| listener.parent.clone()));
+            report.set(Subject::GatewayHost(host.clone()), found);
+            rechecks.set(Subject::GatewayHost(host.clone()), recheck_at);
             let new =
-                HostState { attachments: attachments.into(), stats: builder.stats.into_iter().collect() };
+                HostState { attachments: attachments.into(), stats: stats.into_iter().collect(), ..new };
             state::set(&mut state.hosts, host, Some(new).filter(|new| !new.attachments.is_empty()));
         }
-        // Their conditions name the Ingress that keeps the host.
+        // Their conditions name the other claims to the host.
         dirty.routes.extend(contested);
     }
 }
@@ -70,17 +88,19 @@ fn order(attachment: &Attachment) -> impl Ord {
 }
 
 impl GatewayState {
-    /// Removes a host from its listeners. Returns its state, and whether an Ingress kept it.
-    fn clear_host(&mut self, host: &HostPattern) -> (Arc<HostState>, bool) {
+    /// Removes a host from its listeners, and returns its state.
+    fn clear_host(&mut self, host: &HostPattern) -> Arc<HostState> {
         let previous = self.hosts.remove(host).unwrap_or_default();
-        let mut was_kept = false;
         for Attachment { listener, hostname, .. } in previous.attachments.iter().map(Arc::as_ref) {
             let routes = self.routes_of(listener);
             routes.hosts.remove(hostname);
             routes.backends.remove(hostname);
-            was_kept |= routes.kept.remove(host).is_some();
+            routes.kept.remove(host);
         }
-        (previous, was_kept)
+        for listener in &previous.ceding {
+            self.routes_of(listener).ceded.remove(host);
+        }
+        previous
     }
 }
 
@@ -92,41 +112,120 @@ struct HostBuilder<'a, 'b> {
     now: i64,
     previous_stats: HashMap<MatchKey, Arc<RouteStats>>,
     stats: HashMap<MatchKey, Arc<RouteStats>>,
-    about_clients: CompiledClientAuth,
+    found: Vec<Diagnostic>,
+    recheck_at: Option<i64>,
 }
 
 impl<'a> HostBuilder<'a, '_> {
-    /// `attachments` are sorted by [`order`]. Returns whether an Ingress keeps the host on one of the listeners.
+    /// `attachments` are sorted by [`order`]. The result has only the outcome of conflicts.
     fn add_to_listeners(
         &mut self,
         state: &mut GatewayState,
         classes: &Classes<'_>,
         host: &HostPattern,
         attachments: &[Arc<Attachment>],
-    ) -> bool {
-        let (parents, mut is_kept) = (state.parents.clone(), false);
+    ) -> HostState {
+        let (parents, settings) = (state.parents.clone(), &self.snapshot.settings);
+        let mut outcome = HostState::default();
+        for cession in cession::cessions(&parents, &state.by_hostname, host, attachments) {
+            self.cede(state, &cession, attachments, &mut outcome);
+        }
+        let ingresses = Residents::of(self.store, classes, settings, host);
         for attachments in attachments.chunk_by(|a, b| a.listener == b.listener) {
-            let Some(oldest) = attachments.first() else { continue };
-            let Some((parent, listener)) = state::find(&parents, &oldest.listener) else { continue };
+            let Some(oldest) = sharing::oldest(attachments.iter()) else { continue };
+            let found = state::find(&parents, &oldest.listener);
+            let Some((parent, listener)) = found.filter(|_| !outcome.ceding.contains(&oldest.listener))
+            else {
+                continue;
+            };
             let served = state.routes_of(&listener.id);
             if listener.is_shared()
-                && let Some(ingress) = sharing::keeper(self.store, classes, host, &oldest.route)
+                && let Some(ingress) = self.keeper(&ingresses, parent, oldest, attachments)
             {
-                served.kept.insert(host.clone(), ingress.clone());
-                is_kept = true;
-            } else {
-                let client_certificate = parent.gateway.client_certificate.first();
-                self.add(
-                    served,
-                    RuleTarget { host, listener, client_certificate, refusal: None },
-                    attachments,
-                );
+                served.kept.insert(host.clone(), ingress.name().clone());
+                outcome.is_kept = true;
+                continue;
             }
+            let ownership = Ownership { host, oldest: &oldest.route.owner };
+            let is_allowed =
+                |it: &Arc<Attachment>| settings.allow_shared_hosts || !ownership.is_guest(&it.route.owner);
+            let (allowed, excluded): (Vec<_>, Vec<_>) = attachments.iter().cloned().partition(is_allowed);
+            self.found
+                .extend(excluded.iter().flat_map(|it| ownership.report_excluded(&it.route.owner, HOSTNAMES)));
+            outcome.unserved.extend(excluded);
+            let client_certificate = parent.gateway.client_certificate.first();
+            let target = RuleTarget { host, listener, client_certificate, options: &HostWide::default() };
+            self.add(served, target, ownership, &allowed);
         }
-        is_kept
+        outcome
     }
 
-    fn add(&mut self, served: &mut ListenerRoutes, target: RuleTarget<'_>, attachments: &[Arc<Attachment>]) {
+    fn cede(
+        &mut self,
+        state: &mut GatewayState,
+        Cession { parent, listener, keeper }: &Cession<'_>,
+        attachments: &[Arc<Attachment>],
+        outcome: &mut HostState,
+    ) {
+        let ownership = Ownership { host: &keeper.host, oldest: &keeper.route.owner };
+        let consequence = "does not get its requests: use another hostname";
+        let index = parent.listeners.iter().position(|it| it.id == listener.id).unwrap_or_default();
+        let field = format!("spec.listeners[{index}]");
+        let reports = ownership.report(parent.object.object(), field, Severity::Warning, consequence);
+        state.routes_of(&listener.id).ceded.insert(keeper.host.clone(), reports[0].message.clone());
+        self.found.extend(reports);
+        outcome.ceding.push(listener.id.clone());
+        for attachment in attachments.iter().filter(|it| it.listener == listener.id) {
+            let route = attachment.route.owner.object();
+            self.found.extend(ownership.report(route, HOSTNAMES, Severity::Error, consequence));
+            outcome.unserved.push(attachment.clone());
+        }
+    }
+
+    /// The Ingress that keeps the host from the `attachments` of a listener. Reports the losing namespaces.
+    fn keeper<'i>(
+        &mut self,
+        ingresses: &Residents<'i, '_>,
+        parent: &Parent,
+        oldest: &Attachment,
+        attachments: &[Arc<Attachment>],
+    ) -> Option<&'i Arc<RouteSet>> {
+        let (host, claims) = (ingresses.host, sharing::claims(ingresses));
+        let routes = || attachments.iter().map(|it| &it.route.owner);
+        let keeper = sharing::keeper(&claims, parent, oldest, attachments);
+        if let Some(keeper) = keeper {
+            let ownership = Ownership { host, oldest: &keeper.owner };
+            let consequence = "does not get its requests: use another hostname";
+            for route in routes().filter(|route| claims.iter().all(|set| !set.owner.is_beside(route))) {
+                self.found.extend(ownership.report(
+                    route.object(),
+                    HOSTNAMES,
+                    Severity::Warning,
+                    consequence,
+                ));
+            }
+        } else {
+            let ownership = Ownership { host, oldest: &oldest.route.owner };
+            let consequence = "does not get its requests on the ports of the Gateway: use another host";
+            for set in claims.iter().filter(|set| routes().all(|route| !route.is_beside(&set.owner))) {
+                self.found.extend(ownership.report(
+                    set.object(),
+                    "spec.rules",
+                    Severity::Warning,
+                    consequence,
+                ));
+            }
+        }
+        keeper
+    }
+
+    fn add(
+        &mut self,
+        served: &mut ListenerRoutes,
+        target: RuleTarget<'_>,
+        ownership: Ownership<'_>,
+        attachments: &[Arc<Attachment>],
+    ) {
         let mut by_hostname = BTreeMap::<_, Vec<&GatewayRoute>>::new();
         for attachment in attachments {
             let route = self.store.gateways().route(&attachment.route.key());
@@ -134,72 +233,41 @@ impl<'a> HostBuilder<'a, '_> {
         }
         for (hostname, routes) in by_hostname {
             if routes.iter().all(|route| route.is_http()) {
-                served.hosts.insert(hostname.clone(), self.host(target, &routes).into());
+                // A handshake uses the most specific hostname, so that of a guest needs the options of the owner.
+                let is_of_guests = routes.iter().all(|route| ownership.is_guest(&route.owner));
+                let own = attachments.iter().map(|it| &*it.route);
+                let own = own.filter(|route| is_of_guests && !ownership.is_guest(&route.owner));
+                let sets: Vec<_> = own.chain(routes.iter().copied()).flat_map(|it| &it.annotated).collect();
+                served.hosts.insert(hostname.clone(), self.host(target, ownership, &sets, &routes).into());
             } else if let Some(first) = routes.into_iter().flat_map(Candidate::all).next() {
                 served.backends.insert(hostname.clone(), self.passthrough(target, first).into());
             }
         }
     }
 
-    /// `routes` are sorted, the oldest first.
-    fn host(&mut self, target: RuleTarget<'_>, routes: &[&'a GatewayRoute]) -> Host {
-        let sets: Vec<_> = routes.iter().filter_map(|route| route.annotated.as_ref()).collect();
-        let refusal = sets.iter().find_map(|set| set.host_effects.refusal);
-        let Snapshot { settings, tls: default, .. } = self.snapshot;
-        let ciphers = sets.iter().find_map(|set| set.host_effects.ciphers.as_ref());
-        let tls = ciphers.and_then(|ciphers| default.with_ciphers(ciphers).ok());
-        let client_auths =
-            ClientAuths { store: self.store, settings, tls: tls.as_ref().unwrap_or(default), now: self.now };
-        let CompiledClientAuth { auth, found, recheck_at } = client_auths.compile(target.host, &sets, None);
-        self.about_clients.found.extend(found);
-        self.about_clients.recheck_at = self.about_clients.recheck_at.into_iter().chain(recheck_at).min();
+    /// `routes` are sorted, the oldest first. `sets` are the annotations for the host.
+    fn host(
+        &mut self,
+        target: RuleTarget<'_>,
+        ownership: Ownership<'_>,
+        sets: &[&Arc<RouteSet>],
+        routes: &[&'a GatewayRoute],
+    ) -> Host {
+        let Snapshot { settings, tls, .. } = self.snapshot;
+        let context = ClientAuths { store: self.store, settings, tls, now: self.now };
+        let options = HostWide::compile(context, ownership, sets, None, &mut self.found);
+        self.recheck_at = self.recheck_at.into_iter().chain(options.recheck_at).min();
+        let routes = self.paths(RuleTarget { options: &options, ..target }, ownership, routes);
+        let of_listener = target.listener.clients.as_ref().map(|clients| clients.auth.clone());
         Host {
             pattern: target.host.clone(),
-            routes: self.paths(RuleTarget { refusal, ..target }, routes),
+            routes,
             has_tls: target.listener.terminates_tls(),
-            tls,
-            client_auth: target.listener.clients.as_ref().map(|clients| clients.auth.clone()).or(auth),
+            tls: options.tls,
+            client_auth: of_listener.or(options.client_auth),
             passthrough: None,
-            snippet: snippets::of_host(settings, &sets),
+            snippet: options.snippet,
         }
-    }
-
-    fn paths(&mut self, target: RuleTarget<'_>, routes: &[&'a GatewayRoute]) -> PathMap<Arc<Route>> {
-        let mut by_path = BTreeMap::<_, Vec<_>>::new();
-        let mut patterns = HashMap::new();
-        for candidate in routes.iter().copied().flat_map(Candidate::all) {
-            let matched = candidate.matched;
-            by_path.entry((matched.kind, &*matched.path)).or_default().push(candidate);
-            patterns.extend(matched.pattern.clone().map(|pattern| (&*matched.path, pattern)));
-        }
-        let mut entries = Vec::from_iter(routes.iter().find_map(|route| self.app_root(target, route)));
-        for ((kind, path), candidates) in by_path {
-            entries.extend(self.chain(target, candidates).map(|route| (kind, path.into(), route)));
-        }
-        entries.extend(sharing::challenges(self.store, &self.snapshot.hosts, target.host, target.listener));
-        PathMap::with_patterns(entries, |source| patterns.get(source).cloned())
-    }
-
-    /// Links the matches for one path, those with more conditions first.
-    fn chain(&mut self, target: RuleTarget<'_>, mut candidates: Vec<Candidate<'a>>) -> Option<Arc<Route>> {
-        // The sort is stable: among equals, the order of routes and rules decides.
-        candidates.sort_by_key(|candidate| candidate.matched.conditions.order());
-        let unconditional = candidates.iter().position(|candidate| candidate.matched.conditions.is_empty());
-        candidates.truncate(unconditional.map_or(usize::MAX, |last| last + 1));
-        candidates.into_iter().rev().fold(None, |otherwise, candidate| {
-            let conditions = candidate.matched.conditions.clone();
-            let conditional =
-                (!conditions.is_empty()).then(|| Box::new(Conditional { conditions, otherwise }));
-            Some(Arc::new(Route { conditional, ..self.route(target, candidate) }))
-        })
-    }
-
-    fn app_root(&mut self, target: RuleTarget<'_>, route: &'a GatewayRoute) -> Option<sharing::PathEntry> {
-        let action = RouteAction::Redirect(route.annotated.as_ref()?.host_effects.app_root.clone()?);
-        // No rule has this index, so the redirect has its own counters.
-        let candidate = Candidate { position: (route.rules.len(), 0), ..Candidate::all(route).next()? };
-        let route = Route { path: "/".into(), action, ..self.route(target, candidate) };
-        Some((PathMatch::Exact, route.path.clone(), route.into()))
     }
 
     fn passthrough(&mut self, target: RuleTarget<'_>, candidate: Candidate<'a>) -> Passthrough {

@@ -41,6 +41,10 @@ pub(super) struct CheckedListener {
     pub kinds: Vec<Kind>,
     pub certificates: Certificates,
     pub clients: Option<Arc<Clients>>,
+    /// Fields that are not understood and could restrict access. The listener keeps its hostname, and serves nothing.
+    pub closed_by: Option<GatewayProblem>,
+    /// A younger listener of another namespace that conflicts with this one.
+    pub contested_by: Option<Arc<ListenerId>>,
     /// Its hostname overlaps with that of another HTTPS listener on the port.
     pub overlaps: bool,
     /// The outcome of opening its ports; `None` until it is known.
@@ -81,6 +85,8 @@ impl CheckedListener {
             kinds: protocol.into_iter().flat_map(Protocol::route_kinds).filter(is_listed).collect(),
             certificates: Certificates::NONE,
             clients: None,
+            closed_by: None,
+            contested_by: None,
             overlaps: false,
             opened: None,
         }

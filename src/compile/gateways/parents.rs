@@ -13,17 +13,19 @@ use super::protocol::Protocol;
 use super::verdicts::{ConditionResult, GatewayProblem};
 use crate::names::kind::Kind;
 use crate::names::object::ObjectName;
+use crate::routes::Owner;
 use crate::routes::gateway::ObjectKey;
 use crate::snapshot::Snapshot;
 use crate::snapshot::certificates::HostCertificates;
 use crate::store::Store;
 use crate::store::objects::gateway::ListenerSpec;
-use crate::store::objects::{Gateway, GatewayClass};
+use crate::store::objects::{Gateway, GatewayClass, Metadata};
 
 pub(super) type Parents = OrdMap<ObjectKey, Arc<Parent>>;
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Parent {
+    pub object: Owner,
     pub generation: i64,
     /// The parent itself, or the Gateway of a ListenerSet.
     pub gateway: Arc<CheckedGateway>,
@@ -45,18 +47,28 @@ impl Parent {
         &self.gateway.spec.metadata.name
     }
 
+    /// The time from which its listeners can have been served.
+    pub fn since(&self) -> i64 {
+        self.object.age_order().0.max(self.gateway.spec.metadata.age_order().0)
+    }
+
     /// Whether a route compiles to the same result with both.
     pub fn routes_like(&self, other: &Self) -> bool {
         fn relevant(listener: &CheckedListener) -> impl PartialEq {
-            (&listener.spec, &listener.sites, &listener.clients)
+            (&listener.spec, &listener.sites, &listener.clients, &listener.closed_by)
         }
         self.gateway_name() == other.gateway_name()
+            && self.since() == other.since()
             && self.gateway.client_certificate == other.gateway.client_certificate
             && self.listeners.iter().map(relevant).eq(other.listeners.iter().map(relevant))
     }
 }
 
 pub(super) fn check_class(class: &GatewayClass) -> ConditionResult {
+    if let Some(fields) = &class.not_understood {
+        let fields = format!("In the GatewayClass, {fields}");
+        return Err(GatewayProblem::not_understood(&fields, "its Gateways are not served"));
+    }
     without_parameters(class.has_parameters, "spec.parametersRef of the GatewayClass")
 }
 
@@ -90,12 +102,17 @@ pub(super) fn check_all(
     let mut addresses = AddressPool::new(&snapshot.settings, assigned.collect());
     let checked = gateways.iter().flat_map(|(gateway, class)| checker.check(gateway, class, &mut addresses));
     let mut parents: Vec<_> = checked.collect();
+    // A ListenerSet of an old Gateway must not take a hostname from a Gateway that is older than the set.
+    parents.sort_by_key(|(_, parent)| parent.since());
 
     let mut listeners: Vec<_> = parents.iter_mut().flat_map(|(_, parent)| &mut parent.listeners).collect();
     conflicts::resolve(&mut listeners);
     for listener in listeners {
         listener.opened = listener.check_ports(store);
-        // After the conflicts: a listener without a valid CA keeps its hostname.
+        // After the conflicts: a listener that is closed or has no valid CA keeps its hostname.
+        if let (Ok(()), Some(problem)) = (&listener.accepted, &listener.closed_by) {
+            listener.accepted = Err(problem.clone());
+        }
         if let (Ok(()), Some(clients)) = (&listener.accepted, &listener.clients) {
             listener.accepted = clients.accepted.clone();
         }
@@ -145,12 +162,16 @@ impl Checker<'_> {
             ),
         });
         let mut clients = BTreeMap::new();
-        let mut parent = |key: ObjectKey, generation, accepted, listeners: &[Arc<ListenerSpec>]| {
-            let listeners =
-                listeners.iter().map(|it| self.listener(&key, it, &gateway, &mut clients)).collect();
-            (key, Parent { generation, gateway: gateway.clone(), accepted, listeners })
-        };
-        let mut parents = vec![parent(key, spec.generation, accepted.clone(), &spec.listeners)];
+        let mut parent =
+            |kind, metadata: &Metadata, generation, accepted, listeners: &[Arc<ListenerSpec>]| {
+                let key = (kind, metadata.name.clone());
+                let listeners =
+                    listeners.iter().map(|it| self.listener(&key, it, &gateway, &mut clients)).collect();
+                let object = Owner { kind, name: key.1.clone(), created: metadata.created };
+                (key, Parent { object, generation, gateway: gateway.clone(), accepted, listeners })
+            };
+        let mut parents =
+            vec![parent(Kind::Gateway, &spec.metadata, spec.generation, accepted.clone(), &spec.listeners)];
         for set in store.gateways().sets_of(name) {
             let accepted = if is_allowed(&spec.sets, &name.namespace, store, &set.metadata.name.namespace) {
                 accepted
@@ -163,12 +184,7 @@ impl Checker<'_> {
                 ))
             };
             let listeners = if accepted.is_ok() { &set.listeners[..] } else { &[] };
-            parents.push(parent(
-                (Kind::ListenerSet, set.metadata.name.clone()),
-                set.generation,
-                accepted,
-                listeners,
-            ));
+            parents.push(parent(Kind::ListenerSet, &set.metadata, set.generation, accepted, listeners));
         }
         parents
     }
@@ -184,6 +200,10 @@ impl Checker<'_> {
         let Self { store, snapshot, previous, inherited } = self;
         let placement = gateway.placement.as_ref().ok();
         let mut listener = CheckedListener::new(store, &snapshot.settings, parent, spec, placement);
+        let of_gateway =
+            gateway.spec.not_understood.as_ref().map(|fields| format!("In the Gateway, {fields}"));
+        let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
+        listener.closed_by = fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
         listener.check_certificates(store, previous.get(parent).map_or(&[], |it| &it.listeners), inherited);
         if let (Some(Protocol::Https), Some(validation)) =
             (listener.protocol, gateway.spec.frontend.of_port(spec.port))

@@ -6,6 +6,7 @@ use super::backend_tls::TlsPolicies;
 use super::backends;
 use super::listeners::CheckedListener;
 use super::protocol::Protocol;
+use crate::compile::host_wide::HostWide;
 use crate::compile::hosts::policies::{GLOBAL_AUTH, PolicyDefaults, RoutePolicies};
 use crate::compile::hosts::routes::{fit, shared, starts_with_any};
 use crate::names::HostPattern;
@@ -31,8 +32,7 @@ pub(super) struct RuleTarget<'a> {
     pub listener: &'a CheckedListener,
     /// Presented to backends with a BackendTLSPolicy.
     pub client_certificate: Option<&'a KeyPair>,
-    /// An annotation that closes all routes of the host.
-    pub refusal: Option<&'static str>,
+    pub options: &'a HostWide,
 }
 
 /// One match of a rule.
@@ -104,7 +104,7 @@ impl<'a> RouteBuilder<'a> {
             rule.filters.redirect.as_ref().map(|it| Arc::new(redirect(it, matched, target.listener)));
         match (refusal, filter.or_else(|| effects.redirect.clone())) {
             (Some(annotation), _) => Route { action: RouteAction::Refuse(annotation), ..built },
-            _ if rule.unsupported.is_some() => built,
+            _ if rule.unsupported.is_some() || target.listener.closed_by.is_some() => built,
             (None, Some(redirect)) => Route { action: RouteAction::Redirect(redirect), ..built },
             (None, None) => self.forward(built, target, candidate),
         }
@@ -121,11 +121,9 @@ impl<'a> RouteBuilder<'a> {
         let resolved = self.policies.of(effects);
         // `migrate` writes some paths of Ingresses as regular expressions.
         let path = matched.path.trim_start_matches("(?i:").replace("\\.", ".").replace("\\-", "-");
-        let (mut policy, mut refusal) = if starts_with_any(&path, &settings.no_tls_redirect_locations) {
-            (resolved.unredirected.clone(), resolved.refusal)
-        } else {
-            (resolved.policy.clone(), target.refusal.or(resolved.refusal))
-        };
+        let is_unredirected = starts_with_any(&path, &settings.no_tls_redirect_locations);
+        let mut policy = if is_unredirected { &resolved.unredirected } else { &resolved.policy }.clone();
+        let mut refusal = target.options.apply(&route.owner.name, &mut policy).or(resolved.refusal);
         if !route.is_http() || starts_with_any(&path, &settings.no_auth_locations) {
             policy = self.policies.without_global_auth(policy, effects);
             refusal = refusal.filter(|setting| *setting != GLOBAL_AUTH);

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::listeners::CheckedListener;
-use super::state::{Dirty, GatewayState};
-use crate::compile::classes::Classes;
+use super::parents::Parent;
+use super::rules::Candidate;
+use super::state::{Attachment, Dirty, GatewayState};
+use crate::compile::ownership::{is_challenge, only_challenges};
+use crate::compile::residents::{self, Residents};
 use crate::names::HostPattern;
-use crate::names::object::ObjectName;
 use crate::routes::RouteSet;
 use crate::routes::gateway::GatewayRoute;
 use crate::snapshot::hosts::{Host, HostMap, Route};
@@ -16,30 +18,45 @@ use crate::store::Store;
 
 pub(super) type PathEntry = (PathMatch, Box<str>, Arc<Route>);
 
-/// Whether the path is that of a single HTTP-01 challenge (RFC 8555, section 8.3).
-fn is_challenge(path: &str) -> bool {
-    path.strip_prefix("/.well-known/acme-challenge/").is_some_and(|token| !token.is_empty())
+pub(super) fn is_solver_route(route: &GatewayRoute) -> bool {
+    only_challenges(Candidate::all(route).map(|candidate| &*candidate.matched.path))
 }
 
-fn only_challenges<'a>(mut paths: impl Iterator<Item = &'a str>) -> bool {
-    paths.next().is_some_and(is_challenge) && paths.all(is_challenge)
+/// The attachment whose namespace owns the host on a listener. `attachments` are sorted, the oldest first.
+pub(super) fn oldest<'a>(
+    mut attachments: impl Iterator<Item = &'a Arc<Attachment>> + Clone,
+) -> Option<&'a Attachment> {
+    let serving = attachments.clone().find(|it| !is_solver_route(&it.route));
+    serving.or_else(|| attachments.next()).map(Arc::as_ref)
 }
 
-/// The Ingress that keeps the host from `route`. It wins a tie, because files usually have no creation time.
+/// The Ingresses that claim the host themselves, the oldest first.
+pub(super) fn claims<'a>(residents: &Residents<'a, '_>) -> Vec<&'a Arc<RouteSet>> {
+    let host = residents.host;
+    let is_alias = |set: &RouteSet| !residents.is_guest(set) && set.host_effects.aliases.contains(host);
+    let sets = residents.sets.iter().filter(|set| set.has_host(host) || is_alias(set));
+    let mut claims: Vec<_> = sets.chain(&residents.redirecting).copied().collect();
+    claims.retain(|set| !residents::is_solver(set));
+    claims.sort_by_key(|set| set.owner.age_order());
+    claims
+}
+
+/// The one of the `claims` that keeps the host from the `attachments` of a listener. It wins a tie, because files
+/// usually have no creation time.
 pub(super) fn keeper<'a>(
-    store: &'a Store,
-    classes: &Classes<'_>,
-    host: &HostPattern,
-    route: &GatewayRoute,
-) -> Option<&'a ObjectName> {
-    let keeps = |set: &&Arc<RouteSet>| {
-        classes.serves_as_main(set)
-            && set.owner.age_order().0 <= route.owner.age_order().0
-            && !set.host_effects.prefers_gateway_api
-            && !only_challenges(set.rules().map(|rule| &*rule.path))
-    };
-    let sets = [store.routes_for(host), store.routes_with_alias(host), store.routes_redirecting(host)];
-    sets.into_iter().flatten().find(keeps).map(|set| set.name())
+    claims: &[&'a Arc<RouteSet>],
+    parent: &Parent,
+    oldest: &Attachment,
+    attachments: &[Arc<Attachment>],
+) -> Option<&'a Arc<RouteSet>> {
+    let (first, route) = (claims.first()?, &oldest.route.owner);
+    // `prefer-gateway-api` moves a host to the other API, not to another namespace.
+    let is_migration = attachments.iter().any(|it| it.route.owner.is_beside(&first.owner))
+        && claims.iter().any(|set| set.owner.is_beside(route));
+    claims.iter().copied().find(|set| {
+        let since = if set.owner.is_beside(route) { route.age_order().0 } else { oldest.since(parent) };
+        set.owner.age_order().0 <= since && !(is_migration && set.host_effects.prefers_gateway_api)
+    })
 }
 
 /// Challenges of Ingresses from the namespaces that the listener allows.
@@ -49,7 +66,8 @@ pub(super) fn challenges(
     host: &HostPattern,
     listener: &CheckedListener,
 ) -> Vec<PathEntry> {
-    let Some(host) = ingresses.get(host).filter(|_| listener.is_shared()) else { return Vec::new() };
+    let is_open = listener.is_shared() && listener.closed_by.is_none();
+    let Some(host) = ingresses.get(host).filter(|_| is_open) else { return Vec::new() };
     let entries = host.routes.entries().filter(|(_, path, route)| {
         is_challenge(path) && listener.allows_namespace(store, &route.ingress.namespace)
     });

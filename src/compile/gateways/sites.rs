@@ -54,7 +54,8 @@ impl Compiled {
     }
 
     fn remove_listener(&mut self, listener: &CheckedListener) {
-        if self.gateways.listeners.get(&listener.id).is_some_and(|routes| routes.attached == 0) {
+        if self.gateways.listeners.get(&listener.id).is_some_and(|it| it.attached == 0 && it.ceded.is_empty())
+        {
             self.gateways.listeners.remove(&listener.id);
         }
         match listener.protocol {
@@ -88,6 +89,8 @@ impl Compiled {
             tls: listener.clients.as_ref().and_then(|clients| clients.auth.check()?.policy.clone()),
             mode,
             backends: routes.backends.clone(),
+            ceded: (!routes.ceded.is_empty())
+                .then(|| routes.ceded.keys().map(|it| (it.clone(), ())).collect()),
         };
         self.set_listener(listener, Some(served.into()));
     }

@@ -8,6 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use super::listeners::{CheckedListener, ListenerId};
 use super::parents::{Parent, Parents};
 use super::verdicts::Verdicts;
+use crate::diagnostics::Diagnostic;
 use crate::names::HostPattern;
 use crate::names::object::ObjectName;
 use crate::routes::gateway::{GatewayRoute, ObjectKey};
@@ -19,6 +20,7 @@ use crate::telemetry::route_stats::RouteStats;
 #[derive(Clone, Default)]
 pub(in crate::compile) struct GatewayState {
     pub(super) parents: Parents,
+    pub(super) by_hostname: Arc<ListenerIndex>,
     /// Routes with at least one attachment.
     pub(super) routes: OrdMap<ObjectKey, Arc<[Arc<Attachment>]>>,
     pub(super) hosts: OrdMap<HostPattern, Arc<HostState>>,
@@ -35,6 +37,9 @@ pub(in crate::compile) struct GatewayState {
     pub verdicts: Arc<Verdicts>,
 }
 
+/// The listeners that are served, by hostname.
+pub(super) type ListenerIndex = HostTree<Vec<Arc<ListenerId>>>;
+
 /// One hostname of a route on one listener.
 pub(super) struct Attachment {
     pub route: Arc<GatewayRoute>,
@@ -45,6 +50,13 @@ pub(super) struct Attachment {
     pub host: HostPattern,
 }
 
+impl Attachment {
+    /// The time from which the route can have served the host on a listener of `parent`.
+    pub fn since(&self, parent: &Parent) -> i64 {
+        self.route.owner.age_order().0.max(parent.since())
+    }
+}
+
 /// A route with the indexes of a rule and of one of its matches.
 pub(super) type MatchKey = (ObjectKey, usize, usize);
 
@@ -53,6 +65,21 @@ pub(super) struct HostState {
     pub attachments: Box<[Arc<Attachment>]>,
     /// Shared by all listeners, and continued in the next snapshot.
     pub stats: Box<[(MatchKey, Arc<RouteStats>)]>,
+    /// An Ingress keeps the host on one of the listeners.
+    pub is_kept: bool,
+    /// Listeners that leave the host to a wider one.
+    pub ceding: Vec<Arc<ListenerId>>,
+    /// Attachments without effect, because another namespace owns the host.
+    pub unserved: Vec<Arc<Attachment>>,
+    /// The diagnostics about ownership, sorted by severity.
+    pub conflicts: Vec<Diagnostic>,
+}
+
+impl HostState {
+    /// Whether the conditions of its routes depend on other objects of the host.
+    pub fn is_contested(&self) -> bool {
+        self.is_kept || !self.conflicts.is_empty()
+    }
 }
 
 #[derive(Clone, Default)]
@@ -63,6 +90,8 @@ pub(super) struct ListenerRoutes {
     pub backends: HostTree<Arc<Passthrough>>,
     /// Hosts that an older Ingress keeps, with its name.
     pub kept: OrdMap<HostPattern, ObjectName>,
+    /// Hosts that a wider listener keeps, each with the message for the status.
+    pub ceded: OrdMap<HostPattern, String>,
 }
 
 /// The remaining work of a compile.

@@ -13,6 +13,7 @@ use super::verdicts::{
     condition,
 };
 use crate::annotations::{OWN_PREFIX, field_of};
+use crate::compile::ownership::{CONTESTED, NOT_OWNED};
 use crate::compile::report::Subject;
 use crate::compile::{Compiled, contents};
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
@@ -164,8 +165,9 @@ fn differs<K: Ord, V: PartialEq>(verdicts: &OrdMap<K, Arc<V>>, key: &K, new: Opt
 
 /// The first problem is the cause of the others, such as that of `Programmed`.
 fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> Option<Diagnostic> {
-    // The decoder reports unsupported values in rules, with their field.
-    let first = conditions.iter().find(|it| !it.holds && !it.message.starts_with("Dropped Rule"))?;
+    // The decoder reports unsupported values in rules, with their field, and hosts report their conflicts.
+    let is_reported = |it: &Condition| it.message.starts_with("Dropped Rule") || it.reason == NOT_OWNED;
+    let first = conditions.iter().find(|it| !it.holds && !is_reported(it))?;
     let severity = if first.reason == PENDING { Severity::Info } else { Severity::Error };
     Some(Diagnostic::new(severity, object.clone(), field, first.reason, first.message.clone()))
 }
@@ -176,8 +178,13 @@ fn about_parent(
     listeners: &[ListenerVerdict],
 ) -> Vec<Diagnostic> {
     let listeners = listeners.iter().enumerate();
-    let listeners = listeners
-        .filter_map(|(index, it)| first_problem(object, &format!("spec.listeners[{index}]"), &it.conditions));
+    let listeners = listeners.filter_map(|(index, listener)| {
+        let field = format!("spec.listeners[{index}]");
+        first_problem(object, &field, &listener.conditions).or_else(|| {
+            let message = &listener.conditions.iter().find(|it| it.reason == CONTESTED)?.message;
+            Some(Diagnostic::new(Severity::Warning, object.clone(), field, CONTESTED, message))
+        })
+    });
     listeners.chain(first_problem(object, "spec", conditions)).collect()
 }
 

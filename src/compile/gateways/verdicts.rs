@@ -14,6 +14,8 @@ use crate::routes::gateway::{ObjectKey, ParentRef};
 pub const ACCEPTED: &str = "Accepted";
 pub const PROGRAMMED: &str = "Programmed";
 pub const RESOLVED_REFS: &str = "ResolvedRefs";
+/// Objects of several namespaces claim a host.
+pub const HOST_CONFLICT: &str = "portcullis.dev/HostConflict";
 
 pub(super) const PENDING: &str = "Pending";
 pub(super) const REF_NOT_PERMITTED: &str = "RefNotPermitted";
@@ -60,6 +62,13 @@ pub(super) struct GatewayProblem {
 }
 
 impl GatewayProblem {
+    /// For the description of fields that are not understood.
+    pub fn not_understood(fields: &str, consequence: &str) -> Self {
+        let message =
+            format!("{fields}. That could restrict access, so {consequence}: correct or remove the field.");
+        Self::new("UnsupportedValue", message)
+    }
+
     pub fn new(reason: &'static str, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
     }

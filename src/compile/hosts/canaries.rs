@@ -7,10 +7,12 @@ use ahash::HashMap;
 
 use super::claims::PathClaims;
 use super::paths::Key;
+use super::syntax::Syntax;
 use super::{Hosts, paths};
+use crate::compile::residents::Residents;
 use crate::diagnostics::{Diagnostic, Severity, quoted};
 use crate::names::HostPattern;
-use crate::routes::{Role, RouteSet, Rule, RuleField};
+use crate::routes::{Role, RouteSet, Rule};
 use crate::snapshot::canary::CanaryRules;
 
 pub(super) struct CanaryRule<'a> {
@@ -22,21 +24,20 @@ pub(super) struct CanaryRule<'a> {
 pub(super) type Canaries<'a> = HashMap<Key, CanaryRule<'a>>;
 
 impl<'a> Hosts<'a> {
-    /// Assigns canaries to the paths in `claims`. `sets` are the canaries, the oldest first; only the first one for a
-    /// path is used.
+    /// Assigns canaries to the paths in `claims`. Only the oldest one for a path is used.
     pub(super) fn canaries(
         &mut self,
-        sets: &[&'a Arc<RouteSet>],
-        host: &HostPattern,
-        has_patterns: bool,
+        residents: &Residents<'a, '_>,
+        syntax: &Syntax<'_>,
         claims: &PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) -> Canaries<'a> {
         let (mut canaries, is_nginx) = (Canaries::default(), self.is_nginx());
-        for &set in sets {
+        let host = residents.host;
+        for &set in &residents.canaries {
             let Role::Canary(rules) = &set.role else { continue };
-            for rule in set.rules_of(host).iter().chain(&set.default) {
-                let patterns = has_patterns.then_some(&mut self.patterns);
+            for rule in residents.rules_of(set).iter().chain(&set.default) {
+                let patterns = syntax.has_patterns(set).then_some(&mut self.patterns);
                 let Ok(key) = paths::key(set, rule, patterns, is_nginx, found) else { continue };
                 let canary = CanaryRule { set, rules, rule };
                 match conflict(&canary, claims, &key) {
@@ -69,11 +70,7 @@ fn conflict(canary: &CanaryRule<'_>, claims: &PathClaims<'_>, key: &Key) -> Opti
 
 impl CanaryRule<'_> {
     fn refused(&self, (_, path): &Key, host: &HostPattern, reason: &'static str, why: &str) -> Diagnostic {
-        let field = match self.rule.field {
-            RuleField::Path { .. } => format!("{}.path", self.rule.field),
-            RuleField::DefaultBackend => self.rule.field.to_string(),
-        };
         let message = format!("The canary for path {} of host {host} is not used: {why}", quoted(path));
-        Diagnostic::new(Severity::Warning, self.set.object(), field, reason, message)
+        Diagnostic::new(Severity::Warning, self.set.object(), self.rule.field.of_path(), reason, message)
     }
 }

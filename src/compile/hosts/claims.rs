@@ -1,18 +1,23 @@
 //! Ownership of paths: the oldest route set keeps a path of a host.
 
+pub(super) mod guests;
+
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use ahash::HashMap;
 
 use super::Hosts;
-use super::paths::{self, Key, Patterns};
+use super::paths::{self, Key};
+use super::syntax::Syntax;
+use crate::compile::residents::Residents;
 use crate::diagnostics::{Diagnostic, Severity, quoted};
 use crate::names::HostPattern;
 use crate::routes::effects::PathSyntax;
-use crate::routes::{RouteSet, Rule, RuleAction};
-use crate::snapshot::paths::{PathMap, PathMatch};
+use crate::routes::{Role, RouteSet, Rule, RuleAction};
+use crate::snapshot::paths::PathMatch;
 use crate::snapshot::redirects::Redirect;
+use guests::{claim_rest, outranks, remove_respellings};
 
 #[derive(Clone)]
 pub(super) struct PathClaim<'a> {
@@ -30,28 +35,28 @@ pub(super) enum Claimed<'a> {
 
 pub(super) type PathClaims<'a> = HashMap<Key, PathClaim<'a>>;
 
-/// Path map for lookups like those of requests.
-pub(super) fn serving<'c, 'a>(claims: &'c PathClaims<'a>, patterns: &Patterns) -> PathMap<&'c PathClaim<'a>> {
-    let claims = claims.iter().map(|((kind, path), claim)| (*kind, path.clone(), claim));
-    PathMap::with_patterns(claims, |text| patterns.get(text).cloned())
-}
-
 impl<'a> Hosts<'a> {
-    /// `sets` are sorted, the oldest first. With `has_patterns`, paths are regular expressions.
     pub(super) fn claims(
         &mut self,
-        sets: &[&'a Arc<RouteSet>],
-        host: &HostPattern,
-        has_patterns: bool,
+        residents: &Residents<'a, '_>,
+        syntax: &Syntax<'_>,
         found: &mut Vec<Diagnostic>,
     ) -> PathClaims<'a> {
         let (mut claims, is_nginx) = (PathClaims::default(), self.is_nginx());
         // The other possible meaning of paths with an unclear type, used if no other rule has them.
         let mut uncertain = PathClaims::default();
         let mut refusals = Vec::new();
-        for &set in sets {
+        let (host, mut sets) = (residents.host, residents.sets.clone());
+        // A set that may be a canary must not take a path from another set of its namespace.
+        let is_doubtful = |set: &RouteSet| {
+            set.role == Role::Unreadable
+                && residents.sets.iter().any(|it| it.role == Role::Main && it.owner.is_beside(&set.owner))
+        };
+        sets.sort_by_cached_key(|set| is_doubtful(set));
+        for &set in &sets {
+            let has_patterns = syntax.has_patterns(set);
             let is_unreadable = set.host_effects.paths == PathSyntax::Unreadable;
-            for rule in set.rules_of(host) {
+            for rule in residents.rules_of(set) {
                 let rewriting = &rule.effects.rewriting;
                 if let (Some(backend_host), RuleAction::Forward(_)) = (&rewriting.host, &rule.answer)
                     && backend_host.of(&rule.answer).is_none()
@@ -80,32 +85,48 @@ impl<'a> Hosts<'a> {
         }
         // Default backends serve the remaining requests for the hosts of their set, or for unknown hosts if it has no
         // rules.
-        for &set in sets {
-            if let Some(rule) = &set.default {
-                let claim = PathClaim { set, claimed: Claimed::Rule(rule) };
-                claims.entry((PathMatch::Prefix, "/".into())).or_insert(claim);
+        for (set, rule) in sets.into_iter().filter_map(|set| Some((set, set.default.as_ref()?))) {
+            if residents.is_guest(set) && *host != HostPattern::Any {
+                let consequence = "has no effect there. To serve the remaining requests, add the path /";
+                found.extend(residents.report(set, rule.field.to_string(), Severity::Warning, consequence));
+            } else {
+                claim_rest(residents, &mut claims, PathClaim { set, claimed: Claimed::Rule(rule) }, found);
             }
         }
         for (key, claim) in uncertain {
             claims.entry(key).or_insert(claim);
         }
-        self.refuse(refusals, &mut claims);
+        remove_respellings(residents, &mut claims, found);
+        self.refuse(residents, refusals, &mut claims);
         claims
     }
 
     /// Rejects requests that invalid paths could have matched. This can affect more than the rule, so only paths of
     /// the same namespace are closed: these would expose what the rule protects.
-    fn refuse(&mut self, refusals: Vec<(Key, PathClaim<'a>)>, claims: &mut PathClaims<'a>) {
+    fn refuse(
+        &mut self,
+        residents: &Residents<'_, '_>,
+        refusals: Vec<(Key, PathClaim<'a>)>,
+        claims: &mut PathClaims<'a>,
+    ) {
         if refusals.is_empty() {
             return;
         }
-        let served = serving(claims, &self.patterns);
+        let served = self.serving(residents, claims);
         let mut closing = Vec::new();
         for ((kind, path), claim) in refusals {
             let literal = if kind == PathMatch::Pattern { self.patterns.cover(&path) } else { path.clone() };
-            let is_foreign =
-                |other: &&PathClaim<'_>| other.set.name().namespace != claim.set.name().namespace;
-            if !served.find(&literal).is_some_and(is_foreign) {
+            // A younger path of another namespace may match only a part of the requests.
+            let keeps = |other: &&PathClaim<'_>| {
+                let is_own = |it: &PathClaim<'_>| it.set.owner.is_beside(&claim.set.owner);
+                let mut texts = served.entries().filter(|(kind, ..)| *kind == PathMatch::Text);
+                let mut exposes = || {
+                    served.find_map(&literal, |it| is_own(it).then_some(())).is_some()
+                        || texts.any(|(_, text, it)| literal.starts_with(text) && is_own(it))
+                };
+                outranks(other.set, claim.set) || !is_own(other) && !exposes()
+            };
+            if !served.find(&literal).is_some_and(keeps) {
                 closing.push(((kind, path), claim));
             }
         }
@@ -131,5 +152,5 @@ fn path_conflict(set: &RouteSet, rule: &Rule, host: &HostPattern, winner: &Route
             ),
         )
     };
-    Diagnostic::new(Severity::Warning, set.object(), format!("{}.path", rule.field), reason, message)
+    Diagnostic::new(Severity::Warning, set.object(), rule.field.of_path(), reason, message)
 }

@@ -1,12 +1,9 @@
 //! Path semantics that apply only with the controller class of ingress-nginx.
 
-use std::sync::Arc;
-
 use http::StatusCode;
 
 use super::Hosts;
 use super::claims::{Claimed, PathClaim, PathClaims};
-use crate::routes::RouteSet;
 use crate::settings::flags::NGINX_CONTROLLER;
 use crate::snapshot::paths::PathMatch;
 use crate::snapshot::redirects::{Location, Redirect};
@@ -16,8 +13,8 @@ impl<'a> Hosts<'a> {
         self.settings.controller_class == NGINX_CONTROLLER
     }
 
-    /// Redirects `/docs` to `/docs/` if only that has a rule, and `/` to `app-root` whether or not it has one.
-    pub(super) fn redirect_as_nginx(&self, sets: &[&'a Arc<RouteSet>], claims: &mut PathClaims<'a>) {
+    /// Redirects `/docs` to `/docs/` if only that has a rule.
+    pub(super) fn redirect_as_nginx(&self, claims: &mut PathClaims<'a>) {
         if !self.is_nginx() {
             return;
         }
@@ -33,10 +30,5 @@ impl<'a> Hosts<'a> {
         };
         let added: Vec<_> = claims.iter().filter_map(with_slash).collect();
         claims.extend(added);
-        let root = sets.iter().find_map(|set| Some((*set, set.host_effects.app_root.as_ref()?)));
-        if let Some((set, redirect)) = root {
-            let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.clone()) };
-            claims.insert((PathMatch::Exact, "/".into()), claim);
-        }
     }
 }

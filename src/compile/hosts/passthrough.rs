@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use super::Hosts;
 use crate::annotations;
+use crate::compile::host_wide::HostWide;
+use crate::compile::ownership::CLOSES;
+use crate::compile::residents::Residents;
 use crate::diagnostics::{Diagnostic, Severity};
 use crate::names::HostPattern;
 use crate::routes::RouteSet;
@@ -22,20 +25,37 @@ pub(in crate::compile) fn diagnose(set: &RouteSet, settings: &Settings) -> Optio
 }
 
 impl Hosts<'_> {
-    /// The passthrough backend of `host`, if the Ingress that serves `/` enables it. `sets` serve the host.
+    /// Passthrough would take all connections from the owner, and without it the gateway would bypass the TLS of the
+    /// guest's backend.
+    pub(super) fn close_passthrough_of_guests(
+        &self,
+        residents: &Residents<'_, '_>,
+        options: &mut HostWide,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let passes = |set: &&Arc<RouteSet>| set.host_effects.passthrough.is_some();
+        for guest in residents.guests().filter(|set| self.settings.enable_ssl_passthrough && passes(set)) {
+            options.close(guest.name(), SSL_PASSTHROUGH);
+            let field = annotations::field_in(guest, SSL_PASSTHROUGH, self.settings);
+            found.extend(residents.report(guest, field, Severity::Error, CLOSES));
+        }
+    }
+
+    /// The passthrough backend of `host`, if the Ingress of the owner that serves `/` enables it.
     pub(super) fn passthrough(
         &self,
         host: &Host,
-        sets: &[&Arc<RouteSet>],
+        residents: &Residents<'_, '_>,
         found: &mut Vec<Diagnostic>,
     ) -> Option<Arc<Passthrough>> {
         if !self.settings.enable_ssl_passthrough {
             return None;
         }
         let mut result = None;
-        for set in sets {
+        for set in residents.own() {
             let Some(stated) = set.host_effects.passthrough else { continue };
-            let route = root(&host.routes).filter(|route| route.ingress == *set.name());
+            let route =
+                root(&host.routes, &set.name().namespace).filter(|route| route.ingress == *set.name());
             let is_named = host.pattern != HostPattern::Any;
             let Some(route) = route.filter(|_| is_named) else {
                 let why = if is_named {
@@ -64,10 +84,12 @@ impl Hosts<'_> {
     }
 }
 
-/// The route of `/` that forwards or is closed, ignoring the redirect of `app-root`.
-fn root(routes: &PathMap<Arc<Route>>) -> Option<&Arc<Route>> {
-    let is_served =
-        |route: &&Arc<Route>| matches!(route.action, RouteAction::Forward(_) | RouteAction::Refuse(_));
+/// The route of `/` in a namespace that forwards or is closed, ignoring the redirect of `app-root`.
+fn root<'a>(routes: &'a PathMap<Arc<Route>>, namespace: &str) -> Option<&'a Arc<Route>> {
+    let is_served = |route: &&Arc<Route>| {
+        *route.ingress.namespace == *namespace
+            && matches!(route.action, RouteAction::Forward(_) | RouteAction::Refuse(_))
+    };
     let of_root = |wanted| {
         let mut entries = routes.entries();
         entries.find(|(kind, path, _)| *kind == wanted && *path == "/").map(|(.., route)| route)
@@ -97,6 +119,6 @@ fn about(
     reason: &'static str,
     message: String,
 ) -> Diagnostic {
-    let field = annotations::field_of(SSL_PASSTHROUGH, &set.own_annotations, &settings.annotations_prefix);
+    let field = annotations::field_in(set, SSL_PASSTHROUGH, settings);
     Diagnostic::new(severity, set.object(), field, reason, message)
 }

@@ -151,14 +151,19 @@ fn missing_group(set: &RouteSet, rule: &Rule, wanted: usize, groups: usize) -> D
     about_path(set, rule, Severity::Warning, "MissingGroup", message)
 }
 
-/// The paths of a set are regular expressions because of another set. The prefix `/` is not affected.
+/// The prefix `/` matches the same paths as a regular expression.
+pub(super) fn depends_on_syntax(rule: &Rule) -> bool {
+    *rule.path != *"/" || rule.path_type == PathType::Exact
+}
+
+/// The paths of a set are regular expressions because of another set.
 pub(super) fn turned_into_patterns(
     set: &RouteSet,
     host: &HostPattern,
     cause: &ObjectName,
 ) -> Option<Diagnostic> {
     let mut rules = set.rules_of(host).iter();
-    let affected = rules.find(|rule| *rule.path != *"/" || rule.path_type == PathType::Exact)?;
+    let affected = rules.find(|rule| depends_on_syntax(rule))?;
     let RuleField::Path { rule, .. } = affected.field else { return None };
     let message = format!(
         "Ingress {cause} uses use-regex or rewrite-target, so all paths of host {host} are regular expressions. \

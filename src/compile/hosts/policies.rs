@@ -80,7 +80,13 @@ impl<'a> RoutePolicies<'a> {
         if self.global_auth.is_none() && *effects == Effects::default() {
             return self.defaults.plain.clone();
         }
-        let mut policy = effects.over(&self.defaults.options);
+        // A forbidden snippet must not answer requests before the route refuses them.
+        let mut policy = match &effects.snippet {
+            Some(_) if !self.settings.allow_snippet_annotations => {
+                Effects { snippet: None, ..effects.clone() }.over(&self.defaults.options)
+            }
+            _ => effects.over(&self.defaults.options),
+        };
         let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
         let mut refusal = effects.refusal.or(missing);
         let is_global = effects.login.is_none() && effects.global_login.unwrap_or(true);

@@ -8,6 +8,7 @@ use super::Hosts;
 use super::canaries::{Canaries, CanaryRule};
 use super::claims::{Claimed, PathClaim, PathClaims};
 use super::policies::GLOBAL_AUTH;
+use crate::compile::host_wide::HostWide;
 use crate::names::HostPattern;
 use crate::names::kind::Kind;
 use crate::names::object::ObjectName;
@@ -19,13 +20,13 @@ use crate::snapshot::paths::{PathMap, PathMatch};
 use crate::snapshot::rewrites::Rewrite;
 
 impl<'a> Hosts<'a> {
-    /// The routes of `host`. `host_refusal` closes all of them.
+    /// The routes of `host`.
     pub(super) fn routes(
         &mut self,
         host: &HostPattern,
         claims: PathClaims<'a>,
         canaries: &Canaries<'a>,
-        host_refusal: Option<&'static str>,
+        options: &HostWide,
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> PathMap<Arc<Route>> {
@@ -51,7 +52,7 @@ impl<'a> Hosts<'a> {
                 policy = self.policies.without_global_auth(policy, effects);
                 own_refusal = own_refusal.filter(|setting| *setting != GLOBAL_AUTH);
             }
-            let refusal = host_refusal.filter(|_| !is_unredirected).or(own_refusal);
+            let refusal = options.apply(owner, &mut policy).or(own_refusal);
             let mut route = Route {
                 host: host.clone(),
                 path: path.clone(),
@@ -219,6 +220,7 @@ pub(super) fn reuse_host(new: Host, previous: Option<&Arc<Host>>) -> Arc<Host> {
             && auths.map_or(previous.client_auth.is_none() == new.client_auth.is_none(), |(a, b)| {
                 Arc::ptr_eq(a, b)
             })
+            && previous.routes.reserves_like(&new.routes)
             && previous.routes.iter().count() == new.routes.iter().count()
             && previous.routes.entries().zip(new.routes.entries()).all(
                 |((old_kind, old_path, old), (kind, path, route))| {

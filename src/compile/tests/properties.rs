@@ -31,6 +31,10 @@ fn settings(number: usize) -> Settings {
         0 => Settings::default(),
         1 => Settings { source: Source::Kubernetes, ..Settings::default() },
         2 => Settings { allow_external_name: false, ..Settings::default() },
+        3 => Settings { allow_shared_hosts: false, ..Settings::default() },
+        4 => {
+            Settings { allow_snippet_annotations: false, enable_ssl_passthrough: true, ..Settings::default() }
+        }
         _ => Settings { ingress_class: "other".into(), ssl_redirect: false, ..Settings::default() },
     }
 }
@@ -56,7 +60,19 @@ fn backend() -> impl Strategy<Value = IngressBackend> {
 
 fn path() -> impl Strategy<Value = IngressPath> {
     const KINDS: &[PathType] = &[PathType::Exact, PathType::Prefix, PathType::ImplementationSpecific];
-    let path = pick(&["/", "", "/a", "/a/", "/a/b", "/a//b", "bad", "/a(.*)", "/(?!a)"]);
+    let path = pick(&[
+        "/",
+        "",
+        "/a",
+        "/a/",
+        "/a/b",
+        "/a//b",
+        "bad",
+        "/a(.*)",
+        "/.*",
+        "/.well-known/acme-challenge/x",
+        "/(?!a)",
+    ]);
     (path, proptest::sample::select(KINDS), backend()).prop_map(|(path, kind, backend)| IngressPath {
         index: 0,
         path,
@@ -66,9 +82,26 @@ fn path() -> impl Strategy<Value = IngressPath> {
 }
 
 fn rule() -> impl Strategy<Value = IngressRule> {
-    let host = option::weighted(0.8, pick(&["a.test", "A.test", "b.test", "*.a.test", "bad host", ""]));
+    let host = option::weighted(
+        0.8,
+        pick(&["a.test", "A.test", "www.a.test", "b.test", "*.a.test", "bad host", ""]),
+    );
     (host, vec(path(), 0..4)).prop_map(|(host, paths)| IngressRule { index: 0, host, paths })
 }
+
+/// Valid values, which random pairs of names and values rarely are.
+const HOST_WIDE: &[(&str, &str)] = &[
+    ("app-root", "/a"),
+    ("auth-tls-secret", "ca"),
+    ("from-to-www-redirect", "true"),
+    ("server-alias", "a.test"),
+    ("server-alias", "www.a.test,b.test"),
+    ("server-snippet", "deny all;"),
+    ("server-snippet", "unknown on;"),
+    ("ssl-ciphers", "ECDHE-RSA-AES256-GCM-SHA384"),
+    ("ssl-passthrough", "true"),
+    ("use-regex", "true"),
+];
 
 fn ingress() -> impl Strategy<Value = Ingress> {
     let annotation = (
@@ -103,6 +136,8 @@ fn ingress() -> impl Strategy<Value = Ingress> {
             "a/ca",
         ]),
     );
+    let host_wide = proptest::sample::select(HOST_WIDE);
+    let host_wide = host_wide.prop_map(|(name, value)| (format!("portcullis.dev/{name}"), value.to_owned()));
     let secret = prop_oneof![
         4 => Just(TlsSecretName::Named("tls".into())),
         1 => Just(TlsSecretName::Default),
@@ -110,16 +145,17 @@ fn ingress() -> impl Strategy<Value = Ingress> {
     ];
     let tls = vec(secret.prop_map(|secret| IngressTls { index: 0, hosts: Vec::new(), secret }), 0..2);
     (
-        pick(&["i", "j", "k"]),
+        (pick(&["a", "a", "b", "c"]), pick(&["i", "j"])),
         option::of(0..3_i64),
         option::weighted(0.4, pick(&["portcullis", "other", "none"])),
-        vec(annotation, 0..3),
+        vec(prop_oneof![annotation, host_wide], 0..4),
         option::weighted(0.3, backend()),
         tls,
         vec(rule(), 0..4),
     )
-        .prop_map(|(name, created, class, annotations, default_backend, tls, rules)| {
+        .prop_map(|((namespace, name), created, class, annotations, default_backend, tls, rules)| {
             let mut metadata = metadata(&name);
+            metadata.name.namespace = namespace.into();
             metadata.created = created;
             metadata.annotations.extend(annotations);
             Ingress { metadata, class, default_backend, tls, rules }
@@ -225,7 +261,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         10 => object().prop_map(Step::Apply),
         4 => object().prop_map(|object| Step::Delete(object.kind(), object.metadata().name.clone())),
-        1 => (0..4_usize).prop_map(Step::Settings),
+        1 => (0..6_usize).prop_map(Step::Settings),
         4 => Just(Step::Compile),
     ]
 }

@@ -56,7 +56,7 @@ impl Waypoints {
 impl Candidate {
     fn verdict(&self, addresses: &[IpAddr]) -> GatewayVerdict {
         let [accepted, programmed] = match &self.namespaces {
-            Err(rejection) => rejected(rejection.reason, rejection.message),
+            Err(rejection) => rejected(rejection.reason, &rejection.message),
             Ok(_) if addresses.is_empty() => {
                 let message = "set waypoint-service to a Service with a ClusterIP";
                 [Condition::holds(ACCEPTED), Condition::fails(PROGRAMMED, "AddressNotAssigned", message)]

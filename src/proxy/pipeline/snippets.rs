@@ -66,10 +66,9 @@ pub fn at_host(view: &RequestView<'_>, route: Option<&Arc<Route>>) -> Option<Box
             Some(path) => host.route_for(path, view.request),
             None => route,
         };
-        let has_patterns = || host.routes.patterns().next().is_some();
         let rival = route.map(|route| CompetingRoute {
             path: &route.path,
-            is_pattern: &*route.path != "/" && has_patterns(),
+            is_pattern: host.routes.is_pattern(&route.path),
         });
         if let Some(location) = find(&snippet.locations, path, rival) {
             scripted.enter(view, &location.snippet);

@@ -59,10 +59,6 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("access-log-params", NotNeeded(STDOUT)),
     ("access-log-path", NotNeeded(STDOUT)),
     ("allow-cross-namespace-resources", Unsupported("", "references to other namespaces are not allowed")),
-    (
-        "allow-snippet-annotations",
-        NotNeeded("supported snippets are always allowed, see docs/annotations.md"),
-    ),
     ("annotation-value-word-blocklist", NotNeeded(INJECTION)),
     ("annotations-risk-level", NotNeeded(INJECTION)),
     ("app-root", Unsupported("", ANNOTATION)),

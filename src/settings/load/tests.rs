@@ -287,7 +287,6 @@ fn reads_config_maps_of_ingress_nginx() {
     assert!(!settings.use_http2 && !settings.access_log);
     assert_eq!((settings.proxy_body_size, settings.keep_alive.as_secs()), (None, 30));
     insta::assert_snapshot!(notices(&loaded), @r"
-    Info allow-snippet-annotations: has no effect: supported snippets are always allowed, see docs/annotations.md
     Info ssl-protocols: TLSv1 not supported and ignored; supported are TLSv1.2, TLSv1.3
     Warning use-geoip2: is not supported: there is no GeoIP database
     ");

@@ -1,3 +1,4 @@
+use super::gateway_fields::{BACKEND_TLS_POLICY, check_object};
 use super::reference_grant::{Referent, decode_referent};
 use super::{Diagnostics, Field, Kind, Metadata};
 use crate::tls::client::ExpectedName;
@@ -16,6 +17,8 @@ pub struct BackendTlsPolicy {
     pub uses_public_roots: bool,
     /// `subjectAltNames`: one of them must be in the certificate.
     pub names: Vec<ExpectedName>,
+    /// Description of fields that could restrict access.
+    pub not_understood: Option<Box<str>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +71,7 @@ impl BackendTlsPolicy {
             authorities,
             uses_public_roots: known == Some("System"),
             names,
+            not_understood: check_object(object, &BACKEND_TLS_POLICY),
         })
     }
 }

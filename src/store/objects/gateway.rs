@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::gateway_fields::{self as fields, check, check_object};
 use super::label_selector::LabelSelector;
 use super::metadata::decode_map;
 use super::reference_grant::{Referent, decode_referent};
@@ -17,6 +18,8 @@ pub struct GatewayClass {
     pub controller: String,
     /// `spec.parametersRef`, which is not supported.
     pub has_parameters: bool,
+    /// Description of fields that could restrict access.
+    pub not_understood: Option<Box<str>>,
 }
 
 /// `gateway.networking.k8s.io/v1 Gateway`.
@@ -40,6 +43,8 @@ pub struct Gateway {
     pub service_labels: BTreeMap<String, String>,
     /// `spec.infrastructure.annotations`.
     pub service_annotations: BTreeMap<String, String>,
+    /// Description of fields that could restrict access, outside of listeners.
+    pub not_understood: Option<Box<str>>,
 }
 
 /// `spec.tls.frontend`: client certificate validation of HTTPS listeners.
@@ -83,6 +88,8 @@ pub struct ListenerSpec {
     pub namespaces: AllowedNamespaces,
     /// `allowedRoutes.kinds` as group and kind; empty for all that the protocol supports.
     pub kinds: Vec<(String, String)>,
+    /// Description of fields that could restrict access, in the listener or its ListenerSet.
+    pub not_understood: Option<Box<str>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +128,7 @@ impl GatewayClass {
             generation: generation(object),
             controller,
             has_parameters: spec.get("parametersRef").is_some(),
+            not_understood: check_object(object, &fields::GATEWAY_CLASS),
         })
     }
 }
@@ -138,7 +146,7 @@ impl Gateway {
         let spec = object.member("spec");
         let class = spec.member("gatewayClassName").some_text(diagnostics)?.to_owned();
         let namespace = metadata.name.namespace.clone();
-        let listeners = decode_listeners(&spec, &namespace, diagnostics);
+        let listeners = decode_listeners(&spec, &namespace, None, diagnostics);
         let requested = spec.get("addresses").map_or_else(Vec::new, |list| {
             list.list(diagnostics, |item, diagnostics| {
                 let kind = item.get("type").and_then(|kind| kind.text(diagnostics)).unwrap_or("IPAddress");
@@ -172,6 +180,7 @@ impl Gateway {
                 .and_then(|field| decode_referent(&field, "Secret", &namespace, diagnostics)),
             service_labels: decode_map(&infrastructure, "labels", diagnostics),
             service_annotations: decode_map(&infrastructure, "annotations", diagnostics),
+            not_understood: check_object(object, &fields::GATEWAY),
         })
     }
 }
@@ -185,7 +194,8 @@ impl ListenerSet {
         let spec = object.member("spec");
         let namespace = metadata.name.namespace.clone();
         let parent = decode_referent(&spec.member("parentRef"), "Gateway", &namespace, diagnostics)?;
-        let listeners = decode_listeners(&spec, &namespace, diagnostics);
+        let not_understood = check_object(object, &fields::LISTENER_SET);
+        let listeners = decode_listeners(&spec, &namespace, not_understood.as_deref(), diagnostics);
         Some(Self { metadata, generation: generation(object), parent, listeners })
     }
 }
@@ -219,20 +229,32 @@ impl ListenerSpec {
             })
         });
         let namespaces = decode_namespaces(&allowed, "Same", diagnostics);
-        Some(Self { name, host, port, protocol, tls, namespaces, kinds })
+        Some(Self {
+            name,
+            host,
+            port,
+            protocol,
+            tls,
+            namespaces,
+            kinds,
+            not_understood: check(item, &fields::LISTENER),
+        })
     }
 }
 
+/// `not_understood` closes all of them.
 fn decode_listeners(
     spec: &Field<'_>,
     namespace: &str,
+    not_understood: Option<&str>,
     diagnostics: &mut Diagnostics,
 ) -> Box<[Arc<ListenerSpec>]> {
     let Some(list) = spec.get("listeners") else { return Box::default() };
     let mut names = BTreeSet::new();
     list.items(diagnostics)
         .filter_map(|item| {
-            let listener = ListenerSpec::decode(&item, namespace, diagnostics)?;
+            let mut listener = ListenerSpec::decode(&item, namespace, diagnostics)?;
+            listener.not_understood = listener.not_understood.or(not_understood.map(Into::into));
             if !names.insert(listener.name.clone()) {
                 diagnostics.error(
                     &item,

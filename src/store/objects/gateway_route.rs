@@ -1,6 +1,7 @@
 //! All kinds of routes of the Gateway API, decoded into one type.
 //!
-//! An unsupported value closes its rule, because ignoring a condition or a filter could expose a backend.
+//! An unsupported value or an unknown field closes its rule, because ignoring a condition or a filter could expose a
+//! backend. An unknown field outside of rules closes all of them.
 
 mod annotated;
 mod attempts;
@@ -9,6 +10,7 @@ mod matches;
 mod values;
 
 use super::gateway::{decode_host, generation};
+use super::gateway_fields::{self as fields, check, check_object};
 use super::{Diagnostics, Field, Kind, Metadata, Node};
 use crate::routes::Owner;
 use crate::routes::gateway::{GatewayRoute, GatewayRule, ParentRef, RuleMatch};
@@ -41,7 +43,22 @@ impl RouteObject {
         let rule = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
             Some(decode_rule(kind, item, namespace, diagnostics))
         };
-        let rules = spec.get("rules").map_or_else(Vec::new, |list| list.list(diagnostics, rule));
+        let mut rules = spec.get("rules").map_or_else(Vec::new, |list| list.list(diagnostics, rule));
+        if let Some(problems) = check_object(object, fields::route(kind)) {
+            let message = format!("{problems}; all requests of the route get 500");
+            diagnostics.error(&spec, "UnsupportedValue", message);
+            rules.iter_mut().for_each(|rule| rule.unsupported = Some(problems.clone()));
+        }
+        if let Some(field) = spec
+            .get("useDefaultGateways")
+            .filter(|_| spec.node().get_str("useDefaultGateways") != Some("None"))
+        {
+            diagnostics.warning(
+                &field,
+                "UnsupportedValue",
+                "useDefaultGateways has no effect: use parentRefs",
+            );
+        }
         let owner = Owner { kind, name: metadata.name.clone(), created: metadata.created };
         let route = GatewayRoute {
             annotated: annotated::read(&owner, &metadata),
@@ -87,6 +104,7 @@ fn decode_rule(kind: Kind, item: &Field<'_>, namespace: &str, diagnostics: &mut 
         Ok(attempts) => rule.attempts = attempts,
         Err(unsupported) => rule.unsupported = Some(unsupported),
     }
+    rule.unsupported = rule.unsupported.or_else(|| check(item, fields::rule(kind)));
     if let Some(unsupported) = &rule.unsupported {
         diagnostics.error(item, "UnsupportedValue", format!("{unsupported}; its requests get 500"));
     }

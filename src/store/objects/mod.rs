@@ -11,6 +11,7 @@ pub mod document;
 mod endpoint_slice;
 mod field;
 pub mod gateway;
+mod gateway_fields;
 mod gateway_route;
 mod ingress;
 mod ingress_class;

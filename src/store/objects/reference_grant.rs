@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use super::gateway_fields::{GRANT_FROM, GRANT_TO, REFERENCE_GRANT, check, check_object};
 use super::{Diagnostics, Field, Kind, Metadata, ObjectName};
 
 /// `gateway.networking.k8s.io/v1beta1 ReferenceGrant`.
@@ -57,6 +58,14 @@ pub(super) fn decode_referent(
     Some(Referent { group, kind, name: ObjectName::new(namespace, name) })
 }
 
+/// `None` if there are `problems` in `field`, which could narrow what it permits.
+fn understood(field: &Field<'_>, problems: Option<Box<str>>, diagnostics: &mut Diagnostics) -> Option<()> {
+    let Some(problems) = problems else { return Some(()) };
+    let message = format!("{problems}; this permits nothing until the field is corrected or removed");
+    diagnostics.error(field, "UnsupportedValue", message);
+    None
+}
+
 impl ReferenceGrant {
     pub(super) fn decode(
         metadata: Metadata,
@@ -64,8 +73,12 @@ impl ReferenceGrant {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let spec = object.member("spec");
+        if understood(&spec, check_object(object, &REFERENCE_GRANT), diagnostics).is_none() {
+            return Some(Self { metadata, from: Vec::new(), to: Vec::new() });
+        }
         let from = spec.get("from").map_or_else(Vec::new, |list| {
             list.list(diagnostics, |item, diagnostics| {
+                understood(item, check(item, &GRANT_FROM), diagnostics)?;
                 let group = item.get("group").and_then(|group| group.text(diagnostics)).unwrap_or_default();
                 Some(Referrer {
                     group: group.into(),
@@ -76,6 +89,7 @@ impl ReferenceGrant {
         });
         let to = spec.get("to").map_or_else(Vec::new, |list| {
             list.list(diagnostics, |item, diagnostics| {
+                understood(item, check(item, &GRANT_TO), diagnostics)?;
                 let group = item.get("group").and_then(|group| group.text(diagnostics)).unwrap_or_default();
                 let name = match item.get("name") {
                     Some(name) => Some(name.text(diagnostics)?.to_owned()).filter(|name| !name.is_empty()),

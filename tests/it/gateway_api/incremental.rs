@@ -77,6 +77,14 @@ impl World {
                 lines.push(id);
             }
         }
+        for host in ["a.example", "b.example"] {
+            let found = [SiteKey::Http, SiteKey::Https].map(|site| {
+                let listener = snapshot.listener(site, Some(host))?;
+                let found = listener.find(Some(host), "/a", &http::Request::new(()));
+                Some((&listener.id, found.and_then(|it| it.route).map(describe)))
+            });
+            lines.push(format!("{host} {found:?}"));
+        }
         lines.sort();
         lines.extend(self.compiled.report.all().map(ToString::to_string));
         lines.push(format!("{:?}", self.compiled.gateway_verdicts()));
@@ -114,6 +122,23 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
             yaml += &object("HTTPRoute", metadata, &spec);
         }
         yaml += &object("TLSRoute", "a", &spec);
+        // Namespaces with their own Gateways, in any order of age.
+        for (namespace, year) in [("team", 2001), ("team", 2003), ("other", 2002), ("other", 2004)] {
+            let metadata =
+                format!("own, namespace: {namespace}, creationTimestamp: '{year}-01-01T00:00:00Z'");
+            let listener = format!("name: http, protocol: HTTP, port: 80, hostname: {host}");
+            let listeners =
+                format!("listeners: [{{{listener}, allowedRoutes: {{namespaces: {{from: All}}}}}}]");
+            yaml += &object("Gateway", &metadata, &format!("gatewayClassName: portcullis, {listeners}"));
+            let spec = format!(
+                "hostnames: [{hosts}], parentRefs: [{{name: own}}, {{name: own, namespace: team}}],
+                 rules: [{{matches: [{{path: {{type: RegularExpression, value: '/.*'}}}}, {{}}]}}]"
+            );
+            yaml += &object("HTTPRoute", &metadata, &spec);
+            let snippet = "annotations: {portcullis.dev/server-snippet: 'deny all;'}";
+            let spec = format!("hostnames: [{hosts}], parentRefs: [{{name: own}}], rules: [{{}}]");
+            yaml += &object("HTTPRoute", &format!("{metadata}, {snippet}"), &spec);
+        }
     }
     for (name, pem) in [("b", "invalid".to_owned()), ("a", Authority::new("test").pem())] {
         yaml += &object(
@@ -134,6 +159,8 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     yaml += &ingress("/").yaml();
     yaml += &ingress("/").own_annotation("prefer-gateway-api", "true").yaml();
     yaml += &ingress("/.well-known/acme-challenge/token").yaml();
+    yaml +=
+        &ingress("/").created("2002-06-01T00:00:00Z").yaml().replace("namespace: default", "namespace: team");
     let grant =
         "from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: team}], to: [{kind: Service}]";
     yaml += &object("ReferenceGrant", "team", grant);

@@ -1,6 +1,9 @@
 {{- $name := include "portcullis.fullname" . }}
 {{- $headers := dict "add-headers" .Values.controller.addHeaders "proxy-set-headers" .Values.controller.proxySetHeaders }}
 {{- $settings := deepCopy (default dict .Values.controller.config) }}
+{{- if and (eq (toString .Values.controller.allowSnippetAnnotations) "false") (not (hasKey $settings "allow-snippet-annotations")) }}
+{{- $_ := set $settings "allow-snippet-annotations" "false" }}
+{{- end }}
 {{- range $key, $fields := $headers }}
 {{- if $fields }}{{ $_ := set $settings $key (printf "%s/%s-%s" $.Release.Namespace $name $key) }}{{ end }}
 {{- end }}

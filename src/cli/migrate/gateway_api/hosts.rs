@@ -148,6 +148,15 @@ impl<'a> Converter<'a> {
         for set in sets.filter(|set| !set.is_canary() && is_served(self.store, &self.snapshot.settings, set))
         {
             let (name, certificates) = (set.name(), &set.host_effects.client_certificates);
+            let is_host_wide = set.host_effects.snippet.is_some()
+                || set.host_effects.ciphers.is_some()
+                || !set.tls.is_empty() && !host.has_tls && host.pattern != HostPattern::Any;
+            if is_host_wide && host.routes.iter().any(|it| it.ingress.namespace != name.namespace) {
+                return Err(format!(
+                    "server-snippet, ssl-ciphers or spec.tls of Ingress {name} depends on the namespace that owns the \
+                     host: write the routes by hand, and create those of the owner first"
+                ));
+            }
             let verifies = *certificates != ClientCertificates::default();
             if verifies && *first.get_or_insert(certificates) != certificates {
                 return Err(format!(

@@ -82,6 +82,9 @@ pub(super) fn decode_filters(
             "CORS" => filters.cors = Some(Arc::new(decode_cors(&item.member("cors"))?)),
             other => return Err(format!("filters of type {other} are not supported").into()),
         }
+        if let Some(other) = ["extensionRef", "externalAuth"].into_iter().find_map(|key| item.get(key)) {
+            return Err(format!("{other} is not supported").into());
+        }
     }
     filters.headers = (!headers.is_empty()).then(|| Arc::new(headers));
     Ok(())

@@ -1,0 +1,83 @@
+//! The snippet of a host: that of the settings, then those of its route sets.
+
+use std::sync::Arc;
+
+use crate::routes::RouteSet;
+use crate::settings::Settings;
+use crate::snapshot::hosts::RoutePolicy;
+use crate::snippets::Snippet;
+use crate::snippets::script::{RewriteFlag, Statement};
+
+/// All of `sets` apply, the oldest first, so that no set can remove the restrictions of another.
+/// Equal snippets run once.
+pub(in crate::compile) fn of_host(settings: &Settings, sets: &[&Arc<RouteSet>]) -> Option<Arc<Snippet>> {
+    let mut own = Vec::new();
+    for snippet in sets.iter().filter_map(|set| of_set(settings, set)) {
+        if !own.contains(snippet) {
+            own.push(snippet.clone());
+        }
+    }
+    joined(settings.server_snippet.snippet().into_iter().chain(own))
+}
+
+/// The `server-snippet` of a set, if the settings allow it.
+pub(in crate::compile) fn of_set<'a>(settings: &Settings, set: &'a RouteSet) -> Option<&'a Arc<Snippet>> {
+    set.host_effects.snippet.as_ref().filter(|_| settings.allow_snippet_annotations)
+}
+
+/// The annotation of a set that is invalid and may restrict access to other paths of its hosts.
+pub(in crate::compile) fn refusal(settings: &Settings, set: &RouteSet) -> Option<&'static str> {
+    set.host_effects.refusal.filter(|_| settings.allow_snippet_annotations)
+}
+
+pub(in crate::compile) fn joined(mut snippets: impl Iterator<Item = Arc<Snippet>>) -> Option<Arc<Snippet>> {
+    let first = snippets.next()?;
+    Some(snippets.fold(first, |mut all, next| {
+        Arc::make_mut(&mut all).extend(&next);
+        all
+    }))
+}
+
+/// Whether the snippet of a server has the same effect as part of a route. It has not if it takes part in the selection
+/// of the route, or could skip the statements of the route.
+pub(in crate::compile) fn fits_routes(snippet: &Snippet) -> bool {
+    fn fits(statement: &Statement) -> bool {
+        match statement {
+            Statement::Set(..) | Statement::Return(_) => true,
+            Statement::If(_, branch) => branch.statements.iter().all(fits),
+            Statement::Rewrite(rewrite) => matches!(rewrite.then, RewriteFlag::Redirect(_)),
+            Statement::Break => false,
+        }
+    }
+    snippet.locations.is_empty() && snippet.statements.iter().all(fits)
+}
+
+/// Makes the snippet of a server, which [`fits_routes`], the first part of a route. `host` is the snippet of its host.
+pub(in crate::compile) fn prepend(policy: &mut RoutePolicy, server: &Snippet, host: Option<&Snippet>) {
+    let mut headers = server.headers.clone();
+    policy.headers.iter().for_each(|own| headers.extend(own));
+    policy.headers = (!headers.is_empty()).then(|| headers.into());
+    if server.is_passive() {
+        return;
+    }
+    let mut all = server.clone();
+    // The access rules of a route replace those of servers.
+    if policy.snippet.as_ref().is_some_and(|own| !own.access.is_empty()) {
+        all.access = Default::default();
+    } else if let Some(host) = host.filter(|_| !server.access.is_empty()) {
+        all.access = host.access.clone();
+        all.access.extend(&server.access);
+    }
+    policy.snippet.iter().for_each(|own| all.extend(own));
+    policy.snippet = Some(all.into());
+}
+
+/// The setting with `allow` or `deny` rules, which cannot be enforced for connections without HTTP.
+pub(in crate::compile) fn restricting_setting(settings: &Settings) -> Option<&'static str> {
+    [
+        ("server-snippet", settings.server_snippet.snippet()),
+        ("location-snippet", settings.location_snippet.snippet()),
+    ]
+    .into_iter()
+    .find_map(|(key, snippet)| (!snippet?.access.is_empty()).then_some(key))
+}

@@ -1,0 +1,113 @@
+//! Limits for the paths of guests: they get only requests for which their path is the more specific one.
+
+use std::sync::Arc;
+
+use ahash::HashMap;
+
+use super::{Claimed, PathClaim, PathClaims, path_conflict};
+use crate::compile::hosts::Hosts;
+use crate::compile::hosts::paths::Key;
+use crate::compile::ownership::reservations::{HeldPath, reserve};
+use crate::compile::residents::Residents;
+use crate::diagnostics::{Diagnostic, Severity, quoted};
+use crate::routes::RouteSet;
+use crate::snapshot::paths::{PathMap, PathMatch, Reservations};
+
+impl<'a> Hosts<'a> {
+    pub(in crate::compile::hosts) fn reservations(
+        &self,
+        residents: &Residents<'_, '_>,
+        claims: &PathClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) -> Reservations {
+        let held = claims.iter().map(|((kind, path), claim)| HeldPath {
+            kind: *kind,
+            path,
+            pattern: self.patterns.get(path).filter(|_| *kind == PathMatch::Pattern),
+            holder: &claim.set.owner,
+        });
+        residents.ownership().map(|ownership| reserve(ownership, held, found)).unwrap_or_default()
+    }
+
+    /// Path map for lookups like those of requests.
+    pub(in crate::compile::hosts) fn serving<'c>(
+        &self,
+        residents: &Residents<'_, '_>,
+        claims: &'c PathClaims<'a>,
+    ) -> PathMap<&'c PathClaim<'a>> {
+        let entries = claims.iter().map(|((kind, path), claim)| (*kind, path.clone(), claim));
+        let reservations = self.reservations(residents, claims, &mut Vec::new());
+        PathMap::with_patterns(entries, |text| self.patterns.get(text).cloned()).reserving(&reservations)
+    }
+}
+
+/// Whether `one` is older than `other`, and of another namespace.
+pub(super) fn outranks(one: &RouteSet, other: &RouteSet) -> bool {
+    !one.owner.is_beside(&other.owner) && one.owner.age_order() < other.owner.age_order()
+}
+
+/// Gives `/` to a default backend or a redirect, unless a rule of its namespace or an older rule has that path.
+pub(in crate::compile::hosts) fn claim_rest<'a>(
+    residents: &Residents<'_, '_>,
+    claims: &mut PathClaims<'a>,
+    claim: PathClaim<'a>,
+    found: &mut Vec<Diagnostic>,
+) {
+    let (key, set): (Key, _) = ((PathMatch::Prefix, "/".into()), claim.set);
+    if claims.get(&key).is_none_or(|rival| outranks(set, rival.set))
+        && let Some(rival) = claims.insert(key, claim)
+    {
+        report_lost(residents, &rival, set, found);
+    }
+}
+
+/// Removes the paths that differ from an older one of another namespace only in their type or in a final slash.
+pub(super) fn remove_respellings(
+    residents: &Residents<'_, '_>,
+    claims: &mut PathClaims<'_>,
+    found: &mut Vec<Diagnostic>,
+) {
+    if residents.guests().next().is_none() {
+        return;
+    }
+    let stem =
+        |(kind, path): &Key| (*kind != PathMatch::Exact).then(|| path.trim_end_matches('/').to_owned());
+    let mut oldest = HashMap::<_, (&Arc<RouteSet>, Box<str>)>::default();
+    for (key, claim) in claims.iter() {
+        let known = oldest.entry(stem(key)).or_insert_with(|| (claim.set, key.1.clone()));
+        if (claim.set.owner.age_order(), &key.1) < (known.0.owner.age_order(), &known.1) {
+            *known = (claim.set, key.1.clone());
+        }
+    }
+    oldest.remove(&None);
+    claims.retain(|key, claim| {
+        let Some((winner, path)) = oldest.get(&stem(key)).filter(|(set, _)| outranks(set, claim.set)) else {
+            return true;
+        };
+        match claim.claimed {
+            Claimed::Rule(rule) if key.1 == *path => {
+                found.push(path_conflict(claim.set, rule, residents.host, winner));
+            }
+            _ => report_lost(residents, claim, winner, found),
+        }
+        false
+    });
+}
+
+fn report_lost(
+    residents: &Residents<'_, '_>,
+    lost: &PathClaim<'_>,
+    winner: &RouteSet,
+    found: &mut Vec<Diagnostic>,
+) {
+    let Claimed::Rule(rule) = lost.claimed else { return };
+    if !residents.is_guest(lost.set) {
+        return found.push(path_conflict(lost.set, rule, residents.host, winner));
+    }
+    let consequence = format!(
+        "is not served: the older {} already gets the requests for {}. Use a more specific path",
+        winner.object(),
+        quoted(&rule.path)
+    );
+    found.extend(residents.report(lost.set, rule.field.to_string(), Severity::Error, &consequence));
+}
