@@ -167,6 +167,7 @@ fn service(number: usize) -> Object {
     let port =
         ServicePort { name: None, port: 80, protocol: PortProtocol::Tcp, target: None, app_protocol: None };
     Object::Service(Service {
+        external: Vec::new(),
         metadata: metadata(number),
         kind: ServiceKind::Cluster,
         addresses: Vec::new(),

@@ -14,8 +14,7 @@ pub mod script;
 mod syntax;
 #[cfg(test)]
 mod tests;
-
-use http::HeaderName;
+pub mod variables;
 
 use crate::diagnostics::quoted;
 use access_rules::AccessRules;
@@ -33,9 +32,6 @@ pub struct Snippet {
     pub locations: Vec<LocationBlock>,
     /// `default_type`: the media type of responses with a text of the snippet.
     pub media_type: Option<Box<str>>,
-    /// `auth_request_set` with `proxy_set_header`: response headers of the authentication service, and their names
-    /// in the forwarded request.
-    pub auth_fields: Vec<(HeaderName, HeaderName)>,
     pub backend_tls: BackendName,
     /// The variables that `set` assigns.
     pub variables: Vec<Box<str>>,

@@ -166,6 +166,7 @@ impl Gateway {
             policy: Arc::new(policy()),
             canary: None,
             conditional: None,
+            created: None,
             kind: Kind::Ingress,
             stats: Arc::default(),
         });

@@ -108,8 +108,8 @@ fn concerns(change: &Change, host: &str, objects: &[String]) -> bool {
 impl ErrorJson {
     fn new(ErrorCount { error, count, first, last, networks }: &ErrorCount) -> Self {
         Self {
-            reason: error.reason,
-            text: describe(error.reason),
+            reason: error.cause.name(),
+            text: describe(error.cause),
             status: error.status.map(u16::from),
             endpoint: error.endpoint,
             policy: error.policy.as_ref().map(ToString::to_string),

@@ -68,9 +68,9 @@ pub const ROWS: &[Annotation] = annotations! {
     "denylist-source-range": NETWORKS => |stated, networks| stated.route.sources.denied = Some(networks.into()),
         Closes, "the setting `denylist-source-range`", "192.0.2.0/24";
     /// Requires a user name and password from the Secret in `auth-secret`. Other requests get **401**. The
-    /// `Authorization` header is also sent to the backend. `digest` (RFC 7616, with MD5) needs a file of `htdigest` and
-    /// its realm in `auth-realm`. It does not replace TLS: the same client address can repeat a recorded request for
-    /// five minutes.
+    /// backend gets the `Authorization` header, except with the controller class of ingress-nginx. `digest` (RFC 7616,
+    /// with MD5) needs a file of `htdigest` and its realm in `auth-realm`. It does not replace TLS: the same client
+    /// address can repeat a recorded request for five minutes.
     "auth-type": IS_DIGEST => |stated, is_digest| stated.auth.is_digest = Some(is_digest),
         Closes, "`basic` if `auth-secret` is set, otherwise no authentication", "basic";
     /// Secret with the users and their password hashes in `htpasswd` format: bcrypt (cost up to 16), `$apr1$`, `$1$`,
@@ -86,7 +86,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Realm that browsers show in the password prompt.
     "auth-realm": REALM => |stated, realm| stated.auth.realm = realm,
         Ignored, "empty", "Protected area";
-    /// `all`: clients need an allowed address and a valid password. `any`: one of them is sufficient.
+    /// `all`: clients need an allowed address, a valid password and the consent of `auth-url`, as far as the route
+    /// has these. `any`: one of them is sufficient.
     "satisfy": SATISFY => |stated, any| stated.route.policy.either_suffices = Some(any),
         Ignored, "`all`", "any";
 };

@@ -62,6 +62,11 @@ fn service_of(endpoint: &Endpoint) -> Option<ServiceBackend> {
     (kind == "svc").then(|| ServiceBackend { service: service(), port: ServicePortRef::Number(*port) })
 }
 
+/// The Service that the value of `auth-url` names, if any.
+pub fn service_of_url(url: &str) -> Option<ServiceBackend> {
+    (AUTH_URL.read)(&mut AnnotationValue::new(url.trim(), &ObjectName::new("", ""))).ok()?.1.service
+}
+
 impl From<UnknownVariable> for Invalid {
     fn from(_: UnknownVariable) -> Self {
         Self::Unsupported
@@ -96,9 +101,33 @@ const METHOD: Reader<Method> = Reader {
     },
 };
 
+/// Fields for framing, routing and the connection. The authentication service must not set them for the backend.
+const NOT_COPIED: [&str; 14] = [
+    "authority",
+    "connection",
+    "content-length",
+    "expect",
+    "host",
+    "http2-settings",
+    "keep-alive",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "proxy-connection",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
 const FIELDS: Reader<Box<[HeaderName]>> = Reader {
-    expects: "header names, separated by commas",
-    read: |value| entries(value.text)?.map(|name| token(name)?.parse().map_err(|_| Invalid::Value)).collect(),
+    expects: "header names, separated by commas, except `Host` and those for framing and the connection",
+    read: |value| {
+        let name = |name| {
+            let name: HeaderName = token(name)?.parse().map_err(|_| Invalid::Value)?;
+            if NOT_COPIED.contains(&name.as_str()) { Err(Invalid::Value) } else { Ok(name) }
+        };
+        entries(value.text)?.map(name).collect()
+    },
 };
 
 pub(super) const CONFIG_MAP: Reader<ObjectName> = Reader {
@@ -144,12 +173,9 @@ fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// URL of a service that authenticates each request. It receives the request headers without the body, and
-    /// additionally `X-Original-URL`, `X-Original-Method`, `X-Auth-Request-Redirect`, `X-Real-IP` and
-    /// `X-Forwarded-*`. A 2xx response allows the request. With 401, `auth-signin` applies; 403 is sent to the
-    /// client. With any other status or without a response, the request gets 500. Services of the cluster
-    /// (`NAME.NAMESPACE.svc…`) and hosts of this gateway, such as `https://$host/oauth2/auth`, are contacted
-    /// directly.
+    /// URL of a service that authenticates each request. It receives the request headers without the body. A 2xx
+    /// response allows the request. With 401, `auth-signin` applies; 403 is sent to the client. With any other status
+    /// or without a response, the request gets 500. See [external authentication](external-authentication.md).
     "auth-url": AUTH_URL => |stated, (url, server)| {
             stated.login.server = server;
             stated.login.url = Some(url);
@@ -166,6 +192,7 @@ pub const ROWS: &[Annotation] = annotations! {
     "auth-method": METHOD => |stated, method| stated.login.method = Some(method),
         Ignored, "`GET`", "HEAD";
     /// Headers from the response of `auth-url` that are sent to the backend. They replace those of the client.
+    /// `Host` and fields for framing and the connection are not allowed.
     "auth-response-headers": FIELDS => |stated, fields| stated.login.response_fields = fields,
         Closes, "none", "X-Auth-Request-User, X-Auth-Request-Email";
     /// ConfigMap with headers for requests to `auth-url`. Values can contain the variables of `auth-cache-key`.
@@ -174,7 +201,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Value of `X-Auth-Request-Redirect`.
     "auth-request-redirect": TEXT => |stated, text| stated.login.request_redirect = Some(text),
         Ignored, "the path and query of the request", "https://$host$request_uri";
-    /// Caches the responses of `auth-url` under this key.
+    /// Caches the responses of `auth-url` under this key, for each host and route
+    /// ([cache](external-authentication.md#cache)).
     "auth-cache-key": TEXT => |stated, key| stated.login.cache_key = Some(key),
         Ignored, "no cache", "$remote_user$http_authorization";
     /// Cache duration by response status.

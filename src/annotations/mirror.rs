@@ -19,8 +19,9 @@ const TARGET: Reader<(Location, LoginServer)> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Sends a copy of each request to this URL, after access control. Responses are ignored. Requests are not
-    /// mirrored while the worker has 100 copies in flight.
+    /// Sends a copy of each request to this URL, after access control. It is
+    /// [reached](external-authentication.md#reaching-the-service) like `auth-url`. Responses are ignored. Requests are
+    /// not mirrored while the worker has 100 copies in flight.
     "mirror-target": TARGET => |stated, target| stated.mirror.target = Some(target),
         Ignored, "none", "https://test.example.com$request_uri";
     /// Includes the request body in copies. A copy is aborted if its server falls more than 1 MiB behind.

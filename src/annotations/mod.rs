@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
 pub use documentation::documentation;
-pub use external_auth::global_login;
+pub use external_auth::{global_login, service_of_url};
 pub use health_check::{health_check, health_check_of_grpc};
 pub use row::Annotation;
 pub use stated::Stated;

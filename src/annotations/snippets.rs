@@ -23,7 +23,8 @@ const REQUEST_FIELDS: Reader<Vec<(HeaderName, RequestText)>> = Reader {
     expects: "`proxy_set_header` directives",
     read: |value| {
         let snippet = Snippet::parse(value.text, Context::Route, &[], |_| false)?;
-        let is_plain = snippet.is_passive() && snippet.headers.response.is_empty();
+        let is_plain =
+            snippet.is_passive() && snippet.headers.response.is_empty() && snippet.headers.input.is_empty();
         is_plain.then_some(snippet.headers.request).ok_or(Invalid::Value)
     },
 };

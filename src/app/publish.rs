@@ -82,7 +82,9 @@ impl Control {
     }
 
     fn compile_changes(&mut self) {
-        self.store.set_default_backend(self.settings.default_backend_service.as_ref());
+        self.store.set_backends_of_settings(
+            crate::compile::backends_of_settings(&self.settings).map(|(_, key)| key).collect(),
+        );
         let (added, sent) = (&self.settings.add_headers, &self.settings.proxy_set_headers);
         self.store.set_header_maps([added.as_ref(), sent.as_ref()]);
         let (changes, now) = (self.store.take_changes(), now());

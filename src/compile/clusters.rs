@@ -13,7 +13,7 @@ use super::external_names;
 use crate::annotations;
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use crate::routes::streams::{StreamService, StreamServices};
-use crate::routes::{RouteSet, Rule, RuleAction, RuleField};
+use crate::routes::{RouteSet, Rule, RuleAction, RuleField, ServiceBackend};
 use crate::settings::Settings;
 use crate::snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use crate::snapshot::endpoint_health::HealthCheck;
@@ -60,9 +60,9 @@ pub(super) fn compile_cluster(
     let filed = key.reached(false);
     let users = store.routes_to(&filed);
     let mut users = users.filter(|set| classes.serves(set)).filter(uses).peekable();
-    let is_default = is_default_backend(settings, key);
+    let setting = of_settings(settings).find(|(_, named)| named == key).map(|(setting, _)| setting);
     let mut services = tcp_services_to(store, key).peekable();
-    let is_used = is_default || store.gateways().uses(key);
+    let is_used = setting.is_some() || store.gateways().uses(key);
     if users.peek().is_none() && services.peek().is_none() && !is_used {
         return (None, Vec::new());
     }
@@ -78,26 +78,29 @@ pub(super) fn compile_cluster(
             {
                 last.message += &format!(" {more} more Ingresses are affected.");
             }
-            if is_default {
-                diagnostics.push(about_settings(&problem));
-            }
+            diagnostics.extend(setting.map(|setting| about_setting(setting, &problem)));
             diagnostics.extend(services.map(|(listed, service)| problem.of_service(listed, service)));
             (Some(reuse(key, Vec::new(), Some(problem.unavailable), check, previous)), diagnostics)
         }
     }
 }
 
-/// Whether it is the default backend of the settings.
-fn is_default_backend(settings: &Settings, key: &ClusterKey) -> bool {
-    settings.default_backend_service.as_ref().is_some_and(|service| *key == ClusterKey::default_of(service))
+/// The backends that settings name, each with its setting.
+pub fn of_settings(settings: &Settings) -> impl Iterator<Item = (&'static str, ClusterKey)> + use<> {
+    let default = settings.default_backend_service.as_ref().map(ClusterKey::default_of);
+    let login = settings.global_auth_url.as_deref().and_then(annotations::service_of_url);
+    let login = login.map(|ServiceBackend { service, port }| ClusterKey { service, port, by_service: false });
+    [("default-backend-service", default), ("global-auth-url", login)]
+        .into_iter()
+        .filter_map(|(setting, key)| Some((setting, key?)))
 }
 
-fn about_settings(problem: &BackendProblem) -> Diagnostic {
+fn about_setting(setting: &str, problem: &BackendProblem) -> Diagnostic {
     Diagnostic {
         severity: problem.severity,
         file: None,
         object: None,
-        field: "default-backend-service".into(),
+        field: setting.into(),
         reason: problem.reason,
         message: problem.message.clone(),
     }

@@ -5,7 +5,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use super::auth::{self, AUTH_SECRET};
-use super::{backend_tls, external_auth, header_fields};
+use super::external_auth::{self, Author};
+use super::{backend_tls, header_fields};
 use crate::annotations;
 use crate::diagnostics::{Diagnostic, Severity};
 use crate::routes::RouteSet;
@@ -70,7 +71,7 @@ fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolic
 
 fn login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
     let Some(login) = &effects.login else { return Ok(()) };
-    let auth = external_auth::resolve(login, store, settings);
+    let auth = external_auth::resolve(login, store, Author::Tenant(settings));
     policy.external_auth = Some(auth.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
     Ok(())
 }
@@ -98,7 +99,7 @@ fn response_fields(effects: &Effects, store: &Store, _: &Settings, policy: &mut 
 
 fn mirror(effects: &Effects, _: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
     let Some(stated) = &effects.mirror else { return Ok(()) };
-    let server = external_auth::server(&stated.server, settings).map_err(|error| {
+    let server = external_auth::server(&stated.server, Author::Tenant(settings)).map_err(|error| {
         let message = format!("The server is not allowed: {error}. It gets no requests.");
         Problem::new("mirror-target", "ExternalNameRefused", message)
     })?;
@@ -136,7 +137,7 @@ pub(super) fn global_auth(
         Ok(login) => login?,
         Err((setting, expects)) => return Some(Err((setting, format!("It must be {expects}")))),
     };
-    let resolved = external_auth::resolve(&login, store, settings);
+    let resolved = external_auth::resolve(&login, store, Author::Operator);
     Some(resolved.map_err(|error| ("global-auth-url".to_owned(), error.to_string())))
 }
 

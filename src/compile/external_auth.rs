@@ -7,7 +7,8 @@ use super::header_fields::{self, FieldsError};
 use crate::routes::effects::{Login, LoginServer};
 use crate::settings::Settings;
 use crate::snapshot::clusters::{ClusterKey, Endpoint};
-use crate::snapshot::external_auth::{AuthServer, ExternalAuth};
+use crate::snapshot::external_auth::ExternalAuth;
+use crate::snapshot::subrequests::Server;
 use crate::store::Store;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,10 +35,17 @@ impl LoginError {
     }
 }
 
+/// Who wrote a URL. Only the operator may name addresses that no tenant may reach.
+#[derive(Clone, Copy)]
+pub(super) enum Author<'a> {
+    Operator,
+    Tenant(&'a Settings),
+}
+
 pub(super) fn resolve(
     login: &Login,
     store: &Store,
-    settings: &Settings,
+    author: Author<'_>,
 ) -> Result<Arc<ExternalAuth>, LoginError> {
     let mut request_fields = login.snippet_fields.clone();
     if let Some(name) = &login.request_fields {
@@ -45,11 +53,10 @@ pub(super) fn resolve(
     }
     Ok(Arc::new(ExternalAuth {
         url: login.url.clone(),
-        server: server(&login.server, settings)?,
+        server: server(&login.server, author)?,
         method: login.method.clone(),
         sign_in: login.sign_in.clone(),
         response_fields: login.response_fields.clone(),
-        renamed_fields: Box::default(),
         request_fields: request_fields.into(),
         request_redirect: login.request_redirect.clone(),
         always_set_cookie: login.always_set_cookie,
@@ -58,19 +65,22 @@ pub(super) fn resolve(
 }
 
 /// Resolves the server of `auth-url` or `mirror-target`.
-pub(super) fn server(stated: &LoginServer, settings: &Settings) -> Result<AuthServer, ExternalNameError> {
-    let endpoint = match &stated.endpoint {
-        None => return Ok(AuthServer::OwnHost),
-        Some(Endpoint::Address(address)) => {
+pub(super) fn server(stated: &LoginServer, author: Author<'_>) -> Result<Server, ExternalNameError> {
+    let endpoint = match (&stated.endpoint, author) {
+        (None, _) => return Ok(Server::Variable),
+        (Some(endpoint), Author::Operator) => endpoint.clone().of_operator(),
+        (Some(Endpoint::Address(address)), Author::Tenant(settings)) => {
             guarded_endpoint(&address.ip().to_string(), address.port(), settings)?
         }
-        Some(Endpoint::Name { host, port }) => guarded_endpoint(host, *port, settings)?,
+        (Some(Endpoint::Name { host, port }), Author::Tenant(settings)) => {
+            guarded_endpoint(host, *port, settings)?
+        }
     };
     Ok(match &stated.service {
-        None => AuthServer::Host(endpoint),
+        None => Server::Name(endpoint),
         Some(backend) => {
             let (service, port) = (backend.service.clone(), backend.port.clone());
-            AuthServer::Service(Arc::new(ClusterKey { service, port, by_service: false }), endpoint)
+            Server::Service(Arc::new(ClusterKey { service, port, by_service: false }), endpoint)
         }
     })
 }

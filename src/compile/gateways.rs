@@ -30,19 +30,21 @@ mod state;
 mod status;
 pub mod verdicts;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::classes::Classes;
 use super::report::Subject;
 use super::staples::StapleChanges;
 use super::{Compiled, Scope};
+use crate::names::HostPattern;
 use crate::names::kind::Kind;
 use crate::store::{Changes, Store};
 use state::Dirty;
 pub(super) use state::GatewayState;
 
 impl Compiled {
-    /// Must be called after clusters and the hosts of Ingresses are compiled.
+    /// Must be called after clusters and the hosts of Ingresses are compiled. Returns the hosts that it compiled.
     pub(super) fn compile_gateways(
         &mut self,
         store: &Store,
@@ -51,13 +53,13 @@ impl Compiled {
         scope: &Scope,
         staples: &mut StapleChanges,
         now: i64,
-    ) {
+    ) -> BTreeSet<HostPattern> {
         let mut dirty = self.changed_by(changes, scope, now);
         // TCP and UDP services compete with listeners for ports.
         let checks_listeners = scope.gateways || scope.streams || changes.gateways;
         self.gateways.track_challenges(&self.snapshot.hosts, &scope.hosts, &mut dirty);
         if !checks_listeners && dirty == Dirty::default() {
-            return;
+            return dirty.hosts;
         }
         let before = self.gateways.parents.clone();
         if checks_listeners {
@@ -71,6 +73,7 @@ impl Compiled {
         self.compile_gateway_hosts(store, classes, added, &mut dirty, now);
         self.update_sites(store, &before, staples, &mut dirty);
         self.update_status(store, &before, &dirty);
+        dirty.hosts
     }
 
     fn changed_by(&self, changes: &Changes, scope: &Scope, now: i64) -> Dirty {

@@ -30,19 +30,24 @@ impl FieldsError {
 
 /// The fields of `add-headers` and `proxy-set-headers`. `diagnose` reports a ConfigMap that cannot be used.
 pub(super) fn defaults(store: &Store, settings: &Settings) -> HeaderRules {
-    let fields = |name: &Option<ObjectName>| {
-        let fields = name.as_ref().and_then(|name| resolve(name, store).ok());
-        fields.unwrap_or_default().into_vec()
-    };
-    let response = fields(&settings.add_headers).into_iter();
+    let response =
+        settings.add_headers.as_ref().and_then(|name| resolve(name, store).ok()).unwrap_or_default();
+    // A field whose value cannot be computed is removed, so that the backend does not get that of the client.
+    let request = settings.proxy_set_headers.as_ref().and_then(|name| store.config_map(name));
+    let request = request.into_iter().flat_map(|map| &map.data).filter_map(|(key, value)| {
+        Some((
+            key.parse().ok()?,
+            RequestText::parse(value.trim()).unwrap_or_else(|_| RequestText::literal("")),
+        ))
+    });
     let original_uri =
         RequestText::parse("$request_uri").ok().filter(|_| settings.proxy_add_original_uri_header);
     let original_uri = original_uri.map(|uri| (HeaderName::from_static("x-original-uri"), uri));
     HeaderRules {
-        request: original_uri.into_iter().chain(fields(&settings.proxy_set_headers)).collect(),
+        request: original_uri.into_iter().chain(request).collect(),
         replacements: settings.replacements().flatten().collect(),
-        added: Vec::new(),
-        response: response.map(|(name, value)| ResponseRule::Set(name, value)).collect(),
+        response: response.into_iter().map(|(name, value)| ResponseRule::Set(name, value)).collect(),
+        ..HeaderRules::default()
     }
 }
 
@@ -51,13 +56,17 @@ pub(super) fn diagnose(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
     let named = [("add-headers", &settings.add_headers), ("proxy-set-headers", &settings.proxy_set_headers)];
     let error = |(key, name): (&str, &Option<ObjectName>)| {
         let error = resolve(name.as_ref()?, store).err()?;
+        let consequence = match (key, &error) {
+            ("proxy-set-headers", FieldsError::Invalid(..)) => "That field is removed from requests.",
+            _ => "Its fields are not set.",
+        };
         Some(Diagnostic {
             severity: Severity::Error,
             file: None,
             object: None,
             field: key.to_owned(),
             reason: error.reason(),
-            message: format!("{error}. Its fields are not set."),
+            message: format!("{error}. {consequence}"),
         })
     };
     named.into_iter().filter_map(error).collect()

@@ -103,6 +103,7 @@ fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
         policy: Arc::new(RoutePolicy { protocol, read_timeout: idle, send_timeout: idle, ..defaults }),
         canary: None,
         conditional: None,
+        created: None,
         stats: Arc::default(),
     })
 }

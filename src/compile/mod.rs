@@ -31,6 +31,7 @@ mod residents;
 mod scope;
 pub mod staples;
 mod streams;
+mod subrequests;
 #[cfg(test)]
 mod tests;
 mod ticket_keys;
@@ -59,6 +60,7 @@ use crate::tls::tickets::{SharedKeys, Tickets};
 use certificates::StapleWaits;
 use classes::Classes;
 pub use clusters::not_ready::not_ready_endpoints;
+pub use clusters::of_settings as backends_of_settings;
 use hosts::Hosts;
 use hosts::policies::PolicyDefaults;
 use inherited_certificates::InheritedCertificates;
@@ -86,6 +88,7 @@ pub struct Compiled {
     open_to_guests: imbl::OrdSet<HostPattern>,
     leaves: Leaves,
     rechecks: Rechecks,
+    subrequests: subrequests::SubrequestIndex,
     ingress_defaults: Arc<PolicyDefaults>,
     tickets: Arc<Tickets>,
     /// The default certificate if no Secret provides one.
@@ -128,6 +131,7 @@ impl Compiled {
             open_to_guests: imbl::OrdSet::new(),
             leaves: Leaves::default(),
             rechecks: Rechecks::default(),
+            subrequests: subrequests::SubrequestIndex::default(),
             ingress_defaults: PolicyDefaults::new(&store, settings, RouteDefaults::of_settings(settings)),
             tickets: tickets.clone(),
             generated,
@@ -198,6 +202,7 @@ pub fn compile(
     }
     if scope.route_defaults {
         next.ingress_defaults = PolicyDefaults::new(store, settings, RouteDefaults::of_settings(settings));
+        next.snapshot.hosts.default_headers = next.ingress_defaults.headers();
         next.report.set(Subject::RouteDefaults, contents::diagnose_defaults(store, settings));
     }
     if scope.route_defaults || !scope.hosts.is_empty() {
@@ -213,7 +218,9 @@ pub fn compile(
     for pattern in &scope.certificates {
         next.compile_host_certificates(store, &classes, pattern, &mut staples, now);
     }
-    next.compile_gateways(store, &classes, changes, &scope, &mut staples, now);
+    let gateway_hosts = next.compile_gateways(store, &classes, changes, &scope, &mut staples, now);
+    next.check_subrequests(store, scope.hosts.iter().chain(&gateway_hosts));
+    next.snapshot.published = subrequests::published_addresses(store, settings);
     if scope.streams || streams::is_about_datagrams(store, &scope.clusters) {
         next.compile_streams(store);
     }

@@ -37,6 +37,8 @@ pub enum Subject {
     Cluster(ClusterKey),
     /// A host of routes of the Gateway API.
     GatewayHost(HostPattern),
+    /// `auth-url` and `mirror-target` of the routes of a host.
+    Subrequests(HostPattern),
     /// OCSP staple of the leaf certificate with this fingerprint.
     Staple([u8; 32]),
     Object(ObjectRef),

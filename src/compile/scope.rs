@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::clusters;
 use super::report::Subject;
 use super::{Compiled, trust, unused_settings};
 use crate::names::HostPattern;
@@ -53,7 +54,6 @@ impl Scope {
             Subject::Host(pattern) => Some(pattern),
             _ => None,
         });
-        let default_backend = settings.default_backend_service.as_ref().map(ClusterKey::default_of);
         let changed = |secret: &Option<ObjectName>| {
             secret.as_ref().is_some_and(|secret| changes.secrets.contains(secret))
         };
@@ -67,7 +67,12 @@ impl Scope {
                 .chain(previous.inherited_certificates.keys().filter(|host| **host != HostPattern::Any))
                 .cloned()
                 .collect(),
-            clusters: changes.clusters.iter().cloned().chain(default_backend).collect(),
+            clusters: changes
+                .clusters
+                .iter()
+                .cloned()
+                .chain(clusters::of_settings(settings).map(|(_, key)| key))
+                .collect(),
             ingresses: changes.ingresses.iter().cloned().collect(),
             route_defaults: previous.snapshot.generation == 0
                 || !Arc::ptr_eq(settings, &previous.snapshot.settings),
@@ -109,7 +114,7 @@ impl Scope {
         scope.hosts.extend(
             previous.inherited_certificates.keys().filter(|host| **host != HostPattern::Any).cloned(),
         );
-        scope.clusters.extend(settings.default_backend_service.as_ref().map(ClusterKey::default_of));
+        scope.clusters.extend(clusters::of_settings(settings).map(|(_, key)| key));
         scope.clusters.extend(snapshot.clusters.0.keys().map(|key| key.reached(false)));
         for subject in previous.report.subjects() {
             match subject {
@@ -133,6 +138,7 @@ impl Scope {
                 | Subject::Staple(_)
                 | Subject::Trust
                 | Subject::TicketKeys
+                | Subject::Subrequests(_)
                 | Subject::GatewayHost(_) => {}
             }
         }

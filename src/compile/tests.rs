@@ -155,6 +155,7 @@ impl World {
                     canary,
                     conditional: None,
                     kind: _,
+                    created: _,
                     stats: _,
                 } = &**route
                 else {
@@ -176,6 +177,7 @@ impl World {
                         canary: none,
                         conditional: _,
                         kind: _,
+                        created: _,
                         stats: _,
                     } = &*canary.route;
                     assert_eq!((host, &**own, none.is_none()), (&pattern, path, true));

@@ -61,11 +61,12 @@ mod tests {
     use http::StatusCode;
 
     use super::*;
+    use crate::telemetry::reasons::Cause;
 
     #[test]
     fn the_latest_hosts_errors_and_networks_are_kept() {
         let host = |number: u16| HostPattern::parse(&format!("{number}.example")).unwrap();
-        let failed = |status| HostError::new(HostError::BACKEND, StatusCode::from_u16(status).ok());
+        let failed = |status| HostError::new(Cause::Backend, StatusCode::from_u16(status).ok());
         let denied = |network| failed(403).with_client([10, 0, network, 1].into());
         let mut errors = RecentErrors::default();
         errors.add((1..2000).map(|number| ((host(number), failed(500)), 1)), 1);

@@ -30,6 +30,7 @@ use crate::net::relay::Relay;
 use crate::snapshot::clusters::{Cluster, Endpoint};
 use crate::snapshot::hosts::BackendTls;
 use crate::telemetry::host_events::HostError;
+use crate::telemetry::reasons::Cause;
 use crate::telemetry::worker_stats::Relayed;
 
 struct Client {
@@ -90,7 +91,7 @@ async fn relay(
             tracing::debug!(client = %client.address, %error, "connection not relayed");
             record.status = error.status();
             record.set_reason(error.reason.name());
-            let counted = HostError::new(error.reason.name(), Some(record.status));
+            let counted = HostError::new(Cause::Exchange(error.reason.name()), Some(record.status));
             record.count_error(counted.with_client(client.address.ip()));
             let is_denied = record.status == StatusCode::FORBIDDEN;
             return if is_denied { stats.denied.add_one() } else { stats.unavailable.add_one() };

@@ -185,8 +185,8 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
     {
         // With the PROXY protocol, the client address is known.
         if is_on && s.proxy_real_ip_cidr.is_empty() && !s.use_proxy_protocol {
-            let reason = "has no effect on the client address, only on `X-Forwarded-Proto` from private networks: add the \
-                          network of the load balancer to `proxy-real-ip-cidr`";
+            let reason = "has no effect on the client address, and address lists must allow both the load balancer \
+                          and the client: add the network of the load balancer to `proxy-real-ip-cidr`";
             warnings.push(BrokenRule { key, reason });
         }
     }

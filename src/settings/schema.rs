@@ -666,7 +666,8 @@ settings! {
         Dynamic, Time, "2s";
     /// Networks of trusted proxies and load balancers, whose PROXY protocol and `X-Forwarded-*` headers are used. If
     /// empty, PROXY protocol headers are trusted from all addresses, but of the `X-Forwarded-*` headers only
-    /// `X-Forwarded-Proto`, and only from private networks.
+    /// `X-Forwarded-Proto`, and only from private networks. Address lists must then allow the peer and every address
+    /// that it forwards.
     proxy_real_ip_cidr: Vec<IpNet> = Vec::new(),
         Dynamic, None, "10.0.0.0/8, 2001:db8::/32";
     /// Client addresses that are allowed, unless an Ingress sets the annotation. Default: all.
@@ -751,6 +752,11 @@ settings! {
     /// Paths that `global-auth-url` does not protect: those of Ingress rules that start with one of these.
     no_auth_locations: Vec<String> = vec!["/.well-known/acme-challenge".into()],
         Dynamic, None, "/.well-known/acme-challenge, /healthz";
+    /// Namespaces whose routes receive the requests of all routes for `auth-url` and `mirror-target` without a DNS
+    /// lookup, such as that of a shared login service. See
+    /// [reaching the service](external-authentication.md#reaching-the-service).
+    subrequest_namespaces: Vec<String> = Vec::new(),
+        Dynamic, None, "auth";
 
     // Errors.
 

@@ -52,7 +52,7 @@ impl SpanName {
 
     /// `route` has the namespace, the Ingress, the Service and the path of the rule.
     pub fn fill(&self, request: RequestValues<'_>, route: [&str; 4]) -> String {
-        let variables = ROUTE_VARIABLES.into_iter().map(Into::into).zip(route.map(str::to_owned)).collect();
+        let variables = ROUTE_VARIABLES.into_iter().map(Into::into).zip(route.map(Vec::from)).collect();
         let assigned = Assigned { variables, ..Assigned::default() };
         self.template.fill(&RequestValues { assigned: Some(&assigned), ..request })
     }

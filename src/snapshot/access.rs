@@ -75,6 +75,11 @@ impl SourceRanges {
         is_restricted.then(|| Arc::new(Self { allowed: listed, denied: Networks::new(denied) }))
     }
 
+    /// Whether the ranges name the clients that are allowed, not only those that are denied.
+    pub fn has_allowlist(&self) -> bool {
+        self.allowed.is_some()
+    }
+
     pub fn admit(&self, client: IpAddr) -> bool {
         !self.denied.contains(client) && self.allowed.as_ref().is_none_or(|allowed| allowed.contains(client))
     }

@@ -24,6 +24,20 @@ pub enum ValueMatch {
     Pattern(SearchPattern),
 }
 
+/// The parts of a request that conditions read.
+#[derive(Clone, Copy)]
+pub struct Head<'a> {
+    pub method: &'a Method,
+    pub query: Option<&'a str>,
+    pub headers: &'a HeaderMap,
+}
+
+impl<'a, B> From<&'a Request<B>> for Head<'a> {
+    fn from(request: &'a Request<B>) -> Self {
+        Self { method: request.method(), query: request.uri().query(), headers: request.headers() }
+    }
+}
+
 impl Conditions {
     pub fn is_empty(&self) -> bool {
         self.method.is_none() && self.headers.is_empty() && self.query.is_empty()
@@ -34,10 +48,11 @@ impl Conditions {
         Reverse((self.method.is_some(), self.headers.len(), self.query.len()))
     }
 
-    pub fn hold<B>(&self, request: &Request<B>) -> bool {
-        self.method.as_ref().is_none_or(|method| method == request.method())
-            && self.headers.iter().all(|(name, wanted)| has_field(request.headers(), name, wanted))
-            && (self.query.is_empty() || self.holds_for_query(request.uri().query().unwrap_or_default()))
+    pub fn hold<'a>(&self, request: impl Into<Head<'a>>) -> bool {
+        let request = request.into();
+        self.method.as_ref().is_none_or(|method| method == request.method)
+            && self.headers.iter().all(|(name, wanted)| has_field(request.headers, name, wanted))
+            && (self.query.is_empty() || self.holds_for_query(request.query.unwrap_or_default()))
     }
 
     fn holds_for_query(&self, query: &str) -> bool {

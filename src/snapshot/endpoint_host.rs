@@ -16,7 +16,7 @@ impl EndpointHost {
         self.is_of_tenant
     }
 
-    pub(super) fn of_operator(self) -> Self {
+    pub fn of_operator(self) -> Self {
         Self { is_of_tenant: false, ..self }
     }
 }

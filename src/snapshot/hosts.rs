@@ -1,5 +1,6 @@
 //! Hosts and their routes.
 
+use std::iter::successors;
 use std::sync::Arc;
 
 use http::Request;
@@ -8,7 +9,7 @@ use super::SharedMap;
 use super::canary::CanaryRules;
 use super::client_auth::ClientAuth;
 use super::clusters::ClusterKey;
-use super::conditions::Conditions;
+use super::conditions::{Conditions, Head};
 use super::paths::PathMap;
 use super::redirects::Redirect;
 use super::rewrites::Rewrite;
@@ -19,6 +20,7 @@ use crate::names::object::ObjectName;
 use crate::names::{HostName, HostPattern, parent_of};
 use crate::net::proxy_protocol::ProxyVersion;
 use crate::snippets::Snippet;
+use crate::snippets::header_rules::HeaderRules;
 use crate::telemetry::route_stats::RouteStats;
 use crate::tls::policy::TlsPolicy;
 
@@ -30,6 +32,8 @@ pub struct HostMap {
     pub any: Option<Arc<Host>>,
     /// The default backend for requests that match no rule, as a host with one route.
     pub unmatched: Option<Arc<Host>>,
+    /// The header rules of the settings, for responses without a route.
+    pub default_headers: Option<Arc<HeaderRules>>,
     /// Number of hosts with client authentication or their own cipher suites.
     with_tls_policy: usize,
     /// Number of hosts with TLS passthrough.
@@ -132,6 +136,13 @@ impl Host {
         let unconditional = self.routes.find(path).filter(|route| route.conditional.is_none());
         unconditional.or_else(|| self.routes.find_map(path, |route| Route::for_request(route, request)))
     }
+
+    /// Every route that matches a request, in order of precedence.
+    pub fn all_routes_for(&self, path: &str, request: Head<'_>) -> Vec<&Arc<Route>> {
+        let holds =
+            |route: &&Arc<Route>| route.conditional.as_ref().is_none_or(|it| it.conditions.hold(request));
+        self.routes.find_all(path).flat_map(Route::with_alternatives).filter(holds).collect()
+    }
 }
 
 /// The backend for TLS connections that the gateway does not terminate (`ssl-passthrough`).
@@ -169,6 +180,8 @@ pub struct Route {
     /// The object with the rule, whose kind is `kind`.
     pub ingress: ObjectName,
     pub kind: Kind,
+    /// When that object was created, in seconds since the Unix epoch.
+    pub created: Option<i64>,
     pub action: RouteAction,
     /// Used while the main backend has no endpoints.
     pub fallback: Option<Arc<ClusterKey>>,
@@ -201,6 +214,26 @@ impl Drop for Conditional {
 }
 
 impl Route {
+    /// Sort key: the oldest first, and those without a time last.
+    pub fn age_order(&self) -> (i64, &ObjectName) {
+        (self.created.unwrap_or(i64::MAX), &self.ingress)
+    }
+
+    /// All backends that can get its requests, except the fallback.
+    pub fn backends(&self) -> Vec<&ClusterKey> {
+        let own = match &self.action {
+            RouteAction::Forward(backend) => vec![&**backend],
+            RouteAction::Split(split) => split.routes().flat_map(|route| route.backends()).collect(),
+            _ => Vec::new(),
+        };
+        own.into_iter().chain(self.canary.iter().flat_map(|canary| canary.route.backends())).collect()
+    }
+
+    /// `route`, and the following ones for the same path.
+    pub fn with_alternatives(route: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
+        successors(Some(route), |route| route.conditional.as_ref()?.otherwise.as_ref())
+    }
+
     /// `route`, or the next one for the same path whose conditions hold for the request.
     pub fn for_request<'a, B>(mut route: &'a Arc<Self>, request: &Request<B>) -> Option<&'a Arc<Self>> {
         while let Some(conditional) = &route.conditional {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::clusters::ClusterKey;
-use super::external_auth::AuthServer;
 use super::redirects::Location;
+use super::subrequests::Server;
 use crate::snippets::request_text::RequestText;
 
 /// All mirrors of a route. `P` is the route policy, which contains this type.
@@ -45,7 +45,7 @@ impl Fraction {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mirror {
     pub url: Location,
-    pub server: AuthServer,
+    pub server: Server,
     /// `Host`; `None` is the host of the URL.
     pub host: Option<RequestText>,
     pub gets_body: bool,

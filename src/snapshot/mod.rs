@@ -39,11 +39,13 @@ mod served;
 pub mod shared;
 pub mod split;
 pub mod streams;
+pub mod subrequests;
 #[cfg(test)]
 pub mod testing;
 pub mod traces;
 pub mod workloads;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::names::object::ObjectName;
@@ -77,6 +79,8 @@ pub struct Snapshot {
     pub udp_listeners: Arc<UdpListeners>,
     pub clusters: ClusterMap,
     pub streams: Arc<Streams>,
+    /// The addresses at which clients reach the gateway through a Service or a load balancer.
+    pub published: Arc<[IpAddr]>,
     /// Only Ingresses with tracing annotations.
     pub traces: SharedMap<ObjectName, TraceOptions>,
     /// TLS policy of the HTTPS port for hosts without client certificate authentication.
@@ -111,6 +115,7 @@ impl Snapshot {
             udp_listeners: Arc::default(),
             clusters: ClusterMap::default(),
             streams: Arc::default(),
+            published: Arc::default(),
             traces: SharedMap::default(),
             tls,
             mesh: None,

@@ -160,6 +160,20 @@ impl<T> PathMap<T> {
         self.covering_prefixes(path).filter_map(|prefix| self.route(prefix.route)).find_map(pick)
     }
 
+    /// All routes that match `path`, in order of precedence.
+    pub fn find_all<'a>(&'a self, path: &str) -> impl Iterator<Item = &'a T> + use<'a, T> {
+        let mut starts: Vec<_> =
+            self.covering_prefixes(path).map(Prefix::rank).chain(self.texts.covering(path)).collect();
+        starts.sort_by_key(|(length, _)| Reverse(*length));
+        let starts = starts.into_iter().filter_map(|(_, index)| self.route(index));
+        self.find_exact(path)
+            .into_iter()
+            .chain(self.matching_patterns(path))
+            .chain(starts)
+            .collect::<Vec<_>>()
+            .into_iter()
+    }
+
     /// Longest path first.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.routes.iter().map(|entry| &entry.route)
@@ -211,20 +225,25 @@ impl<T> PathMap<T> {
         parents.skip_while(move |prefix| !covers(&prefix.path, path))
     }
 
-    /// The longer match of segment prefix and string prefix. As in nginx, a segment prefix counts with a trailing
-    /// slash.
+    /// The longer match of segment prefix and string prefix.
     fn find_start(&self, path: &str) -> Option<&T> {
         let prefix = self.covering_prefixes(path).next();
         if self.texts.is_empty() {
             return self.route(prefix?.route);
         }
-        let prefix = prefix.map(|prefix| (prefix.path.trim_end_matches('/').len() + 1, prefix.route));
-        let (_, route) = self.texts.find(path).max(prefix)?;
+        let (_, route) = self.texts.covering(path).next().max(prefix.map(Prefix::rank))?;
         self.route(route)
     }
 
     fn route(&self, index: usize) -> Option<&T> {
         self.routes.get(index).map(|entry| &entry.route)
+    }
+}
+
+impl Prefix {
+    /// Its length and the index of its route. As in nginx, it counts with a trailing slash.
+    fn rank(&self) -> (usize, usize) {
+        (self.path.trim_end_matches('/').len() + 1, self.route)
     }
 }
 

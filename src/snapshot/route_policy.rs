@@ -1,4 +1,4 @@
-//! Options of a route, one line each: annotations set them, and the phases of a request read them.
+//! Options of a route, one line each: annotations set them, and the stages of a request read them.
 
 use std::sync::Arc;
 use std::time::Duration;

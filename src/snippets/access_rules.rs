@@ -31,10 +31,15 @@ impl AccessRules {
         self.0.is_empty()
     }
 
-    /// Without a matching rule the client is allowed.
-    pub fn admit(&self, client: IpAddr) -> bool {
+    /// Whether the first matching rule allows the client. `None` if no rule matches.
+    pub fn verdict(&self, client: IpAddr) -> Option<bool> {
         let client = client.to_canonical();
         let matches = |rule: &&Rule| rule.network.is_none_or(|network| network.contains(&client));
-        self.0.iter().find(matches).is_none_or(|rule| rule.allows)
+        self.0.iter().find(matches).map(|rule| rule.allows)
+    }
+
+    /// Without a matching rule the client is allowed.
+    pub fn admit(&self, client: IpAddr) -> bool {
+        self.verdict(client) != Some(false)
     }
 }

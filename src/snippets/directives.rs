@@ -8,7 +8,7 @@ use http::{HeaderName, StatusCode};
 
 use self::conditions::{condition, pattern};
 use self::hints::instead_of;
-use super::header_rules::ResponseRule;
+use super::header_rules::{InputRule, ResponseRule};
 use super::locations::{LocationBlock, LocationPath};
 use super::replacements::{self, Replacement, ResponsePart};
 use super::request_text::{RequestText, is_variable};
@@ -44,8 +44,6 @@ struct Reader<'a> {
     context: Context,
     /// The variables that snippets of the host set.
     variables: Vec<Box<str>>,
-    /// `auth_request_set`: variables with a field of the authentication service.
-    auth: Vec<(String, HeaderName)>,
     dispensable: &'a dyn Fn(&str) -> bool,
 }
 
@@ -61,7 +59,6 @@ pub(super) fn read(
         snippet: Snippet::default(),
         context,
         variables: variables.iter().cloned().chain(assigned.iter().cloned()).collect(),
-        auth: Vec::new(),
         dispensable: &dispensable,
     };
     reader.snippet.variables = assigned;
@@ -69,10 +66,10 @@ pub(super) fn read(
     Ok(reader.snippet)
 }
 
-/// Collects the variables that `set` assigns, including in nested blocks: their scope in nginx is global.
+/// Collects the variables that directives assign, including in nested blocks: their scope in nginx is global.
 fn collect_variables(directives: &[Directive], found: &mut Vec<Box<str>>) {
     for directive in directives {
-        if let ("set", [name, _]) = (&*directive.name, &*directive.arguments)
+        if let ("set" | "auth_request_set", [name, _]) = (&*directive.name, &*directive.arguments)
             && let Some(name) = name.strip_prefix('$')
             && !is_variable(name)
         {
@@ -86,13 +83,34 @@ impl Reader<'_> {
     fn read(&mut self, directives: Vec<Directive>) -> Result<(), SnippetError> {
         for directive in directives {
             let name: Box<str> = directive.name.as_str().into();
+            let arguments = directive.arguments.clone();
             match self.apply(directive) {
                 Some(result) => result?,
-                None if (self.dispensable)(&name) => self.snippet.left_out.push(name),
+                None if (self.dispensable)(&name) => {
+                    self.remove_fields_of(&name, &arguments);
+                    self.snippet.left_out.push(name);
+                }
                 None => return Err(SnippetError::Directive { instead: instead_of(&name), name }),
             }
         }
         Ok(())
+    }
+
+    /// Removes the request fields that an unsupported directive would set, so that the backend does not take the values
+    /// of the client for those of the gateway.
+    fn remove_fields_of(&mut self, directive: &str, arguments: &[String]) {
+        let headers = &mut self.snippet.headers;
+        match directive {
+            "proxy_set_header" => {
+                let name = arguments.first().and_then(|name| name.parse().ok()).filter(|name| name != HOST);
+                headers.request.extend(name.map(|name| (name, RequestText::literal(""))));
+            }
+            "more_set_input_headers" | "more_clear_input_headers" => {
+                let names = arguments.iter().filter_map(|field| field.split(':').next());
+                headers.input.extend(names.filter_map(removal));
+            }
+            _ => {}
+        }
     }
 
     /// `None` if the directive is unsupported, at least with these arguments or in this block.
@@ -142,7 +160,6 @@ impl Reader<'_> {
             snippet: Snippet::default(),
             context,
             variables: self.variables.clone(),
-            auth: self.auth.clone(),
             dispensable: self.dispensable,
         };
         reader.read(directives)?;
@@ -196,8 +213,8 @@ impl Reader<'_> {
             }
             // The gateway forwards the cookies of the authentication service by itself.
             ("add_header", [name, value, ..])
-                if name.eq_ignore_ascii_case("set-cookie") && self.auth_field(value) == Some(&SET_COOKIE) => {
-            }
+                if name.eq_ignore_ascii_case("set-cookie")
+                    && self.login_field(value) == Some(&SET_COOKIE) => {}
             ("add_header", [name, value, rest @ ..]) if matches!(rest, [] | ["always"]) => {
                 let (name, value) = (name.parse().ok()?, self.text(value)?);
                 rules.push(ResponseRule::Add { name, value, always: !rest.is_empty() });
@@ -270,13 +287,19 @@ impl Reader<'_> {
             ("more_set_input_headers", fields) if is_plain(fields) => {
                 for field in fields {
                     let (name, value) = field.split_once(':').unwrap_or((field, ""));
-                    let field = (name.trim().parse().ok()?, self.text(value.trim())?);
-                    self.snippet.headers.request.push(field);
+                    let rule = InputRule::Set(name.trim().parse().ok()?, self.text(value.trim())?);
+                    self.snippet.headers.input.push(rule);
+                }
+            }
+            ("more_clear_input_headers", names) if is_plain(names) => {
+                for name in names {
+                    snippet.headers.input.push(removal(name.trim_end_matches(':'))?);
                 }
             }
             ("auth_request_set", [variable, value]) => {
                 let field = value.strip_prefix("$upstream_http_")?.replace('_', "-").parse().ok()?;
-                self.auth.push(((*variable).to_owned(), field));
+                let name = variable.strip_prefix('$').filter(|name| !is_variable(name))?;
+                snippet.headers.login_variables.push((name.into(), field));
             }
             ("proxy_ssl_name", [name]) if self.context == Context::Route => {
                 // Variables are not supported in the server name.
@@ -301,19 +324,24 @@ impl Reader<'_> {
         if is_usual {
             return Some(());
         }
-        if let Some(from) = self.auth_field(value).cloned() {
-            self.snippet.auth_fields.push((from, name));
-            return Some(());
-        }
         let value = self.text(value)?;
         self.snippet.headers.request.push((name, value));
         Some(())
     }
 
     /// The field of the authentication service that a variable stands for.
-    fn auth_field(&self, variable: &str) -> Option<&HeaderName> {
-        self.auth.iter().find(|(known, _)| known == variable).map(|(_, field)| field)
+    fn login_field(&self, variable: &str) -> Option<&HeaderName> {
+        let mut known = self.snippet.headers.login_variables.iter();
+        known.find(|(known, _)| variable.strip_prefix('$') == Some(known)).map(|(_, field)| field)
     }
+}
+
+/// The rule that removes a request field, or all that start with a name that ends in `*`.
+fn removal(name: &str) -> Option<InputRule> {
+    Some(match name.trim().strip_suffix('*') {
+        Some(start) => InputRule::RemovePrefix(start.to_ascii_lowercase().into()),
+        None => InputRule::Set(name.trim().parse().ok()?, RequestText::literal("")),
+    })
 }
 
 /// Whether there are arguments, and no options among them that narrow a directive.

@@ -8,13 +8,25 @@ use super::request_text::RequestText;
 /// Applied in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeaderRules {
-    /// An empty value removes the field.
+    /// Changes to the request of the client, before access control.
+    pub input: Vec<InputRule>,
+    /// `auth_request_set`: variables that get a field of the response of `auth-url`.
+    pub login_variables: Vec<(Box<str>, HeaderName)>,
+    /// For the backend only. An empty value removes the field.
     pub request: Vec<(HeaderName, RequestText)>,
     /// Appended to the fields of the request.
     pub added: Vec<(HeaderName, HeaderValue)>,
     pub response: Vec<ResponseRule>,
     /// Only for responses of the backend, before the other rules.
     pub replacements: Vec<Replacement>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum InputRule {
+    /// An empty value removes the field.
+    Set(HeaderName, RequestText),
+    /// Removes all fields whose names start with this.
+    RemovePrefix(Box<str>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,14 +46,13 @@ pub enum ResponseRule {
 
 impl HeaderRules {
     pub fn is_empty(&self) -> bool {
-        self.request.is_empty()
-            && self.added.is_empty()
-            && self.response.is_empty()
-            && self.replacements.is_empty()
+        *self == Self::default()
     }
 
     /// Adds rules that apply after these.
     pub fn extend(&mut self, other: &Self) {
+        self.input.extend_from_slice(&other.input);
+        self.login_variables.extend_from_slice(&other.login_variables);
         self.request.extend_from_slice(&other.request);
         self.added.extend_from_slice(&other.added);
         self.response.extend_from_slice(&other.response);

@@ -96,9 +96,9 @@ impl Run<'_> {
     fn steps(&mut self, statements: &[Statement]) -> Option<ScriptOutcome> {
         statements.iter().find_map(|statement| match statement {
             Statement::Set(name, value) => {
-                let value = self.fill(value);
-                self.assigned.variables.retain(|(known, _)| known != name);
-                self.assigned.variables.push((name.clone(), value));
+                let value =
+                    value.fill_bytes(&RequestValues { assigned: Some(self.assigned), ..self.request });
+                self.assigned.set(name, value);
                 None
             }
             Statement::If(condition, branch) => {

@@ -29,8 +29,10 @@ fn outcome(snippet: &str) -> (String, Option<String>) {
         http_host: "www.shop.test",
         method: &Method::GET,
         target: "/old/a?b=c",
+        path: "/old/a",
         client: [192, 0, 2, 7].into(),
         headers: &headers,
+        has_underscores: false,
         assigned: None,
     };
     let (mut assigned, mut fields) = (Assigned::default(), Vec::new());
@@ -58,6 +60,8 @@ fn directives_about_fields_become_rules() {
     let name = |name: &'static str| HeaderName::from_static(name);
     let policy = text("default-src 'self'; img-src *");
     let headers = HeaderRules {
+        input: Vec::new(),
+        login_variables: Vec::new(),
         replacements: Vec::new(),
         request: vec![(name("x-tenant"), text("$host"))],
         added: vec![],
@@ -143,7 +147,8 @@ fn a_field_of_the_authentication_service_is_passed_on() {
          auth_request_set $cookie $upstream_http_set_cookie; add_header Set-Cookie $cookie;",
     );
     let field = HeaderName::from_static("authorization");
-    assert_eq!(snippet.unwrap().auth_fields, [(field.clone(), field)]);
+    let headers = snippet.unwrap().headers;
+    assert_eq!((&headers.login_variables[0].1, &headers.request[0].0), (&field, &field));
 }
 
 #[test]

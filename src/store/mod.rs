@@ -84,7 +84,7 @@ struct Listed {
 pub struct Store {
     annotations_prefix: Prefix,
     /// From the settings.
-    default_backend: Option<ObjectName>,
+    backends_of_settings: Vec<ClusterKey>,
     /// ConfigMaps with header fields for all routes, from the settings.
     header_maps: [Option<ObjectName>; 2],
     streams: Streams,
@@ -135,9 +135,9 @@ impl Store {
         Self { annotations_prefix: Prefix(prefix.into()), ..Self::default() }
     }
 
-    /// Tracks changes of this Service even if no route refers to it.
-    pub fn set_default_backend(&mut self, service: Option<&ObjectName>) {
-        self.default_backend = service.cloned();
+    /// Tracks changes of these backends even if no route refers to them.
+    pub fn set_backends_of_settings(&mut self, backends: Vec<ClusterKey>) {
+        self.backends_of_settings = backends;
     }
 
     /// Changes of these ConfigMaps affect all routes.

@@ -97,6 +97,7 @@ fn a_changed_service_affects_only_its_backends() {
     store.apply(Event::Delete(Kind::Service, ObjectName::new("a", "web")));
     assert!(store.take_changes().is_empty(), "nothing was there to delete");
     store.apply(Event::Apply(Object::Service(Service {
+        external: Vec::new(),
         metadata: metadata("a", "web"),
         kind: crate::store::objects::ServiceKind::Cluster,
         addresses: Vec::new(),

@@ -267,9 +267,9 @@ impl Store {
             let clusters = index.range(ClusterKey::first_of(service));
             self.changes.clusters.extend(clusters.take_while(|key| key.service == *service).cloned());
         }
-        if self.default_backend.as_ref() == Some(service) {
-            self.changes.clusters.insert(ClusterKey::default_of(service));
-        }
+        self.changes
+            .clusters
+            .extend(self.backends_of_settings.iter().filter(|key| key.service == *service).cloned());
     }
 
     fn touch_secret(&mut self, secret: &ObjectName) {

@@ -8,6 +8,7 @@ use ahash::HashMap;
 use http::StatusCode;
 use ipnet::IpNet;
 
+use super::reasons::Cause;
 use crate::names::HostPattern;
 use crate::names::object::ObjectName;
 
@@ -18,8 +19,7 @@ const MAX_ERRORS: usize = 4096;
 /// A failed or denied request, or a failed handshake. Contains no text from the client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HostError {
-    /// As in the access log.
-    pub reason: &'static str,
+    pub cause: Cause,
     /// `None` for a handshake.
     pub status: Option<StatusCode>,
     pub endpoint: Option<SocketAddr>,
@@ -30,12 +30,8 @@ pub struct HostError {
 }
 
 impl HostError {
-    /// The backend itself responded with 5xx.
-    pub const BACKEND: &str = "backend_error";
-    pub const HANDSHAKE: &str = "handshake_failed";
-
-    pub fn new(reason: &'static str, status: Option<StatusCode>) -> Self {
-        Self { reason, status, endpoint: None, policy: None, network: None }
+    pub fn new(cause: Cause, status: Option<StatusCode>) -> Self {
+        Self { cause, status, endpoint: None, policy: None, network: None }
     }
 
     /// Keeps the /24 or /48 of a denied client. The admin port has no authentication, so it shows no full addresses.
@@ -49,8 +45,7 @@ impl HostError {
     /// Whether access control or a limit rejected the client.
     pub fn is_denial(&self) -> bool {
         matches!(self.status, Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
-            || matches!(self.reason, "rate_limited" | "connections_limited")
-            || self.reason.starts_with("client_certificate")
+            || matches!(self.cause, Cause::Refusal(reason) if reason.is_denial())
     }
 }
 
@@ -87,7 +82,7 @@ impl HostEvents {
 
     pub fn add_handshake(&mut self, host: HostPattern, is_completed: bool) {
         if !is_completed {
-            self.add_errors(host.clone(), HostError::new(HostError::HANDSHAKE, None), 1);
+            self.add_errors(host.clone(), HostError::new(Cause::Handshake, None), 1);
         }
         let handshake = HandshakeCounts { completed: is_completed.into(), failed: (!is_completed).into() };
         self.handshakes.entry(host).or_default().add(handshake);
@@ -123,9 +118,10 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+    use crate::telemetry::reasons::Reason;
 
     fn denied(client: IpAddr) -> HostError {
-        HostError::new("source_denied", Some(StatusCode::FORBIDDEN)).with_client(client)
+        HostError::new(Cause::Refusal(Reason::SourceDenied), Some(StatusCode::FORBIDDEN)).with_client(client)
     }
 
     #[test]
@@ -133,7 +129,7 @@ mod tests {
         let network = |client: &str| denied(client.parse().unwrap()).network.unwrap().to_string();
         assert_eq!(network("::ffff:203.0.113.7"), "203.0.113.0/24");
         assert_eq!(network("2001:db8:1:2::3"), "2001:db8:1::/48");
-        let failed = HostError::new("upstream_closed", Some(StatusCode::BAD_GATEWAY));
+        let failed = HostError::new(Cause::Exchange("upstream_closed"), Some(StatusCode::BAD_GATEWAY));
         assert_eq!(failed.with_client(Ipv4Addr::LOCALHOST.into()).network, None);
     }
 

@@ -7,6 +7,7 @@ pub mod histogram;
 pub mod host_events;
 pub mod logging;
 pub mod policy_stats;
+pub mod reasons;
 pub mod route_stats;
 pub mod traces;
 pub mod untrusted_peers;

@@ -33,7 +33,7 @@ use crate::net::proxy_protocol;
 use crate::node::Node;
 use crate::proxy::client::http1::head::{HeadLimits, take_head};
 use crate::proxy::exchange::chunked::{ChunkDecoder, Decoded};
-use crate::proxy::pipeline::digest::DigestCredentials;
+use crate::proxy::pipeline::access::digest::DigestCredentials;
 use crate::snapshot::passwords::Users;
 use crate::snapshot::paths::{canonical_path, forwarded_path};
 use crate::sources::directory::content::decode_manifest;

@@ -75,7 +75,7 @@ pub struct ServedIdentity {
     /// Identity of a mesh client that presented its certificate in this handshake.
     pub client: Option<Rc<MeshClient>>,
     /// Certificate of a client on a host with client authentication.
-    pub client_certificate: Option<ClientCertificate>,
+    pub client_certificate: Option<Rc<ClientCertificate>>,
 }
 
 /// A key pair and the Secret that it came from.
@@ -226,8 +226,10 @@ pub async fn accept<P>(
     if let Some(authorities) = identity.policy.authorities() {
         // A resumed session contains the certificates of the first handshake; they are verified again.
         let verified = verification.map(|verification| (authorities.clone(), verification));
-        identity.client_certificate =
-            session.peer_certificates().and_then(|chain| ClientCertificate::new(chain, verified));
+        identity.client_certificate = session
+            .peer_certificates()
+            .and_then(|chain| ClientCertificate::new(chain, verified))
+            .map(Rc::new);
     }
     Ok(AcceptOutcome::Accepted(Accepted { stream, identity, http2, resumed, stapled }))
 }

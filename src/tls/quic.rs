@@ -245,6 +245,7 @@ impl crypto::Session for Session {
         // A resumed session has no verification result; its first request verifies the certificates again.
         let client_certificate = policy.authorities().and_then(|authorities| {
             ClientCertificate::new(chain, self.verification.map(|result| (authorities.clone(), result)))
+                .map(Into::into)
         });
         let identity = ServedIdentity {
             sni,

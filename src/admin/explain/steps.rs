@@ -12,7 +12,6 @@ use crate::monitor::checks::Checks;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::hosts::{ServedRoute, Share};
 use crate::monitor::problem::{Problem, Repair, State, date, plural};
-use crate::monitor::reasons::describe;
 use crate::monitor::survey::{HostVerdict, Survey};
 use crate::names::HostPattern;
 use crate::proxy::dry_run::{Forwarding, LocalResponse, Routing};
@@ -20,6 +19,7 @@ use crate::snapshot::clusters::Cluster;
 use crate::snapshot::endpoint_health::FailureKind;
 use crate::snapshot::gateways::Listener;
 use crate::snapshot::hosts::Route;
+use crate::telemetry::reasons::Reason;
 use crate::tls::accept::{Certificate, HandshakeError};
 
 const NAMED_PATHS: usize = 10;
@@ -117,7 +117,7 @@ impl<'a> Steps<'a> {
         match (shares.first(), outcome) {
             (Some(first), _) => self.route(first, shares.len()),
             (None, Ok(_)) => self.no_route(State::Degraded),
-            (None, Err(response)) if response.reason == "no_route" => self.no_route(State::Fails),
+            (None, Err(response)) if response.reason == Reason::NoRoute => self.no_route(State::Fails),
             (None, Err(_)) => {}
         }
         match outcome {
@@ -181,16 +181,16 @@ impl<'a> Steps<'a> {
         LocalResponse { status, reason, location }: &LocalResponse,
     ) {
         match *reason {
-            "source_denied" => {
+            Reason::SourceDenied => {
                 let text = format!("An allowlist or denylist rejects the address {}.", self.question.client);
                 self.add(Stage::Access, State::Fails, text);
             }
-            "unsupported_protection" | "client_auth_unavailable" => {
+            Reason::UnsupportedProtection | Reason::ClientAuthUnavailable => {
                 let problem = self.checks.settings().or_else(|| self.checks.host(&self.verdict?.host));
                 let problem = problem.or_else(|| self.checks.route(shares.first()?));
                 self.add_problem(Stage::Access, problem);
             }
-            "invalid_backend" | "no_backend" => {
+            Reason::InvalidBackend | Reason::NoBackend => {
                 let problem = shares.iter().find_map(|served| self.checks.route(served));
                 self.add_problem(Stage::Backend, problem);
             }
@@ -198,9 +198,13 @@ impl<'a> Steps<'a> {
         }
         let location = location.as_ref().and_then(|location| location.to_str().ok());
         let location = location.map(|location| format!(" to {location}")).unwrap_or_default();
-        let state =
-            if status.as_u16() < 400 || *reason == "unauthorized" { State::Works } else { State::Fails };
-        self.add(Stage::Response, state, format!("{status}{location}. {}", describe(reason)));
+        let state = if status.as_u16() < 400 || *reason == Reason::Unauthorized {
+            State::Works
+        } else {
+            State::Fails
+        };
+        let repair = reason.repair().map(|repair| format!(" {repair}")).unwrap_or_default();
+        self.add(Stage::Response, state, format!("{status}{location}. {}{repair}", reason.description()));
     }
 
     fn forwarded(

@@ -91,6 +91,7 @@ impl<'a> RouteBuilder<'a> {
             path: matched.path.clone(),
             ingress: route.owner.name.clone(),
             kind: route.owner.kind,
+            created: route.owner.created,
             action: RouteAction::Fail,
             fallback: fallback.map(|key| shared(key, &self.snapshot.clusters)),
             rewrite: (!rewrite.is_empty()).then(|| rewrite.into()),

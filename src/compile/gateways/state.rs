@@ -104,6 +104,11 @@ pub(super) struct Dirty {
 }
 
 impl GatewayState {
+    /// Whether a route is attached to a listener for this host.
+    pub fn has_host(&self, host: &HostPattern) -> bool {
+        self.hosts.contains_key(host)
+    }
+
     pub(super) fn routes_of(&mut self, listener: &Arc<ListenerId>) -> &mut ListenerRoutes {
         Arc::make_mut(self.listeners.entry(listener.clone()).or_default())
     }

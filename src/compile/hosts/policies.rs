@@ -9,6 +9,7 @@ use crate::routes::effects::{Effects, RouteDefaults};
 use crate::settings::Settings;
 use crate::snapshot::external_auth::ExternalAuth;
 use crate::snapshot::hosts::{HttpsRedirect, RoutePolicy};
+use crate::snippets::header_rules::HeaderRules;
 use crate::store::Store;
 
 /// The setting that closes routes if it is invalid.
@@ -36,6 +37,11 @@ impl PolicyDefaults {
     pub fn new(store: &Store, settings: &Settings, options: RouteDefaults) -> Arc<Self> {
         let options = RouteDefaults { headers: header_fields::defaults(store, settings), ..options };
         Arc::new(Self { plain: Resolved::new(Effects::default().over(&options), None, false), options })
+    }
+
+    /// The rules of `add-headers` and `proxy-set-headers`.
+    pub fn headers(&self) -> Option<Arc<HeaderRules>> {
+        (!self.options.headers.is_empty()).then(|| Arc::new(self.options.headers.clone()))
     }
 }
 
@@ -94,10 +100,6 @@ impl<'a> RoutePolicies<'a> {
             None => {}
             Some(Ok(auth)) => policy.external_auth = Some(auth.clone()),
             Some(Err(())) => refusal = refusal.or(Some(GLOBAL_AUTH)),
-        }
-        let copied = effects.snippet.as_ref().filter(|snippet| !snippet.auth_fields.is_empty());
-        if let (Some(auth), Some(snippet)) = (&mut policy.external_auth, copied) {
-            Arc::make_mut(auth).renamed_fields = snippet.auth_fields.clone().into();
         }
         let restricts_access = refusal.is_some()
             || policy.auth.is_some()

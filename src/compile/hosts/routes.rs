@@ -58,6 +58,7 @@ impl<'a> Hosts<'a> {
                 path: path.clone(),
                 ingress: owner.clone(),
                 kind: Kind::Ingress,
+                created: claim.set.owner.created,
                 policy: fit(policy, *kind),
                 action: match refusal {
                     Some(annotation) => RouteAction::Refuse(annotation),
@@ -184,6 +185,7 @@ pub(super) fn unmatched(service: &ObjectName, policy: Arc<RoutePolicy>, clusters
         path: "/".into(),
         ingress: ObjectName::new("", ""),
         kind: Kind::Ingress,
+        created: None,
         action: RouteAction::Forward(shared(ClusterKey::default_of(service), clusters)),
         fallback: None,
         rewrite: None,
@@ -204,7 +206,11 @@ fn reuse_route(new: Route, previous: Option<&Arc<Route>>) -> Arc<Route> {
     let Some(previous) = previous else { return Arc::new(new) };
     let same =
         previous.action == new.action && previous.policy == new.policy && previous.fallback == new.fallback;
-    if same && previous.rewrite == new.rewrite && previous.canary == new.canary {
+    if same
+        && previous.created == new.created
+        && previous.rewrite == new.rewrite
+        && previous.canary == new.canary
+    {
         return previous.clone();
     }
     Arc::new(Route { stats: previous.stats.clone(), ..new })

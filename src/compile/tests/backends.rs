@@ -309,7 +309,9 @@ fn the_default_backend_of_the_settings_needs_no_rule() {
     let missing = "Service \"pages\" does not exist";
     assert!(world.diagnostics().iter().any(|found| found.contains(missing)), "{:?}", world.diagnostics());
 
-    world.store.set_default_backend(Some(&pages));
+    world.store.set_backends_of_settings(
+        crate::compile::backends_of_settings(&world.settings).map(|(_, key)| key).collect(),
+    );
     world.store.apply(Event::Apply(Object::EndpointSlice(slice("pages-1", "pages", &["10.0.0.1"]))));
     assert!(!world.store.take_changes().is_empty(), "its endpoints count");
     world.apply([Object::Service(service("pages"))]);

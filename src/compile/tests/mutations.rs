@@ -289,6 +289,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("SliceEndpoint.serving", "only used if no endpoint is ready; tested with backends"),
     ("SliceEndpoint.terminating", "only used if no endpoint is ready; tested with backends"),
     ("Pod.listed", "no API server has it; it is tested with ready policies"),
+    ("Service.external", "only used for publish-service; tested with subrequests"),
     ("Pod.uid", "only used by the CA"),
     ("Pod.node", "only used by the CA"),
     ("Pod.failed", "only used by the CA"),
@@ -316,7 +317,7 @@ fn fields() -> BTreeSet<&'static str> {
         IngressRule { index, host, paths }
         IngressPath { index, path, kind, backend }
         Secret { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users }
-        Service { metadata, kind, addresses, ports }
+        Service { metadata, kind, addresses, external, ports }
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }

@@ -89,6 +89,7 @@ pub fn class(name: &str, controller: &str, default: bool) -> Object {
 /// A Service with the port `http`, 80, to 8080.
 pub fn service(name: &str) -> Service {
     Service {
+        external: Vec::new(),
         metadata: metadata(name),
         kind: ServiceKind::Cluster,
         addresses: Vec::new(),

@@ -176,6 +176,7 @@ fn service() -> impl Strategy<Value = Service> {
         app_protocol: None,
     });
     (pick(&["s", "t"]), kind, address, vec(port, 0..3)).prop_map(|(name, kind, address, ports)| Service {
+        external: Vec::new(),
         metadata: metadata(&name),
         kind,
         addresses: address.into_iter().collect(),

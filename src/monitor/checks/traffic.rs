@@ -26,7 +26,7 @@ impl Checks<'_> {
             let route = host.routes.iter().max_by_key(failures)?;
             let known = history.errors.of(&host.pattern).iter();
             let known = known.filter(|it| it.error.status.is_some_and(|status| status.is_server_error()));
-            let why = known.max_by_key(|it| (it.last, it.count)).map_or("", |it| describe(it.error.reason));
+            let why = known.max_by_key(|it| (it.last, it.count)).map_or("", |it| describe(it.error.cause));
             return Some(Problem {
                 state: if errors >= FAILS { State::Fails } else { State::Degraded },
                 reason: "ServerErrors",

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::HeaderName;
 use http_body::{Body, Frame, SizeHint};
 
 use super::http1::connection::Http1RequestBody;
@@ -25,6 +26,7 @@ pub enum RequestBody {
     Http2(Box<StreamBody<http2::RequestStream>>),
     Http3(Box<StreamBody<http3::RequestStream>>),
     Limited(Box<Limited>),
+    Filtered(Box<Filtered>),
     /// The body is also sent to a mirror.
     Copying(Box<Copying>),
     Copied(Box<CopiedBody>),
@@ -37,7 +39,19 @@ pub struct Limited {
     received: Rc<Cell<u64>>,
 }
 
+/// A body whose trailers are filtered.
+pub struct Filtered {
+    body: RequestBody,
+    is_removed: Box<dyn Fn(&HeaderName) -> bool>,
+}
+
 impl RequestBody {
+    /// Removes the trailer fields for which `is_removed` holds.
+    #[must_use]
+    pub fn without_trailers(self, is_removed: impl Fn(&HeaderName) -> bool + 'static) -> Self {
+        Self::Filtered(Box::new(Filtered { body: self, is_removed: Box::new(is_removed) }))
+    }
+
     /// The body, and a copy of it.
     pub fn copied(self) -> (Self, Self) {
         if self.is_end_stream() {
@@ -66,6 +80,7 @@ impl RequestBody {
             Self::Http2(body) => body.allow_pause_after_response(pause),
             Self::Http3(body) => body.allow_pause_after_response(pause),
             Self::Limited(limited) => limited.body.allow_pause_after_response(pause),
+            Self::Filtered(filtered) => filtered.body.allow_pause_after_response(pause),
             Self::Copying(copying) => copying.body.allow_pause_after_response(pause),
             Self::Copied(_) => {}
         }
@@ -98,6 +113,17 @@ impl Limited {
     }
 }
 
+impl Filtered {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(trailers) = frame.as_mut().and_then(|frame| frame.as_mut().ok()?.trailers_mut()) {
+            let removed: Vec<_> = trailers.keys().filter(|name| (self.is_removed)(name)).cloned().collect();
+            removed.iter().for_each(|name| _ = trailers.remove(name));
+        }
+        Poll::Ready(frame)
+    }
+}
+
 impl Body for RequestBody {
     type Data = Bytes;
     type Error = RequestBodyError;
@@ -112,6 +138,7 @@ impl Body for RequestBody {
             Self::Http2(body) => body.poll_frame(cx),
             Self::Http3(body) => body.poll_frame(cx),
             Self::Limited(limited) => limited.poll_frame(cx),
+            Self::Filtered(filtered) => filtered.poll_frame(cx),
             Self::Copying(copying) => copying.poll_frame(cx),
             Self::Copied(copied) => copied.poll_frame(cx),
         }
@@ -124,6 +151,7 @@ impl Body for RequestBody {
             Self::Http2(body) => body.is_end_stream(),
             Self::Http3(body) => body.is_end_stream(),
             Self::Limited(limited) => limited.body.is_end_stream(),
+            Self::Filtered(filtered) => filtered.body.is_end_stream(),
             Self::Copying(copying) => copying.body.is_end_stream(),
             Self::Copied(copied) => copied.is_end_stream(),
         }
@@ -136,6 +164,7 @@ impl Body for RequestBody {
             Self::Http2(body) => body.size_hint(),
             Self::Http3(body) => body.size_hint(),
             Self::Limited(limited) => limited.body.size_hint(),
+            Self::Filtered(filtered) => filtered.body.size_hint(),
             Self::Copying(copying) => copying.body.size_hint(),
             Self::Copied(copied) => copied.size_hint(),
         }

@@ -136,6 +136,12 @@ pub fn dashed(name: &str) -> Cow<'_, str> {
     if has_odd_letter(name) { name.replace(['_', '.'], "-").into() } else { name.into() }
 }
 
+/// Whether a backend could take two lower-case names for the same: CGI variables have `_` for all punctuation.
+pub fn is_spelling_of(name: &str, other: &str) -> bool {
+    let is_alike = |(a, b): (u8, u8)| a == b || !(a.is_ascii_alphanumeric() || b.is_ascii_alphanumeric());
+    name.len() == other.len() && name.bytes().zip(other.bytes()).all(is_alike)
+}
+
 /// Whether a backend could take the name for a different one.
 fn is_odd(name: &HeaderName) -> bool {
     has_odd_letter(name.as_str())
@@ -191,22 +197,25 @@ pub fn strip_response(headers: &mut HeaderMap, status: StatusCode) {
     }
 }
 
-fn strip_connection(headers: &mut HeaderMap) {
-    if headers.contains_key(CONNECTION) {
-        let listed: Vec<HeaderName> = headers
-            .get_all(CONNECTION)
-            .iter()
-            .filter_map(|value| value.to_str().ok())
-            .flat_map(|value| value.split(','))
-            .filter_map(|name| HeaderName::from_bytes(name.trim().as_bytes()).ok())
-            .filter(|name| *name != HOST)
-            .collect();
-        for name in listed {
-            headers.remove(name);
-        }
-        headers.remove(CONNECTION);
+/// Removes the fields that `Connection` names (RFC 9110, section 7.6.1), except those that are always hop-by-hop.
+pub fn strip_named_by_connection(headers: &mut HeaderMap) {
+    let is_usual =
+        |name: &[u8]| [&b"keep-alive"[..], b"close"].iter().any(|usual| name.eq_ignore_ascii_case(usual));
+    let names =
+        headers.get_all(CONNECTION).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    let named: Vec<HeaderName> = names
+        .filter(|name| !is_usual(name))
+        .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
+        .filter(|name| *name != HOST && !stays_here(name.as_str()))
+        .collect();
+    for name in named {
+        headers.remove(name);
     }
-    for name in [KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING, UPGRADE] {
+}
+
+fn strip_connection(headers: &mut HeaderMap) {
+    strip_named_by_connection(headers);
+    for name in [CONNECTION, KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING, UPGRADE] {
         headers.remove(name);
     }
 }

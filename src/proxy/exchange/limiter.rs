@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::names::object::ObjectName;
 use crate::net::subscriber::network_of;
 use crate::snapshot::limits::{Limits, Rate};
+use crate::telemetry::reasons::Reason;
 
 /// With [`WAYS`], room for about 500,000 clients in 9 MiB. Allocated on first use.
 const SETS: usize = 1 << 16;
@@ -233,11 +234,10 @@ impl Drop for Slot {
 }
 
 impl ExceededLimit {
-    /// Reason in the access log.
-    pub fn name(self) -> &'static str {
+    pub fn reason(self) -> Reason {
         match self {
-            Self::Requests => "rate_limited",
-            Self::Connections => "connections_limited",
+            Self::Requests => Reason::RateLimited,
+            Self::Connections => Reason::ConnectionsLimited,
         }
     }
 

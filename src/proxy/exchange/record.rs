@@ -6,11 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use http::header::{AUTHORIZATION, USER_AGENT};
+use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri, Version};
-use zeroize::Zeroizing;
 
 use super::guards::{AuthorizationRecord, ExchangeGuard};
 use super::headers::X_FORWARDED_FOR;
@@ -22,6 +19,7 @@ use crate::names::HostName;
 use crate::settings::log_line::{LogLineFormat, Variable};
 use crate::snapshot::endpoint_load::OpenRequest;
 use crate::snapshot::hosts::{Route, RouteAction};
+use crate::snippets::variables::user;
 use crate::telemetry::access_log::custom::Details;
 use crate::telemetry::access_log::{AccessLogEntry, Lines, LoggedProtocol};
 use crate::telemetry::host_events::HostError;
@@ -89,14 +87,6 @@ impl CustomFields {
             sni: None,
         }
     }
-}
-
-/// Returns the user name from basic authentication (RFC 7617), even if the password is wrong.
-fn user(headers: &HeaderMap) -> Option<Vec<u8>> {
-    let (scheme, encoded) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked("Basic ".len())?;
-    let decoded = Zeroizing::new(STANDARD.decode(encoded.trim_ascii()).ok()?);
-    let name = decoded.split(|byte| *byte == b':').next()?;
-    scheme.eq_ignore_ascii_case(b"Basic ").then(|| name.to_vec())
 }
 
 impl Record {

@@ -18,6 +18,7 @@ use crate::snapshot::clusters::{Cluster, ClusterMap};
 use crate::snapshot::hosts::{PassedHost, Passthrough, Route, RouteAction};
 use crate::telemetry::access_log::LoggedProtocol;
 use crate::telemetry::host_events::HostError;
+use crate::telemetry::reasons::{Cause, Reason};
 
 /// `sent` was already read from `stream`. `destination` is the original destination, if a load balancer sent it.
 pub async fn pass_through(
@@ -37,8 +38,8 @@ pub async fn pass_through(
         Ok(admitted) => admitted,
         Err((status, reason)) => {
             record.status = status;
-            record.set_reason(reason);
-            record.count_error(HostError::new(reason, Some(status)).with_client(source));
+            record.set_reason(reason.name());
+            record.count_error(HostError::new(Cause::Refusal(reason), Some(status)).with_client(source));
             return stats.denied.add_one();
         }
     };
@@ -60,14 +61,14 @@ pub fn admit<'a>(
     clusters: Option<&ClusterMap>,
     source: IpAddr,
     record: &mut Record,
-) -> Result<(Arc<Cluster>, &'a Route), (StatusCode, &'static str)> {
+) -> Result<(Arc<Cluster>, &'a Route), (StatusCode, Reason)> {
     let (settings, route) = (pipeline.settings(), &*passthrough.route);
     if passthrough.closed_by.is_some() || !settings.settings.unenforced_restrictions.is_empty() {
-        return Err((StatusCode::SERVICE_UNAVAILABLE, "unsupported_protection"));
+        return Err((StatusCode::SERVICE_UNAVAILABLE, Reason::UnsupportedProtection));
     }
     let is_listed = route.policy.sources.as_ref().is_none_or(|sources| sources.admit(source));
     if settings.blocked.contains(source) || !is_listed {
-        return Err((StatusCode::FORBIDDEN, "source_denied"));
+        return Err((StatusCode::FORBIDDEN, Reason::SourceDenied));
     }
     if let Some(limits) = &route.policy.limits {
         let slot = pipeline.limiter.admit(limits, &route.ingress, source, record.started());
@@ -76,7 +77,7 @@ pub fn admit<'a>(
                 ExceededLimit::Requests => settings.settings.limit_req_status_code,
                 ExceededLimit::Connections => settings.settings.limit_conn_status_code,
             };
-            (ExceededLimit::status(code), exceeded.name())
+            (ExceededLimit::status(code), exceeded.reason())
         })?;
     }
     let route = match &route.action {
@@ -89,5 +90,5 @@ pub fn admit<'a>(
         }
         _ => None,
     };
-    cluster.zip(Some(route)).ok_or((StatusCode::SERVICE_UNAVAILABLE, "no_backend"))
+    cluster.zip(Some(route)).ok_or((StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend))
 }

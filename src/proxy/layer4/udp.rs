@@ -63,7 +63,7 @@ pub async fn serve_udp(pipeline: &Pipeline, client: UdpClient, connection: &Open
                 Ok((cluster, _)) => Some(cluster),
                 Err((status, reason)) => {
                     record.status = status;
-                    record.set_reason(reason);
+                    record.set_reason(reason.name());
                     return stats.denied.add_one();
                 }
             }

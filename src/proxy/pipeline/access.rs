@@ -1,47 +1,86 @@
-//! Phase `access`: checks the client address against the address lists of a route.
+//! Stage `access`: the one place that admits a request.
+//!
+//! Each way to authenticate returns a [`Verdict`](verdict::Verdict), and nothing but `Allow` admits. The blocklists, client
+//! certificates and closed routes always apply. The stage `route` checks the first two as soon as it knows enough,
+//! because they also guard what the gateway answers itself. Mesh policies depend on the endpoint and apply in `forward`.
 
-use http::StatusCode;
+mod addresses;
+pub mod blocked;
+pub mod certificate;
+pub mod closed;
+pub mod digest;
+mod external;
+mod limits;
+pub mod login_cache;
+mod password;
+pub mod password_checks;
+mod verdict;
 
+use self::addresses::Listing;
+pub use self::external::check_login_route;
+use self::verdict::{Identity, Tally};
+use super::context::RequestContext;
+use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
-use super::view::RequestView;
-use crate::snapshot::hosts::{HttpsRedirect, Route};
+use super::route::Matched;
 
-/// Returns whether the client must authenticate. With `satisfy: any`, an allowed address is sufficient.
-pub fn check(view: &RequestView<'_>, route: &Route) -> Result<bool, Box<Refusal>> {
+/// Proof that the access rules of the route allowed the request. Only [`decide`] creates it.
+pub struct Admitted(Identity);
+
+impl Admitted {
+    pub fn identity(&self) -> &Identity {
+        &self.0
+    }
+}
+
+#[inline]
+pub async fn decide(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    context: &mut RequestContext<'_>,
+) -> Result<Admitted, Box<Refusal>> {
+    if screen(request, matched, context)? {
+        // Boxed, to keep the future of the common case small.
+        Box::pin(authenticate(request, matched, context)).await.map(Admitted)
+    } else {
+        Ok(Admitted(Identity::default()))
+    }
+}
+
+/// Applies the rules that never wait. Returns whether the client must also authenticate.
+#[inline]
+pub fn screen(
+    request: &ClientRequest<'_>,
+    Matched { route, .. }: &Matched,
+    context: &mut RequestContext<'_>,
+) -> Result<bool, Box<Refusal>> {
     let policy = &route.policy;
-    let is_listed = policy.sources.as_ref().map(|sources| sources.admit(view.client));
-    let authenticates = policy.auth.is_some() || policy.external_auth.is_some();
-    let is_listed = if snippets_deny(view, route) { Some(false) } else { is_listed };
-    if policy.either_suffices && authenticates {
-        return Ok(is_listed != Some(true));
-    }
-    if is_listed == Some(false) { Err(denied()) } else { Ok(authenticates) }
-}
-
-/// Whether the access rules of snippets deny the client. Those of a route replace those of its host.
-fn snippets_deny(view: &RequestView<'_>, route: &Route) -> bool {
-    let own = route.policy.snippet.as_ref().map(|snippet| &snippet.access).filter(|rules| !rules.is_empty());
-    let host = || {
-        let host = view.rules.and_then(|host| host.snippet.as_ref());
-        let is_open = route.policy.sources.is_none() && route.policy.redirect != HttpsRedirect::Exempt;
-        host.map(|snippet| &snippet.access).filter(|_| is_open)
+    let has_login = policy.auth.is_some() || policy.external_auth.is_some();
+    let either_suffices = has_login && policy.either_suffices;
+    let authenticates = match addresses::check(request, route, context.scripted.as_deref()) {
+        Listing::Allowed if either_suffices => false,
+        Listing::Denied if !either_suffices => return Err(Refusal::address_denied()),
+        _ => has_login,
     };
-    own.or_else(host).is_some_and(|rules| !rules.admit(view.client))
+    context.record.slot = limits::admit(request, route, context.record.started())?;
+    closed::check_route(route)?;
+    limits::check_body(request, policy, &mut context.record)?;
+    Ok(authenticates)
 }
 
-/// Denies requests while a setting that restricts access cannot be enforced, except on exempt paths.
-pub fn check_enforced(view: &RequestView<'_>, route: &Route) -> Result<(), Box<Refusal>> {
-    match view.settings.settings.unenforced_restrictions.first() {
-        Some(setting) if route.policy.redirect != HttpsRedirect::Exempt => {
-            let message = format!(
-                "all routes are closed: the setting {setting} restricts access, but is invalid or not supported"
-            );
-            Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "unsupported_protection", message))
-        }
-        _ => Ok(()),
+/// Asks for the password, then the authentication service, as nginx does.
+async fn authenticate(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    context: &mut RequestContext<'_>,
+) -> Result<Identity, Box<Refusal>> {
+    let policy = &matched.route.policy;
+    let mut tally = Tally::new(policy.either_suffices);
+    if let Some(auth) = &policy.auth {
+        tally.add(password::check(request, auth).await)?;
     }
-}
-
-pub fn denied() -> Box<Refusal> {
-    Refusal::new(StatusCode::FORBIDDEN, "source_denied", "access denied for your address")
+    if let Some(auth) = policy.external_auth.as_ref().filter(|_| tally.is_open()) {
+        tally.add(external::check(request, matched, auth, context).await)?;
+    }
+    tally.conclude(context.grpc.as_ref())
 }

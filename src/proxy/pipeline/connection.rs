@@ -4,20 +4,24 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use http::header::HOST;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, Uri};
 
-use super::alt_svc::AltSvc;
+use super::receive::client_address::ClientAddress;
+use super::receive::target::port;
+use super::respond::alt_svc::AltSvc;
 use super::shared::Pipeline;
-use super::target::port;
 use crate::names::HostName;
 use crate::proxy::exchange::guards::{Peer, ServiceTunnel};
 use crate::proxy::exchange::headers::client_fields::ClientFields;
 use crate::proxy::exchange::headers::forwarded::{ConnectionInfo, ForwardedInfo};
 use crate::proxy::upstream::bound::BoundConnections;
-use crate::snapshot::gateways::SiteKey;
+use crate::snapshot::gateways::{Listener, SiteKey};
+use crate::snapshot::hosts::{Host, Route};
 use crate::tls::accept::{ServedIdentity, TlsPort};
+use crate::tls::client_auth::ClientCertificate;
 use crate::tls::mesh::MeshClient;
 
 pub struct ClientConnection {
@@ -31,8 +35,25 @@ pub struct ClientConnection {
     pub tunnel: Option<Rc<ServiceTunnel>>,
     /// Backend connections on which this client has logged in.
     pub bound: BoundConnections,
+    /// Set if this is no real connection, but carries one subrequest to a route of the gateway.
+    pub subrequest: Option<Box<Subrequest>>,
     /// Fields of the last request, with the port they contain.
     fields: RefCell<Option<(u16, Rc<ClientFields>)>>,
+}
+
+/// The route of a subrequest, and what it inherits from its visitor.
+pub struct Subrequest {
+    pub host: HostName,
+    pub rules: Arc<Host>,
+    pub route: Arc<Route>,
+    pub listener: Option<Arc<Listener>>,
+    pub address: ClientAddress,
+    pub forwarded: Option<Box<ForwardedInfo>>,
+    pub mesh_client: Option<Rc<MeshClient>>,
+    /// Only on the host to which the visitor presented it.
+    pub certificate: Option<Rc<ClientCertificate>>,
+    /// The URLs of the subrequests that led to this one, and its own.
+    pub chain: Vec<Uri>,
 }
 
 impl ClientConnection {
@@ -58,6 +79,7 @@ impl ClientConnection {
             site,
             tls,
             tunnel: None,
+            subrequest: None,
             bound: BoundConnections::default(),
             fields: RefCell::default(),
         }
@@ -81,9 +103,18 @@ impl ClientConnection {
 
     /// Identity from the client certificate, verified in the handshake.
     pub fn mesh_client(&self) -> Option<&Rc<MeshClient>> {
+        match (&self.tls, &self.subrequest) {
+            (Some(tls), _) => tls.client.as_ref(),
+            (None, Some(subrequest)) => subrequest.mesh_client.as_ref(),
+            (None, None) => self.tunnel.as_ref()?.client.as_ref(),
+        }
+    }
+
+    /// The certificate of a client on a host that requests one.
+    pub fn client_certificate(&self) -> Option<&Rc<ClientCertificate>> {
         match &self.tls {
-            Some(tls) => tls.client.as_ref(),
-            None => self.tunnel.as_ref()?.client.as_ref(),
+            Some(tls) => tls.client_certificate.as_ref(),
+            None => self.subrequest.as_ref()?.certificate.as_ref(),
         }
     }
 

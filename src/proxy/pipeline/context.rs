@@ -1,28 +1,31 @@
-//! Data of a request that its response needs.
+//! Per-request state that outlives the [`ClientRequest`], because the response needs it.
 
+use std::net::IpAddr;
 use std::num::NonZeroU16;
-use std::rc::Rc;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response, Version};
+use http::{HeaderValue, Request, Version};
 
-use super::compression::Coding;
 use super::connection::ClientConnection;
-use super::cors::CrossOrigin;
-use super::error_pages::prepared::ErrorPage;
-use super::header_rules::FilledRules;
-use super::refusal::Refusal;
+use super::receive::request::ClientRequest;
+use super::respond::compression::Coding;
+use super::respond::cors::CrossOrigin;
+use super::respond::error_page::ErrorPage;
+use super::respond::rules::ResponseRules;
 use super::responses;
+use super::scripted::Scripted;
 use super::settings::RequestSettings;
 use crate::proxy::client::body::RequestBody;
-use crate::proxy::exchange::headers::request_id;
 use crate::proxy::exchange::record::Record;
-use crate::proxy::upstream::error::UpstreamError;
+use crate::snapshot::hosts::Route;
 
-pub struct RequestContext {
-    pub record: Record,
+pub struct RequestContext<'a> {
+    pub connection: &'a ClientConnection,
     /// Settings at the start of the request.
-    pub settings: Rc<RequestSettings>,
+    pub settings: &'a RequestSettings,
+    pub record: Record,
+    /// From the connection or a trusted proxy.
+    pub client: IpAddr,
     pub version: Version,
     /// Content type of gRPC responses, for gRPC clients.
     pub grpc: Option<HeaderValue>,
@@ -30,13 +33,11 @@ pub struct RequestContext {
     pub coding: Option<Coding>,
     /// Port for `Alt-Svc`.
     pub http3_port: Option<NonZeroU16>,
+    /// Set once a snippet has run or a variable is assigned.
+    pub scripted: Option<Box<Scripted>>,
     pub cors: Option<CrossOrigin>,
-    /// Response headers that the route sets or removes.
-    pub header_rules: Option<Box<FilledRules>>,
-    /// Cookies from the authentication service.
-    pub cookies: Vec<HeaderValue>,
-    /// Sets the cookies for all response statuses.
-    pub always_set_cookies: bool,
+    pub rules: Option<Box<ResponseRules>>,
+    pub login_cookies: Option<Box<LoginCookies>>,
     /// Set if the default backend can replace error responses.
     pub error_page: Option<Box<ErrorPage>>,
     pub is_from_backend: bool,
@@ -44,43 +45,69 @@ pub struct RequestContext {
     pub allows_hsts: Option<bool>,
 }
 
-impl RequestContext {
-    pub fn new(connection: &ClientConnection, request: &Request<RequestBody>) -> Self {
-        let journal = &connection.pipeline.worker.journal;
-        let settings = connection.pipeline.settings();
-        let mut record = Record::new(journal, request, connection.peer.ip(), connection.tls.is_some());
+/// `Set-Cookie` of the authentication service.
+pub struct LoginCookies {
+    pub lines: Vec<HeaderValue>,
+    pub for_all_statuses: bool,
+}
+
+impl<'a> RequestContext<'a> {
+    pub fn new(
+        connection: &'a ClientConnection,
+        settings: &'a RequestSettings,
+        request: &Request<RequestBody>,
+    ) -> Self {
+        let (journal, client) = (&connection.pipeline.worker.journal, connection.peer.ip());
+        let mut record = Record::new(journal, request, client, connection.tls.is_some());
         if let Some(identity) = &connection.tls {
             record.set_tls(identity);
         }
+        // The body of the response to a subrequest is discarded.
+        let compression = settings.compression.as_ref().filter(|_| connection.subrequest.is_none());
         Self {
-            coding: settings.compression.as_ref().and_then(|compression| compression.choose(request)),
-            http3_port: settings.alt_svc.as_ref().and_then(|it| connection.http3_port(it, request.headers())),
-            record,
+            connection,
             settings,
+            record,
+            client,
             version: request.version(),
-            grpc: responses::grpc_type(request.headers()),
+            grpc: responses::grpc_type(request.headers()).filter(|_| connection.subrequest.is_none()),
+            coding: compression.and_then(|compression| compression.choose(request)),
+            http3_port: settings.alt_svc.as_ref().and_then(|it| connection.http3_port(it, request.headers())),
+            scripted: None,
             cors: None,
-            header_rules: None,
-            cookies: Vec::new(),
-            always_set_cookies: false,
+            rules: None,
+            login_cookies: None,
             error_page: None,
             is_from_backend: false,
             allows_hsts: None,
         }
     }
 
-    /// Returns a response of the gateway. `headers` are those of the request.
-    pub fn refuse(&mut self, refusal: Refusal, headers: &HeaderMap) -> Response<Bytes> {
-        self.record.set_reason(refusal.reason);
-        if let Some(id) = request_id::sent(headers) {
-            self.record.set_request_id(id);
+    /// Keeps what the response needs of `request`: its header rules with their variables, and the request for an error
+    /// page. `forwarding` is the route of the selected backend; without one, the route that matched applies.
+    #[inline]
+    pub fn plan_response(&mut self, request: &ClientRequest<'_>, forwarding: Option<&Arc<Route>>) {
+        let is_plain =
+            |route: &Arc<Route>| route.policy.headers.is_none() && route.policy.error_pages.is_none();
+        if self.scripted.is_some() || !forwarding.is_some_and(is_plain) {
+            self.plan_configured_response(request, forwarding);
         }
-        refusal.into_response(self.grpc.as_ref())
     }
 
-    /// Returns the response to a request for which no backend responded.
-    pub fn fail(&mut self, error: &UpstreamError) -> Response<Bytes> {
-        self.record.set_reason(error.reason.name());
-        responses::failure(error.status(), &error.to_string(), self.grpc.as_ref())
+    #[inline(never)]
+    fn plan_configured_response(&mut self, request: &ClientRequest<'_>, forwarding: Option<&Arc<Route>>) {
+        let (scripted, matched) = (self.scripted.as_deref(), self.record.route.as_ref());
+        let is_answered_by_host = scripted.is_some_and(|scripted| scripted.is_answered_by_host);
+        let rules = match forwarding.or(matched).filter(|_| !is_answered_by_host) {
+            Some(route) => route.policy.headers.clone(),
+            None => self.connection.pipeline.worker.with_snapshot(|it| it.hosts.default_headers.clone()),
+        };
+        self.rules = ResponseRules::new(rules.as_deref(), scripted, request);
+        // gRPC clients cannot read a page. In the response to a subrequest, its status could turn a denial into 200.
+        let gets_page = self.grpc.is_none()
+            && self.connection.subrequest.is_none()
+            && scripted.is_none_or(|scripted| !scripted.has_own_body);
+        self.error_page =
+            matched.filter(|_| gets_page).and_then(|route| ErrorPage::new(request, route, scripted));
     }
 }

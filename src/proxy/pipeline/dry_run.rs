@@ -1,4 +1,4 @@
-//! Runs the routing phases for a request that is not forwarded.
+//! Runs the stages for a request that is not forwarded, except the rules that wait.
 
 use std::sync::Arc;
 
@@ -7,9 +7,13 @@ use http::{HeaderValue, Request, StatusCode, Uri};
 
 use super::connection::ClientConnection;
 use super::context::RequestContext;
+use super::prepare::{destination, rewrite};
+use super::refusal::Refusal;
+use super::{access, receive, route};
 use crate::proxy::client::body::RequestBody;
 use crate::snapshot::clusters::Cluster;
 use crate::snapshot::hosts::Route;
+use crate::telemetry::reasons::Reason;
 
 pub struct Routing {
     pub route: Option<Arc<Route>>,
@@ -27,29 +31,44 @@ pub struct Forwarding {
 /// A response of the gateway itself.
 pub struct LocalResponse {
     pub status: StatusCode,
-    /// As in the access log.
-    pub reason: &'static str,
+    pub reason: Reason,
     pub location: Option<HeaderValue>,
 }
 
 impl ClientConnection {
     pub fn dry_run(&self, request: Request<()>) -> Routing {
-        let mut request = request.map(|()| RequestBody::Empty);
-        let mut context = RequestContext::new(self, &request);
-        let outcome = match self.route(&mut request, &mut context) {
-            Ok(routed) => Ok(Forwarding {
-                cluster: routed.destination.cluster,
-                target: Some(request.uri().clone()),
-                authenticates: routed.authenticates || routed.external_auth.is_some(),
-            }),
-            Err(refusal) => Err(LocalResponse {
-                status: refusal.status(),
-                reason: refusal.reason,
-                location: refusal.into_response(None).headers_mut().remove(LOCATION),
-            }),
+        let mut head = request.map(|()| RequestBody::Empty);
+        let (settings, authority) = (self.pipeline.settings(), receive::target::authority(&head));
+        let mut context = RequestContext::new(self, &settings, &head);
+        let outcome = match &authority {
+            Ok(authority) => self.rehearse(&mut head, authority.as_ref(), &mut context),
+            Err(message) => Err(Refusal::bad_request(*message)),
         };
+        let outcome = outcome.map_err(|refusal| LocalResponse {
+            status: refusal.status(),
+            reason: refusal.reason,
+            location: refusal.into_response(None).headers_mut().remove(LOCATION),
+        });
         // Otherwise the record would export a span, and count the request in the metrics of its route.
         context.record.trace = None;
         Routing { route: context.record.route.take(), outcome }
+    }
+
+    fn rehearse<'a>(
+        &'a self,
+        head: &'a mut Request<RequestBody>,
+        authority: Option<&'a HeaderValue>,
+        context: &mut RequestContext<'a>,
+    ) -> Result<Forwarding, Box<Refusal>> {
+        let mut request = receive::receive(self, head, authority, context)?;
+        let matched = route::select(&mut request, context)?;
+        let authenticates = access::screen(&request, &matched, context)?;
+        if authenticates {
+            access::check_login_route(&request, &matched)?;
+        }
+        let destination = destination::choose(&request, matched.route, matched.service, &mut context.record)?;
+        let rewritten = rewrite::plan(&request, &destination.route, &mut context.scripted)?;
+        let target = rewritten.and_then(|rewritten| rewritten.target).or_else(|| Some(request.uri().clone()));
+        Ok(Forwarding { cluster: destination.cluster, target, authenticates })
     }
 }

@@ -1,50 +1,52 @@
-//! Phase `forward`: sends the request to an endpoint that the policies allow.
+//! Stage `forward`: sends the request to its backend and waits for the response head.
 
-use std::future::poll_fn;
-use std::pin::pin;
-use std::task::Poll;
+mod attempts;
+pub mod send;
 
-use http::{Request, Response};
+use std::time::Instant;
 
-use super::connection::ClientConnection;
-use super::waypoint;
+use http::Response;
+
+use super::context::RequestContext;
+use super::prepare::BackendRequest;
+use super::respond;
 use crate::proxy::client::body::RequestBody;
-use crate::proxy::exchange::guards::ExchangeGuard;
-use crate::proxy::exchange::headers::client_fields::ClientFields;
 use crate::proxy::exchange::interim::Interim;
-use crate::proxy::upstream::SelectedBackend;
-use crate::proxy::upstream::admission::admit;
 use crate::proxy::upstream::body::ResponseBody;
-use crate::proxy::upstream::error::{FailureReason, UpstreamError};
-use crate::proxy::upstream::retries::Retries;
-use crate::snapshot::clusters::Endpoint;
 
-/// Waits for the response head. The guard must be kept until the exchange ends, because it detects policy changes.
+#[inline]
 pub async fn forward(
-    connection: &ClientConnection,
-    backend: SelectedBackend<'_>,
-    client_fields: &ClientFields,
-    request: &mut Request<RequestBody>,
-    retries: Retries,
+    BackendRequest { head, about_client, destination }: &mut BackendRequest<'_>,
+    context: &mut RequestContext<'_>,
     interim: Option<&Interim>,
-) -> (ExchangeGuard, Result<Response<ResponseBody<RequestBody>>, UpstreamError>) {
-    let pipeline = &connection.pipeline;
-    let guard = pipeline.worker.exchanges.register(connection.policy_peer());
-    if let Some(tunnel) = &connection.tunnel {
-        waypoint::prepare_guard(&guard, tunnel, request, client_fields);
-    }
-    let forwarded = {
-        let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);
-        let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, mtls, endpoint);
-        // Only the client's own requests have statistics.
-        let bound = backend.stats.map(|_| &connection.bound);
-        let mut forward =
-            pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, bound, request, interim));
-        poll_fn(|cx| match guard.poll_denied(cx) {
-            Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
-            Poll::Pending => forward.as_mut().poll(cx),
-        })
-        .await
+) -> Response<ResponseBody<RequestBody>> {
+    let (connection, backend, sent) = (context.connection, destination.backend(), Instant::now());
+    let rules = backend.policy.retries.as_ref();
+    let retries = rules.map_or(context.settings.retries, |rules| context.settings.retries.with(rules));
+    let (guard, forwarded) = match rules.and_then(|rules| rules.attempts.as_deref()) {
+        None => send::send(connection, backend, about_client, head, retries, interim).await,
+        Some(rules) => {
+            Box::pin(attempts::forward_by(rules, connection, backend, about_client, head, retries, interim))
+                .await
+        }
     };
-    (guard, forwarded)
+    if forwarded.as_ref().map_or(true, |response| response.status().is_server_error()) {
+        respond::counts::count_failure(connection, &context.record, &guard, &forwarded);
+    }
+    context.record.set_forwarded(sent.elapsed(), guard, forwarded.is_ok());
+    if let Some(by_load) = &destination.by_load {
+        context.record.open = by_load.answered(sent.elapsed());
+    }
+    match forwarded {
+        Ok(mut response) => {
+            respond::from_backend(&mut response, destination.cookie(), context);
+            match backend.policy.download_rate {
+                Some(rate) => {
+                    response.map(|body| body.throttled(rate, &connection.pipeline.worker.deadlines))
+                }
+                None => response,
+            }
+        }
+        Err(error) => respond::fail(&error, context),
+    }
 }

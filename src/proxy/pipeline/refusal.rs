@@ -6,11 +6,11 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
 
 use super::responses;
+use crate::telemetry::reasons::Reason;
 
 pub struct Refusal {
     answer: Answer,
-    /// For the access log.
-    pub reason: &'static str,
+    pub reason: Reason,
 }
 
 enum Answer {
@@ -21,19 +21,35 @@ enum Answer {
 }
 
 impl Refusal {
-    pub fn new(status: StatusCode, reason: &'static str, message: impl Into<Cow<'static, str>>) -> Box<Self> {
+    pub fn new(reason: Reason, message: impl Into<Cow<'static, str>>) -> Box<Self> {
+        Self::with_status(reason.status(), reason, message)
+    }
+
+    pub fn with_status(
+        status: StatusCode,
+        reason: Reason,
+        message: impl Into<Cow<'static, str>>,
+    ) -> Box<Self> {
         Box::new(Self { answer: Answer::Error(status, message.into()), reason })
     }
 
     pub fn bad_request(message: impl Into<Cow<'static, str>>) -> Box<Self> {
-        Self::new(StatusCode::BAD_REQUEST, "bad_request", message)
+        Self::new(Reason::BadRequest, message)
     }
 
     pub fn no_route() -> Box<Self> {
-        Self::new(StatusCode::NOT_FOUND, "no_route", "no route for this host and path")
+        Self::new(Reason::NoRoute, "no route for this host and path")
     }
 
-    pub fn ready(response: Response<Bytes>, reason: &'static str) -> Box<Self> {
+    pub fn address_denied() -> Box<Self> {
+        Self::new(Reason::SourceDenied, "access denied for your address")
+    }
+
+    pub fn misdirected() -> Box<Self> {
+        Self::new(Reason::Misdirected, "this connection was opened for a different host")
+    }
+
+    pub fn ready(response: Response<Bytes>, reason: Reason) -> Box<Self> {
         Box::new(Self { answer: Answer::Ready(response), reason })
     }
 

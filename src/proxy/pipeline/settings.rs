@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 
-use super::alt_svc::AltSvc;
-use super::blocked::BlockedFields;
-use super::compression::Compression;
+use super::access::blocked::BlockedFields;
+use super::respond::alt_svc::AltSvc;
+use super::respond::compression::Compression;
 use crate::proxy::client::service::ClientLimits;
 use crate::proxy::exchange::headers::{ViaEntry, X_FORWARDED_FOR};
 use crate::proxy::upstream::retries::Retries;

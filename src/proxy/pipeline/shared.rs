@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::auth_responses::AuthResponses;
-use super::passwords::Passwords;
+use super::access::login_cache::LoginCache;
+use super::access::password_checks::Passwords;
 use super::settings::RequestSettings;
 use crate::proxy::exchange::limiter::Limiter;
 use crate::proxy::exchange::password_cache::PasswordCache;
@@ -20,7 +20,7 @@ pub struct Pipeline {
     pub limiter: Arc<Limiter>,
     pub untrusted_peers: Arc<UntrustedPeers>,
     pub passwords: Passwords,
-    pub auth_responses: AuthResponses,
+    pub login_cache: LoginCache,
     /// Number of open copies of requests (`mirror-target`).
     pub mirrors: Rc<Cell<usize>>,
     /// The worker has a socket for HTTP/3.
@@ -43,7 +43,7 @@ impl Pipeline {
             limiter,
             untrusted_peers,
             passwords: Passwords::new(password_cache),
-            auth_responses: AuthResponses::default(),
+            login_cache: LoginCache::default(),
             mirrors: Rc::default(),
             serves_http3: Cell::default(),
             settings,

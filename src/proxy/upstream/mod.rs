@@ -32,7 +32,7 @@ pub mod upload_body;
 
 use std::cell::RefCell;
 use std::mem;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -219,6 +219,22 @@ impl Upstream {
                 return Err(error);
             }
             tracing::debug!(%endpoint, %error, "retrying request");
+        }
+    }
+
+    /// All addresses of `endpoint`, including those to which no connection may be opened.
+    pub async fn look_up(
+        &self,
+        endpoint: &Endpoint,
+        timeout: Duration,
+    ) -> Result<Rc<[SocketAddr]>, UpstreamError> {
+        match endpoint {
+            Endpoint::Address(address) => Ok([*address].into()),
+            Endpoint::Name { host, port } => {
+                let host = host.clone().of_operator();
+                let found = self.deadlines.timeout(timeout, self.connector.resolver.resolve(&host, *port));
+                found.await.unwrap_or_else(|_| Err(connect_timeout()))
+            }
         }
     }
 

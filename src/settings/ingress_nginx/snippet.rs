@@ -57,7 +57,7 @@ pub(super) fn treatment(snippet: &str) -> Treatment {
     }
 }
 
-/// Returns the first directive that may restrict access.
+/// Returns the first directive that may restrict access, or that keeps a header field of the client from backends.
 fn unsafe_to_ignore(snippet: &str) -> Option<&str> {
     // Nesting depth inside a definition.
     let mut defining = 0_usize;
@@ -67,7 +67,11 @@ fn unsafe_to_ignore(snippet: &str) -> Option<&str> {
             ("{", Some(name)) if defining == 0 && !DEFINITIONS.contains(&name) => return Some(name),
             ("{", _) => (defining, directive) = (defining + 1, None),
             ("}", _) => (defining, directive) = (defining.saturating_sub(1), None),
-            (";", Some(name)) if defining == 0 && !is_harmless(name) => return Some(name),
+            (";", Some(name))
+                if defining == 0 && (!is_harmless(name) || name.ends_with("_input_headers")) =>
+            {
+                return Some(name);
+            }
             (";", _) => directive = None,
             (_, None) => directive = Some(word),
             (_, Some(_)) => {}
@@ -139,6 +143,7 @@ mod tests {
             ("map $a $b { default 1; }\nlimit_req zone=a;", Some("limit_req")),
             ("SecRuleEngine On", Some("SecRuleEngine")),
             ("auth_basic \"a;\\\" b\"; add_header a b;", Some("auth_basic")),
+            ("more_clear_input_headers X-User;", Some("more_clear_input_headers")),
             ("add_header a \"deny all;\";", None),
             ("more_set_headers 'X-Frame-Options: DENY';", None),
             ("map $http_x $y { default 1; ~*a{2} 0; }\nupstream z { server 192.0.2.1; }", None),

@@ -34,14 +34,14 @@ impl Texts {
         self.0.is_empty()
     }
 
-    /// The longest path that `path` starts with, as its length and the index of its route.
-    pub fn find(&self, path: &str) -> Option<(usize, usize)> {
+    /// The paths that `path` starts with, the longest first: their lengths and the indexes of their routes.
+    pub fn covering(&self, path: &str) -> impl Iterator<Item = (usize, usize)> {
         let after = self.0.partition_point(|text| *text.path <= *path);
-        let mut candidate = self.0.get(after.checked_sub(1)?)?;
-        while !path.starts_with(&*candidate.path) {
-            candidate = self.0.get(candidate.parent?)?;
-        }
-        Some((candidate.path.len(), candidate.route))
+        let last = after.checked_sub(1).and_then(|last| self.0.get(last));
+        let parents = std::iter::successors(last, |text| self.0.get(text.parent?));
+        parents
+            .skip_while(move |text| !path.starts_with(&*text.path))
+            .map(|text| (text.path.len(), text.route))
     }
 }
 
@@ -57,7 +57,7 @@ mod tests {
             let texts = Texts::new(paths.iter().enumerate().map(|(index, path)| (path.as_str().into(), index)));
             let starts = paths.iter().enumerate().filter(|(_, start)| path.starts_with(start.as_str()));
             let longest = starts.max_by_key(|(_, start)| start.len()).map(|(index, start)| (start.len(), index));
-            prop_assert_eq!(texts.find(&path), longest);
+            prop_assert_eq!(texts.covering(&path).next(), longest);
         }
     }
 }

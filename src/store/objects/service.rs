@@ -11,6 +11,8 @@ pub struct Service {
     pub kind: ServiceKind,
     /// `spec.clusterIPs`, canonical. Empty for headless Services.
     pub addresses: Vec<IpAddr>,
+    /// `spec.externalIPs`, and the addresses of its load balancer.
+    pub external: Vec<IpAddr>,
     pub ports: Vec<ServicePort>,
 }
 
@@ -43,7 +45,7 @@ impl Service {
         let Some(spec) = object.get("spec") else {
             diagnostics.warning(object, "MissingField", "the Service has no spec and therefore no ports");
             let (kind, addresses, ports) = (ServiceKind::Cluster, Vec::new(), Vec::new());
-            return Some(Self { metadata, kind, addresses, ports });
+            return Some(Self { metadata, kind, addresses, external: Vec::new(), ports });
         };
         let kind = match spec.get("type").and_then(|field| field.text(diagnostics)) {
             Some("ExternalName") => ServiceKind::ExternalName(decode_external_name(&spec, diagnostics)?),
@@ -55,7 +57,8 @@ impl Service {
                 ports.extend(ServicePort::decode(&item, diagnostics));
             }
         }
-        Some(Self { metadata, kind, addresses: decode_addresses(&spec, diagnostics), ports })
+        let (addresses, external) = (decode_addresses(&spec, diagnostics), decode_external(object));
+        Some(Self { metadata, kind, addresses, external, ports })
     }
 }
 
@@ -76,6 +79,24 @@ fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAd
         }
     }
     addresses
+}
+
+/// Ignores what is no address.
+fn decode_external(service: &Field<'_>) -> Vec<IpAddr> {
+    let ignored = &mut Diagnostics::new();
+    let mut external = Vec::new();
+    let (spec, status) = (service.member("spec"), service.member("status"));
+    if let Some(list) = spec.get("externalIPs") {
+        for item in list.items(ignored) {
+            external.extend(item.text(ignored).and_then(|text| text.parse::<IpAddr>().ok()));
+        }
+    }
+    if let Some(list) = status.member("loadBalancer").get("ingress") {
+        for item in list.items(ignored) {
+            external.extend(item.get("ip").and_then(|ip| ip.text(ignored)?.parse::<IpAddr>().ok()));
+        }
+    }
+    external
 }
 
 fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {

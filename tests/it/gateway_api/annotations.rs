@@ -39,7 +39,7 @@ fn global_authentication_applies_to_routes() {
     let gateway = setup(&web)
         .setting("global-auth-url: http://auth.example/check")
         .service("auth", &[auth.address()])
-        .manifest(route("auth", "auth.example", "2026-01-01T00:00:00Z", "auth"))
+        .manifest(route(&open.replace("open", "auth"), "auth.example", "2026-01-01T00:00:00Z", "auth"))
         .manifest(http_route("web", &format!("{{{TO_WEB}}}")))
         .manifest(http_route(open, &format!("{{matches: [{{path: {{value: /open}}}}], {TO_WEB}}}")))
         .start();

@@ -11,7 +11,7 @@ use super::{
 };
 
 /// Client information from a trusted proxy, if `use-forwarded-headers` is enabled.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForwardedInfo {
     pub client: Option<IpAddr>,
     pub https: Option<bool>,
@@ -34,6 +34,14 @@ pub fn forwarded_info(headers: &HeaderMap, client: &HeaderName, trusted: &[IpNet
         port: port.filter(|port| port.as_bytes().iter().all(u8::is_ascii_digit)),
         chain: HeaderValue::from_str(&lines(&X_FORWARDED_FOR).join(", ")).ok().filter(|it| !it.is_empty()),
     }
+}
+
+/// The entries of the field with the client address; `None` for one that is not an address.
+pub fn claimed_addresses(headers: &HeaderMap, field: &HeaderName) -> impl Iterator<Item = Option<IpAddr>> {
+    let entries =
+        headers.get_all(field).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    let entries = entries.map(<[u8]>::trim_ascii).filter(|entry| !entry.is_empty());
+    entries.map(|entry| parse_address(str::from_utf8(entry).ok()?))
 }
 
 pub fn forwarded_https(headers: &HeaderMap) -> Option<bool> {

@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use super::*;
-use crate::proxy::pipeline::affinity::Session;
+use crate::proxy::pipeline::prepare::affinity::Session;
 use crate::snapshot::affinity::{Affinity, AffinityMode, SessionCookie};
 use crate::snapshot::endpoint_health::FailureKind;
 use crate::testing::TEST_TIMEOUT;

@@ -1,6 +1,6 @@
 use super::super::retries::MAX_TRIES;
 use super::*;
-use crate::proxy::pipeline::affinity::Session;
+use crate::proxy::pipeline::prepare::affinity::Session;
 use crate::snapshot::affinity::{Affinity, AffinityMode, SessionCookie};
 
 #[tokio::test(flavor = "local")]

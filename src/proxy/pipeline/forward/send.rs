@@ -1,0 +1,74 @@
+//! Sends a request to an endpoint that the policies allow.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+
+use http::header::HOST;
+use http::{Request, Response};
+
+use crate::proxy::client::body::RequestBody;
+use crate::proxy::exchange::guards::{ExchangeGuard, ServiceTunnel};
+use crate::proxy::exchange::headers::client_fields::ClientFields;
+use crate::proxy::exchange::interim::Interim;
+use crate::proxy::pipeline::connection::ClientConnection;
+use crate::proxy::pipeline::receive::target::authority_text;
+use crate::proxy::upstream::SelectedBackend;
+use crate::proxy::upstream::admission::admit;
+use crate::proxy::upstream::body::ResponseBody;
+use crate::proxy::upstream::error::{FailureReason, UpstreamError};
+use crate::proxy::upstream::retries::Retries;
+use crate::snapshot::clusters::Endpoint;
+use crate::snapshot::paths::canonical_path;
+use crate::snapshot::policies::RequestAttributes;
+
+/// Waits for the response head. The guard must be kept until the exchange ends, because it detects policy changes.
+pub async fn send(
+    connection: &ClientConnection,
+    backend: SelectedBackend<'_>,
+    client_fields: &ClientFields,
+    request: &mut Request<RequestBody>,
+    retries: Retries,
+    interim: Option<&Interim>,
+) -> (ExchangeGuard, Result<Response<ResponseBody<RequestBody>>, UpstreamError>) {
+    let pipeline = &connection.pipeline;
+    let guard = pipeline.worker.exchanges.register(connection.policy_peer());
+    if let Some(tunnel) = &connection.tunnel {
+        prepare_guard(&guard, tunnel, request, client_fields);
+    }
+    let forwarded = {
+        let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);
+        let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, mtls, endpoint);
+        // Only requests on a route have statistics.
+        let bound = backend.stats.filter(|_| connection.subrequest.is_none()).map(|_| &connection.bound);
+        let mut forward =
+            pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, bound, request, interim));
+        poll_fn(|cx| match guard.poll_denied(cx) {
+            Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
+            Poll::Pending => forward.as_mut().poll(cx),
+        })
+        .await
+    };
+    (guard, forwarded)
+}
+
+/// `request` must be final, so that policies see what the backend gets. The guard keeps a copy for later policies.
+#[inline(never)]
+fn prepare_guard(
+    guard: &ExchangeGuard,
+    tunnel: &Rc<ServiceTunnel>,
+    request: &Request<RequestBody>,
+    client_fields: &ClientFields,
+) {
+    let mut headers = request.headers().clone();
+    client_fields.insert_into(&mut headers);
+    let attributes = RequestAttributes {
+        method: request.method().clone(),
+        authority: headers.get(HOST).map_or("", authority_text).to_ascii_lowercase(),
+        // An earlier stage rejected invalid paths.
+        path: canonical_path(request.uri().path()).unwrap_or_default().into_owned(),
+        headers,
+    };
+    guard.set_service(tunnel, Some(attributes));
+}

@@ -1,0 +1,127 @@
+//! Copies of the request for other servers, whose responses are ignored.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use http::header::{EXPECT, HOST, UPGRADE};
+use http::{HeaderName, Request, Uri};
+use tokio::task::spawn_local;
+
+use crate::proxy::client::body::RequestBody;
+use crate::proxy::exchange::headers::client_fields::ClientFields;
+use crate::proxy::pipeline::connection::ClientConnection;
+use crate::proxy::pipeline::fields::{OutgoingFields, filled};
+use crate::proxy::pipeline::receive::request::ClientRequest;
+use crate::proxy::pipeline::subrequest::{self, Outgoing, Receiver};
+use crate::proxy::upstream::retries::Retries;
+use crate::snapshot::hosts::{Route, RoutePolicy};
+use crate::snapshot::mirror::{Mirror, Mirrors, ServiceMirror};
+use crate::snapshot::subrequests::Purpose;
+
+/// Limit for in-flight copies of a worker. Further requests are not mirrored.
+const MAX_OPEN: usize = 100;
+
+pub struct Copies(Vec<MirrorCopy>);
+
+struct MirrorCopy {
+    receiver: Receiver,
+    /// `None` is the request that the backend gets.
+    request: Option<Outgoing>,
+    gets_body: bool,
+}
+
+/// `vouched` are the fields that a client must not send on this route.
+#[cold]
+pub fn select(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    mirrors: &Mirrors<RoutePolicy>,
+    vouched: &[HeaderName],
+) -> Copies {
+    let connection = request.visitor().connection;
+    let to_service = |mirror: &ServiceMirror<RoutePolicy>| {
+        let cluster =
+            connection.pipeline.worker.with_snapshot(|it| it.clusters.get(&mirror.cluster).cloned())?;
+        let receiver = Receiver::service(connection, cluster, mirror.policy.clone());
+        Some(MirrorCopy { receiver, request: None, gets_body: true })
+    };
+    let services = mirrors.services.iter().filter(|mirror| mirror.fraction.sample()).filter_map(to_service);
+    let target = mirrors.target.as_ref().and_then(|mirror| to_url(request, route, mirror, vouched));
+    Copies(services.chain(target).collect())
+}
+
+/// As in ingress-nginx, the URL gets the request of the client, without what is meant for the backend.
+fn to_url(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    mirror: &Mirror,
+    vouched: &[HeaderName],
+) -> Option<MirrorCopy> {
+    let url: Uri = mirror.url.fill(&request.url())?.parse().ok()?;
+    let mut fields = request.copy_fields();
+    fields.writer().remove_vouched(vouched);
+    let host = mirror.host.as_ref().and_then(|host| filled(host, &request.values()));
+    fields
+        .writer()
+        .set(&HOST, host.or_else(|| subrequest::host_field(&url, &request.visitor().settings.settings)));
+    let (method, target) = (request.method().clone(), subrequest::target_of(&url));
+    let outgoing = Outgoing { method, target, fields, body: RequestBody::Empty };
+    let receiver =
+        Receiver::find(request, route, Purpose::Mirror(&mirror.url), &mirror.server, &url, &outgoing);
+    Some(MirrorCopy { receiver: receiver.ok()?, request: Some(outgoing), gets_body: mirror.gets_body })
+}
+
+impl Copies {
+    /// Sends the copies in the background. `head` is the request for the backend.
+    #[cold]
+    pub fn send(
+        self,
+        connection: &ClientConnection,
+        head: &mut Request<RequestBody>,
+        about_client: &Rc<ClientFields>,
+    ) {
+        for MirrorCopy { receiver, request, gets_body } in self.0 {
+            let Some(open) = OpenMirror::new(&connection.pipeline.mirrors) else { return };
+            let mut copy = request.unwrap_or_else(|| {
+                let mut fields =
+                    OutgoingFields { headers: head.headers().clone(), about_client: about_client.clone() };
+                fields.writer().remove_vouched(&[EXPECT, UPGRADE]);
+                Outgoing {
+                    method: head.method().clone(),
+                    target: head.uri().clone(),
+                    fields,
+                    body: RequestBody::Empty,
+                }
+            });
+            if gets_body {
+                (*head.body_mut(), copy.body) = std::mem::take(head.body_mut()).copied();
+            }
+            spawn_local(async move {
+                let _open = open;
+                match receiver.exchange(copy, Retries { tries: 1, ..Retries::default() }).await {
+                    Ok((_, body)) => body.await,
+                    Err(error) => tracing::debug!(%error, "cannot mirror a request"),
+                }
+            });
+        }
+    }
+}
+
+/// Counts an open copy.
+struct OpenMirror(Rc<Cell<usize>>);
+
+impl OpenMirror {
+    fn new(count: &Rc<Cell<usize>>) -> Option<Self> {
+        let open = count.get();
+        (open < MAX_OPEN).then(|| {
+            count.set(open + 1);
+            Self(count.clone())
+        })
+    }
+}
+
+impl Drop for OpenMirror {
+    fn drop(&mut self) {
+        self.0.set(self.0.get() - 1);
+    }
+}

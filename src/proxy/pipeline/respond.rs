@@ -1,0 +1,157 @@
+//! Stage `respond`: completes every response for the client, whether a backend or the gateway wrote it.
+
+pub mod alt_svc;
+pub mod body;
+pub mod compression;
+pub mod cors;
+pub mod counts;
+pub mod error_page;
+mod protocol;
+pub mod rules;
+
+use std::time::Duration;
+
+use http::header::{SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body::Body;
+
+use self::body::RecordedBody;
+use self::error_page::ErrorPage;
+use super::context::RequestContext;
+use super::receive::target::allows_hsts;
+use super::refusal::Refusal;
+use super::responses;
+use crate::proxy::client::body::RequestBody;
+use crate::proxy::exchange::headers::{request_id, strip_response};
+use crate::proxy::upstream::body::ResponseBody;
+use crate::proxy::upstream::error::UpstreamError;
+
+type Unfinished = Response<ResponseBody<RequestBody>>;
+
+/// Time to read the rest of a replaced response, so that its connection can be reused.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
+
+/// A response of the gateway itself. `headers` are those of the request.
+#[cold]
+pub fn refuse(refusal: Refusal, headers: &HeaderMap, context: &mut RequestContext<'_>) -> Unfinished {
+    counts::count_refusal(&context.record, context.client, &refusal);
+    context.record.set_reason(refusal.reason.name());
+    if let Some(id) = request_id::sent(headers) {
+        context.record.set_request_id(id);
+    }
+    refusal.into_response(context.grpc.as_ref()).map(ResponseBody::from)
+}
+
+/// The response to a request for which no backend responded.
+#[cold]
+pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinished {
+    tracing::debug!(client = %context.connection.peer, %error, "request failed");
+    context.record.set_reason(error.reason.name());
+    responses::failure(error.status(), &error.to_string(), context.grpc.as_ref()).map(ResponseBody::from)
+}
+
+pub fn from_backend(
+    response: &mut Unfinished,
+    session: Option<HeaderValue>,
+    context: &mut RequestContext<'_>,
+) {
+    context.is_from_backend = true;
+    let (status, received) = (response.status(), response.version());
+    let headers = response.headers_mut();
+    strip_response(headers, status);
+    for name in &context.settings.hidden {
+        headers.remove(name);
+    }
+    if let Some(via) = &context.settings.via {
+        via.append_to(headers, received);
+    }
+    if !context.settings.settings.allow_backend_server_header {
+        headers.remove(SERVER);
+    }
+    if let Some(rules) = &context.rules {
+        rules.apply_to_backend_response(headers);
+    }
+    if let Some(cookie) = session {
+        headers.append(SET_COOKIE, cookie);
+    }
+}
+
+/// Replaces `response` with that of the default backend (`custom-http-errors`). Only `WWW-Authenticate` is kept.
+pub async fn replace(
+    page: Box<ErrorPage>,
+    mut response: Unfinished,
+    context: &mut RequestContext<'_>,
+) -> Unfinished {
+    let (status, connection, is_from_backend) =
+        (response.status(), context.connection, context.is_from_backend);
+    if is_from_backend {
+        let _ = connection.pipeline.worker.deadlines.timeout(DRAIN_TIME, response.body_mut().drain()).await;
+    }
+    let page =
+        page.request(status, is_from_backend, connection, context.settings.retries, &mut context.record);
+    let mut page = match page.await {
+        Some(mut page) => {
+            from_backend(&mut page, None, context);
+            page
+        }
+        // Keep the error text of the gateway.
+        None if !is_from_backend => return response,
+        None => responses::plain(status, "the backend responded with an error").map(ResponseBody::from),
+    };
+    if page.status() == StatusCode::UNAUTHORIZED && response.headers().contains_key(WWW_AUTHENTICATE) {
+        page.headers_mut().remove(WWW_AUTHENTICATE);
+        for line in response.headers().get_all(WWW_AUTHENTICATE) {
+            page.headers_mut().append(WWW_AUTHENTICATE, line.clone());
+        }
+    }
+    page
+}
+
+#[inline]
+pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Response<RecordedBody> {
+    let status = response.status();
+    add_fields(status, response.headers_mut(), &context);
+    let is_configured = context.rules.is_some() || context.cors.is_some() || !context.is_from_backend;
+    // The rest of the head of a backend has passed its parser and `strip_response`.
+    if is_configured || status == StatusCode::UPGRADE_REQUIRED {
+        protocol::make_legal(status, response.headers_mut(), context.version);
+    }
+    context.record.status = status;
+    let encoder = match &context.settings.compression {
+        Some(compression) if !context.record.is_without_body() => {
+            let length = response.body().size_hint().exact();
+            compression.apply(&mut response, context.coding, length)
+        }
+        _ => None,
+    };
+    response.map(|body| RecordedBody::new(body, encoder, context.record))
+}
+
+fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestContext<'_>) {
+    let (connection, settings) = (context.connection, context.settings);
+    if let Some(cookies) = &context.login_cookies
+        && (cookies.for_all_statuses || rules::is_usual(status))
+    {
+        cookies.lines.iter().for_each(|line| _ = headers.append(SET_COOKIE, line.clone()));
+    }
+    if let Some(cors) = &context.cors {
+        cors.mark(headers);
+    }
+    if let Some(hsts) = settings.hsts.as_ref().filter(|_| connection.tls.is_some())
+        && context.allows_hsts.unwrap_or_else(|| connection.sni().is_some_and(allows_hsts))
+    {
+        headers.insert(STRICT_TRANSPORT_SECURITY, hsts.clone());
+    }
+    if let Some(port) = context.http3_port
+        && let Some(alt_svc) = &settings.alt_svc
+        && status != StatusCode::MISDIRECTED_REQUEST
+    {
+        alt_svc.insert_into(headers, port);
+    }
+    if settings.settings.server_tokens {
+        headers.entry(SERVER).or_insert(HeaderValue::from_static("portcullis"));
+    }
+    if let Some(rules) = &context.rules {
+        rules.apply(status, headers);
+    }
+}

@@ -1,0 +1,35 @@
+//! Requests in an HBONE tunnel go to the Service of the tunnel, whatever their host.
+
+use std::sync::Arc;
+
+use http::{Request, Version};
+
+use crate::proxy::client::body::RequestBody;
+use crate::proxy::exchange::guards::ServiceTunnel;
+use crate::proxy::pipeline::refusal::Refusal;
+use crate::snapshot::Snapshot;
+use crate::snapshot::clusters::Cluster;
+use crate::snapshot::hosts::Route;
+use crate::snapshot::mesh_services::AppProtocol;
+use crate::telemetry::reasons::Reason;
+
+#[inline(never)]
+pub fn destination(
+    snapshot: &Snapshot,
+    tunnel: &ServiceTunnel,
+    request: &Request<RequestBody>,
+) -> Result<(Arc<Route>, Arc<Cluster>), Box<Refusal>> {
+    // Some backends ignore the case, so `delete` would bypass a DENY policy for `DELETE`.
+    if request.method().as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
+        return Err(Refusal::bad_request("the method must be in upper case"));
+    }
+    let services = &snapshot.mesh_services;
+    let Some((port, routes)) =
+        services.port(&tunnel.service, tunnel.address.port()).zip(services.routes.as_ref())
+    else {
+        return Err(Refusal::new(Reason::NoBackend, "the port of the Service no longer exists"));
+    };
+    let is_http2 = port.protocol == AppProtocol::Http2 || request.version() == Version::HTTP_2;
+    let route = if is_http2 { &routes.http2 } else { &routes.http1 };
+    Ok((route.clone(), port.cluster.clone()))
+}
