@@ -103,8 +103,12 @@ fn mirror(effects: &Effects, _: &Store, settings: &Settings, policy: &mut RouteP
         let message = format!("The server is not allowed: {error}. It gets no requests.");
         Problem::new("mirror-target", "ExternalNameRefused", message)
     })?;
-    let mirror =
-        Mirror { url: stated.url.clone(), server, host: stated.host.clone(), gets_body: stated.gets_body };
+    let mirror = Mirror {
+        url: stated.url.clone().with_query(),
+        server,
+        host: stated.host.clone(),
+        gets_body: stated.gets_body,
+    };
     policy.mirror = Some(Mirrors::new(Some(mirror.into())));
     Ok(())
 }

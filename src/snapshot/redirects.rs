@@ -156,6 +156,16 @@ impl Location {
         Some(filled)
     }
 
+    /// Adds the query of the request if the location has neither a query nor variables, as `proxy_pass` does.
+    #[must_use]
+    pub fn with_query(self) -> Self {
+        if !self.0.iter().all(|piece| matches!(piece, Piece::Text(text) if !text.contains('?'))) {
+            return self;
+        }
+        let query = [Variable::QuestionMark, Variable::Query].map(Piece::Variable);
+        Self(self.0.into_iter().chain(query).collect())
+    }
+
     /// Adds scheme and host of the request if the location is a path.
     #[must_use]
     pub fn absolute(self) -> Self {

@@ -33,7 +33,10 @@ pub enum InputRule {
 pub enum ResponseRule {
     /// Replaces the field of the backend.
     Set(HeaderName, RequestText),
-    /// Keeps the field of the backend. Unless `always`, only for the statuses 200, 201, 204, 206 and redirects.
+    /// Keeps the field of the backend.
+    Append(HeaderName, RequestText),
+    /// `add_header`: appends after all other rules. Unless `always`, only for the statuses 200, 201, 204, 206 and
+    /// redirects.
     Add {
         name: HeaderName,
         value: RequestText,

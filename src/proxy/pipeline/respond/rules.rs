@@ -34,12 +34,15 @@ impl ResponseRules {
         }
         let values = scripted::values(scripted, request);
         let fill = |rule: &ResponseRule| match rule {
-            ResponseRule::Set(name, value) | ResponseRule::Add { name, value, .. } => {
+            ResponseRule::Set(name, value)
+            | ResponseRule::Append(name, value)
+            | ResponseRule::Add { name, value, .. } => {
                 is_configurable(name).then(|| (rule.clone(), filled(value, &values)))
             }
             ResponseRule::Remove(_) | ResponseRule::RemovePrefix(_) => Some((rule.clone(), None)),
         };
-        let rules: Vec<_> = rules.chain(entered).filter_map(fill).collect();
+        let mut rules: Vec<_> = rules.chain(entered).filter_map(fill).collect();
+        rules.sort_by_key(|(rule, _)| rule.is_added());
         let replacements: Vec<_> = replacements.iter().map(|it| it.for_request(&values)).collect();
         (!rules.is_empty() || !replacements.is_empty()).then(|| Box::new(Self { rules, replacements }))
     }
@@ -57,7 +60,8 @@ impl ResponseRules {
                 (ResponseRule::Add { name, always, .. }, Some(value)) if *always || is_usual(status) => {
                     headers.append(name, value.clone());
                 }
-                (ResponseRule::Add { .. }, _) => {}
+                (ResponseRule::Append(name, _), Some(value)) => _ = headers.append(name, value.clone()),
+                (ResponseRule::Add { .. } | ResponseRule::Append(..), _) => {}
                 (ResponseRule::Set(name, _) | ResponseRule::Remove(name), _) => _ = headers.remove(name),
                 (ResponseRule::RemovePrefix(start), _) => {
                     remove_all(headers, |name| name.as_str().starts_with(&**start))

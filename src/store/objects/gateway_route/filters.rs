@@ -61,11 +61,9 @@ pub(super) fn decode_filters(
                 let set = named_values(&modifier, "set")?.into_iter();
                 headers.response.extend(set.map(|(name, value)| ResponseRule::Set(name, literal(value))));
                 let added = named_values(&modifier, "add")?.into_iter();
-                headers.response.extend(added.map(|(name, value)| ResponseRule::Add {
-                    name,
-                    value: literal(value),
-                    always: true,
-                }));
+                headers
+                    .response
+                    .extend(added.map(|(name, value)| ResponseRule::Append(name, literal(value))));
                 headers.response.extend(removed_names(&modifier)?.into_iter().map(ResponseRule::Remove));
             }
             "RequestRedirect" => {
