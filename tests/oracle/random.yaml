@@ -12,9 +12,9 @@ features:
 - percent: 40
   needs: auth-url
   of:
-  - auth-cache-key: key$http_cookie$http_authorization
-  - auth-cache-key: key$cookie_session
-  - auth-cache-key: $request_uri$http_cookie
+  - auth-cache-key: $http_cookie$http_authorization
+  - auth-cache-key: $cookie_session/$http_authorization
+  - auth-cache-key: $request_uri$http_cookie$http_authorization
 - percent: 30
   needs: auth-url
   of:

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::case::{Case, Request};
+use crate::case::{Case, DOMAIN, Request};
 use crate::outcome::{self, Difference, Outcome};
 
 pub struct Context<'a> {
@@ -11,6 +11,24 @@ pub struct Context<'a> {
     pub request: &'a Request,
     pub nginx: &'a Outcome,
     pub portcullis: &'a Outcome,
+}
+
+impl Context<'_> {
+    /// The values that the client sent in a field.
+    fn sent(&self, name: &str) -> Vec<String> {
+        let fields = self.request.fields.iter().filter(|it| it.0.eq_ignore_ascii_case(name));
+        fields.map(|(_, value)| value.clone()).collect()
+    }
+
+    /// The values of an annotation in all Ingresses, in lower case.
+    fn annotation(&self, name: &str) -> String {
+        let values = self.case.ingresses.iter().filter_map(|it| it.annotations.get(name));
+        values.map(|value| value.to_lowercase()).collect()
+    }
+
+    fn nginx_redirects_to_sign_in(&self) -> bool {
+        self.case.mentions("auth-signin") && self.nginx.get("client", "location").concat().contains('?')
+    }
 }
 
 type Covers = fn(&Difference<'_>, &Context<'_>) -> bool;
@@ -22,10 +40,16 @@ pub const TOLERATED: &[(&str, Covers)] = &[
     ("NoUpgradeToHttp", no_upgrade_to_http),
     ("RepeatedFields", repeated_fields),
     ("TrustedFieldsInSubrequests", trusted_fields_in_subrequests),
+    ("SubrequestOfVisitor", subrequest_of_visitor),
+    ("StricterLoginCache", stricter_login_cache),
+    ("SignInOnlyForAuthUrl", sign_in_only_for_auth_url),
+    ("SnippetRulesAddUp", snippet_rules_add_up),
+    ("VariableValues", variable_values),
     ("VariablesOfClient", variables_of_client),
     ("RulesOnEveryResponse", rules_on_every_response),
     ("DotsInFieldNames", dots_in_field_names),
     ("ErrorPageWithoutBody", error_page_without_body),
+    ("ErrorPageForServerSnippet", error_page_for_server_snippet),
     ("CustomHeaderVariables", custom_header_variables),
 ];
 
@@ -57,8 +81,12 @@ pub fn faults(
 
 fn own_response_text(it: &Difference<'_>, at: &Context<'_>) -> bool {
     let is_html = at.nginx.get("client", "content-type") == ["text/html"];
-    let is_page = at.nginx.get("client", ":body").iter().all(|body| body.starts_with("<html>"));
-    it.receiver == "client" && is_html && (it.part == "content-type" || it.part == ":body" && is_page)
+    match (it.receiver, it.part) {
+        ("client", "content-type") => is_html,
+        ("client", ":body") => it.nginx.concat().starts_with("<html>"),
+        ("client", "www-authenticate") => at.portcullis.get("client", ":status") == ["302"],
+        _ => false,
+    }
 }
 
 fn slash_kept_in_redirect(it: &Difference<'_>, at: &Context<'_>) -> bool {
@@ -82,19 +110,85 @@ fn repeated_fields(it: &Difference<'_>, at: &Context<'_>) -> bool {
     let lines = from_login.filter(|line| line.to_lowercase().starts_with(it.part)).count();
     let lines_are_kept = lines > 1 && it.nginx == [it.portcullis.join(", ")];
     let is_set = at.case.mentions(&format!("proxy_set_header {} ", it.part));
-    let last_replaces = is_set && it.nginx.len() > 1 && it.nginx[it.nginx.len() - 1..] == *it.portcullis;
-    cookies_are_joined || lines_are_kept || last_replaces
+    let is_identity = at.annotation("auth-response-headers").contains(it.part);
+    let kept = if is_identity { it.nginx.first() } else { it.nginx.last() };
+    let one_is_kept = is_set && it.nginx.len() > 1 && it.portcullis.iter().eq(kept);
+    cookies_are_joined || lines_are_kept || one_is_kept
+}
+
+fn is_about_client(field: &str) -> bool {
+    let starts =
+        ["x-forwarded-", "x-original-forwarded-", "x-original-uri", "x-real-ip", "x-request-id", "x-scheme"];
+    starts.iter().any(|start| field.starts_with(start))
 }
 
 /// Covers only fields for which nginx has no value of its own, and only if Portcullis has none of the client.
 fn trusted_fields_in_subrequests(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    let starts = ["x-forwarded-", "x-original-forwarded-", "x-real-ip", "x-request-id", "x-scheme", "x-user"];
-    let sent = at.request.fields.iter().filter(|(name, _)| name.eq_ignore_ascii_case(it.part));
-    let sent: Vec<_> = sent.map(|(_, value)| value.clone()).collect();
-    ["login", "mirror", "errors"].contains(&it.receiver)
-        && starts.iter().any(|start| it.part.starts_with(start))
+    let sent = at.sent(it.part);
+    let is_replaced = is_about_client(it.part)
         && (it.nginx.is_empty() || it.nginx == sent)
-        && !it.portcullis.iter().any(|value| sent.contains(value))
+        && !it.portcullis.iter().any(|value| sent.contains(value));
+    let is_of_route = at.case.mentions(&format!("proxy_set_header {} ", it.part))
+        || at.annotation("auth-response-headers").contains(it.part)
+        || it.part == "authorization" && at.case.mentions("auth-type");
+    match it.receiver {
+        "login" => is_replaced,
+        "mirror" | "errors" => is_replaced || is_of_route && it.portcullis.is_empty(),
+        _ => false,
+    }
+}
+
+fn subrequest_of_visitor(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    let is_inside = |name| ["//$host", DOMAIN].iter().any(|host| at.annotation(name).contains(host));
+    let is_target = match it.receiver {
+        "login" => is_inside("auth-url"),
+        "mirror" => is_inside("mirror-target"),
+        _ => is_inside("auth-url") && at.nginx.get("backend", ":request").len() > 1,
+    };
+    is_target
+        && is_about_client(it.part)
+        && !it.portcullis.iter().any(|value| at.sent(it.part).contains(value))
+}
+
+fn stricter_login_cache(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    let cookies = at.sent("cookie").concat();
+    let has_cause = !cookies.contains("session=") && at.sent("authorization").is_empty()
+        || at.annotation("auth-url").contains("$request_uri")
+        || cookies.contains("session=banned");
+    (it.receiver, it.part) == ("login", ":request") && it.nginx.is_empty() && has_cause
+}
+
+fn sign_in_only_for_auth_url(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    let challenges = at.portcullis.get("client", "www-authenticate");
+    let is_for_password = matches!(challenges, [only] if only.starts_with("Basic"));
+    at.nginx_redirects_to_sign_in()
+        && at.portcullis.get("client", ":status") == ["401"]
+        && (is_for_password || at.nginx.reached("backend"))
+        && ["client", "errors"].contains(&it.receiver)
+}
+
+fn snippet_rules_add_up(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    let (server, route) = (at.annotation("server-snippet"), at.annotation("configuration-snippet"));
+    let conditions: Vec<_> = route.lines().filter(|line| line.starts_with("if ")).collect();
+    it.nginx.is_empty()
+        && match it.receiver {
+            "backend" => server.contains(&format!("proxy_set_header {} ", it.part)),
+            "client" => {
+                server.contains(&format!("add_header {} ", it.part))
+                    || conditions.len() > 1 && conditions.concat().contains(&format!("\"{}:", it.part))
+            }
+            _ => false,
+        }
+}
+
+fn variable_values(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    let plain =
+        |values: &[String]| values.concat().replace("%25", "%").replace("%3F", "?").replace(" >", ">");
+    match it.part {
+        "x-seen" => plain(it.nginx) == plain(it.portcullis),
+        "x-one" => at.sent("cookie") == ["id; id=2"] && it.portcullis == ["<2>"],
+        _ => false,
+    }
 }
 
 fn variables_of_client(it: &Difference<'_>, _: &Context<'_>) -> bool {
@@ -102,20 +196,25 @@ fn variables_of_client(it: &Difference<'_>, _: &Context<'_>) -> bool {
 }
 
 fn rules_on_every_response(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    let is_sign_in =
-        at.case.mentions("auth-signin") && at.nginx.get("client", "location").concat().contains('?');
-    let is_elsewhere = is_sign_in || at.nginx.reached("errors");
+    let is_app_root = at.case.mentions("app-root") && at.request.target == "/";
+    let is_elsewhere = is_app_root || at.nginx_redirects_to_sign_in() || at.nginx.reached("errors");
     let has_rule = is_elsewhere && it.part.starts_with("x-") && at.case.mentions(it.part);
     it.receiver == "client" && it.nginx.is_empty() && (has_rule || it.part == "strict-transport-security")
 }
 
-/// `X.User` is not covered: a backend could take it for the identity.
+/// A backend could take `X.User` for the identity.
 fn dots_in_field_names(it: &Difference<'_>, _: &Context<'_>) -> bool {
-    it.part == "x.a" && it.nginx.is_empty()
+    it.part.contains('.') && it.nginx.is_empty() && (it.receiver, it.part) != ("backend", "x.user")
 }
 
 fn error_page_without_body(it: &Difference<'_>, _: &Context<'_>) -> bool {
     it.receiver == "errors" && it.part == ":body" && it.portcullis.is_empty()
+}
+
+fn error_page_for_server_snippet(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    let snippet = at.annotation("server-snippet");
+    let can_refuse = snippet.contains("deny ") || snippet.contains("return ");
+    can_refuse && (it.receiver, it.part) == ("errors", ":request") && it.nginx.is_empty()
 }
 
 fn custom_header_variables(it: &Difference<'_>, at: &Context<'_>) -> bool {

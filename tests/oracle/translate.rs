@@ -52,29 +52,33 @@ const TO_ERROR_PAGE: &[(&str, &str)] = &[
 
 /// Returns the content of the `http` block.
 pub fn configuration(cases: &[Case], ports: Ports, services: &Services) -> String {
-    let listen = format!("listen {}; listen {} ssl;", ports.http, ports.https);
-    let mut text = COMMON.to_owned();
-    for case in cases {
-        let mut servers = BTreeMap::<_, Vec<_>>::new();
-        for (index, ingress) in case.ingresses.iter().enumerate() {
-            let route = Route {
-                name: case.ingress_name(index),
-                ingress,
-                unread: ingress.annotations.clone(),
-                ports,
-                services,
-                directives: Vec::new(),
-                in_server: Vec::new(),
-            };
-            servers.entry(case.host(&ingress.host)).or_default().push(route);
-        }
-        for (host, mut routes) in servers {
-            let snippets: Vec<_> = routes.iter_mut().filter_map(|it| it.take("server-snippet")).collect();
-            let oldest = snippets.first().map_or("", String::as_str);
-            let patterns = routes.iter().any(|it| it.unread.contains_key("rewrite-target"));
-            let routes: String = routes.into_iter().map(|it| it.translate(patterns)).collect();
-            text += &format!("server {{\n{listen}\nserver_name {host};\n{oldest}\n{routes}}}\n");
-        }
+    let both = |case| [false, true].map(|is_https| servers(case, is_https, ports, services));
+    COMMON.to_owned() + &cases.iter().flat_map(both).collect::<String>()
+}
+
+/// Each scheme has its own servers, so that the redirect to HTTPS needs no `if`, which would displace those of snippets.
+fn servers(case: &Case, is_https: bool, ports: Ports, services: &Services) -> String {
+    let listen = if is_https { format!("{} ssl", ports.https) } else { ports.http.to_string() };
+    let mut hosts = BTreeMap::<_, Vec<_>>::new();
+    for (index, ingress) in case.ingresses.iter().enumerate() {
+        hosts.entry(case.host(&ingress.host)).or_default().push(Route {
+            name: case.ingress_name(index),
+            ingress,
+            unread: ingress.annotations.clone(),
+            is_https,
+            ports,
+            services,
+            directives: Vec::new(),
+            in_server: Vec::new(),
+        });
+    }
+    let mut text = String::new();
+    for (host, mut routes) in hosts {
+        let snippets: Vec<_> = routes.iter_mut().filter_map(|it| it.take("server-snippet")).collect();
+        let oldest = snippets.first().map_or("", String::as_str);
+        let patterns = routes.iter().any(|it| it.unread.contains_key("rewrite-target"));
+        let routes: String = routes.into_iter().map(|it| it.translate(patterns)).collect();
+        text += &format!("server {{\nlisten {listen};\nserver_name {host};\n{oldest}\n{routes}}}\n");
     }
     text
 }
@@ -83,6 +87,7 @@ struct Route<'a> {
     name: String,
     ingress: &'a Ingress,
     unread: Map,
+    is_https: bool,
     ports: Ports,
     services: &'a Services,
     /// The content of the location of the path.
@@ -268,8 +273,8 @@ impl Route<'_> {
             }
         }
         // ingress-nginx does this in Lua, after all directives of the rewrite module.
-        if self.is_on("force-ssl-redirect") {
-            self.add("if ($scheme = http) { return 308 https://$host$without_last_slash; }");
+        if self.is_on("force-ssl-redirect") && !self.is_https {
+            self.add("return 308 https://$host$without_last_slash;");
         }
     }
 

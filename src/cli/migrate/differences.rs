@@ -71,10 +71,17 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         request: session_starts_again,
     },
     Difference {
-        reason: "EmptyCacheKey",
-        message: "A response of auth-url is not cached if auth-cache-key is empty for the request. ingress-nginx \
-                  caches it, and then allows every client without a key.",
-        request: empty_cache_key,
+        reason: "StricterLoginCache",
+        message: "A response of auth-url is cached only for its own URL, for the statuses in auth-cache-duration, \
+                  and if a variable of auth-cache-key has a value. ingress-nginx also caches under an empty key, \
+                  which all clients without credentials share.",
+        request: stricter_login_cache,
+    },
+    Difference {
+        reason: "SignInOnlyForAuthUrl",
+        message: "Only a 401 of auth-url leads to auth-signin. ingress-nginx also redirects if the password is \
+                  missing, and for a 401 of the backend with custom-http-errors.",
+        request: sign_in_only_for_auth_url,
     },
     Difference {
         reason: "VariablesOfClient",
@@ -103,7 +110,8 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "OwnResponseText",
         request: "a refusal or a redirect",
-        message: "The body is plain text or empty. ingress-nginx sends an HTML page.",
+        message: "The body is plain text or empty, and a redirect has no WWW-Authenticate. ingress-nginx sends an \
+                  HTML page.",
     },
     General {
         reason: "ClosedWhenUnsupported",
@@ -126,20 +134,46 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "RepeatedFields",
         request: "a header field that is sent or set twice",
-        message: "Cookie lines of a client are joined, lines from auth-url stay separate, and the last \
-                  proxy_set_header for a name replaces the others. ingress-nginx does the opposite in each case.",
+        message: "Cookie lines of a client are joined, and lines from auth-url stay separate; ingress-nginx does \
+                  the opposite. A field that is set twice gets the value of auth-url or of the last \
+                  proxy_set_header; ingress-nginx sends both.",
     },
     General {
         reason: "TrustedFieldsInSubrequests",
         request: "a request to auth-url, a mirror or an error page",
-        message: "X-Forwarded-* and the other fields that the gateway sets for backends never have the values of the \
-                  client. ingress-nginx sets only some of them, and forwards the rest.",
+        message: "The gateway sets X-Forwarded-* and X-Original-URI. Mirrors and error pages get neither the \
+                  password nor the client's value of a field that the route sets. ingress-nginx forwards what the \
+                  client sent.",
+    },
+    General {
+        reason: "SubrequestOfVisitor",
+        request: "auth-url or a mirror at a host of the gateway",
+        message: "The route sees the visitor: its address, and in X-Forwarded-* its URL. In ingress-nginx it sees a \
+                  new request from the controller. A location of server-snippet is no route: \
+                  as auth-url it gets 500.",
     },
     General {
         reason: "RulesOnEveryResponse",
-        request: "an error page, or the redirect to auth-signin",
-        message: "The response has the header rules of its Ingress; ingress-nginx applies only those of \
-                  server-snippet. It has HSTS, as do the responses of server-snippet and app-root.",
+        request: "an error page, or the redirect of auth-signin or app-root",
+        message: "The response has HSTS and the header rules of its Ingress. ingress-nginx applies only those of \
+                  server-snippet, and sends no HSTS there or for a response of server-snippet.",
+    },
+    General {
+        reason: "ErrorPageForServerSnippet",
+        request: "a refusal by server-snippet",
+        message: "The custom-http-errors of the Ingress for the path apply. ingress-nginx applies only the setting.",
+    },
+    General {
+        reason: "SnippetRulesAddUp",
+        request: "header rules in server-snippet or in several if blocks",
+        message: "All of them apply. In ingress-nginx only the last true if counts, the proxy_set_header of \
+                  server-snippet has no effect, and its add_header has none beside auth-url or another add_header.",
+    },
+    General {
+        reason: "VariableValues",
+        request: "a snippet with variables",
+        message: "$uri keeps %25 and %3F escaped, more_set_input_headers trims its value, and $cookie_NAME skips a \
+                  cookie without a value. nginx does none of these.",
     },
     General {
         reason: "DotsInFieldNames",
@@ -201,9 +235,15 @@ fn session_starts_again(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
     Some(format!("{} with a cookie of ingress-nginx", route.url(route.path())))
 }
 
-fn empty_cache_key(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
+fn stricter_login_cache(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
     let route = annotation(ingress, "auth-cache-key").and(routes.first())?;
     Some(format!("{} without credentials", route.url(route.path())))
+}
+
+fn sign_in_only_for_auth_url(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
+    let other_401 = annotation(ingress, "auth-type").or(annotation(ingress, "custom-http-errors"));
+    let route = annotation(ingress, "auth-signin").and(other_401).and(routes.first())?;
+    Some(route.url(route.path()))
 }
 
 fn variables_of_client(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {

@@ -39,7 +39,7 @@
   requests: |
     GET / | Cookie: session=ann
     GET /
-  refused: { 2: EmptyCacheKey }
+  refused: { 2: StricterLoginCache }
 
 - name: cache by a parameter
   ingresses:

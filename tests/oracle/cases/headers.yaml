@@ -117,6 +117,19 @@
   replies: { backend: ["X-Added: 0", "X-Set: 0", "Set-Cookie: a=1"] }
   requests: GET /
 
+- name: add_header comes after the other response rules
+  ingresses:
+  - custom-headers: "X-Custom: set"
+    server-snippet: 'more_set_headers "X-Server: set";'
+    configuration-snippet: |
+      add_header X-Custom added;
+      add_header X-Server added;
+      add_header X-Set added;
+      add_header X-Cleared added;
+      more_set_headers "X-Set: set";
+      more_clear_headers X-Cleared;
+  requests: GET /
+
 - name: variables in custom-headers
   ingresses:
   - custom-headers: "X-Custom: $host"

@@ -66,8 +66,9 @@
 
 - name: auth-url at a location of the server-snippet
   ingresses:
-  - { <<: *app, server-snippet: "location = /oauth2/auth { return 403; }" }
-  requests: *users
+  - { <<: *app, server-snippet: "location = /oauth2/auth { return 204; }" }
+  requests: GET /page
+  refused: { 1: SubrequestOfVisitor }
 
 - name: mirror
   ingresses:
@@ -131,7 +132,10 @@
   - { <<: *pages, host: password, auth-type: basic, auth-secret: users }
   - { <<: *pages, host: far, whitelist-source-range: 192.0.2.0/24 }
   - { <<: *pages, host: snippet, configuration-snippet: return 404; }
+  - { <<: *pages, host: server, server-snippet: "location /closed { deny all; } if ($arg_a) { return 404; }" }
   requests: |
+    GET /closed | Host: server
+    GET /?a=1 | Host: server
     GET /
     GET / | Cookie: session=banned
     GET / | Cookie: session=broken

@@ -213,6 +213,8 @@ metadata:
   annotations:
     nginx.ingress.kubernetes.io/auth-url: http://login.default.svc.cluster.local/check
     nginx.ingress.kubernetes.io/auth-cache-key: $arg_token
+    nginx.ingress.kubernetes.io/auth-signin: https://login.example.com/
+    nginx.ingress.kubernetes.io/custom-http-errors: "401"
 spec:
   ingressClassName: nginx
   rules:
