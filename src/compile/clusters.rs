@@ -78,6 +78,9 @@ pub(super) fn compile_cluster(
             {
                 last.message += &format!(" {more} more Ingresses are affected.");
             }
+            // A Service of `global-auth-url` that the gateway does not watch is reached by DNS.
+            let setting = setting
+                .filter(|setting| (*setting, problem.reason) != ("global-auth-url", "ServiceNotFound"));
             diagnostics.extend(setting.map(|setting| about_setting(setting, &problem)));
             diagnostics.extend(services.map(|(listed, service)| problem.of_service(listed, service)));
             (Some(reuse(key, Vec::new(), Some(problem.unavailable), check, previous)), diagnostics)

@@ -8,7 +8,7 @@ use crate::routes::effects::{Login, LoginServer};
 use crate::settings::Settings;
 use crate::snapshot::clusters::{ClusterKey, Endpoint};
 use crate::snapshot::external_auth::ExternalAuth;
-use crate::snapshot::subrequests::Server;
+use crate::snapshot::subrequests::server::Server;
 use crate::store::Store;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -22,7 +22,8 @@ use crate::snapshot::conditions::Head;
 use crate::snapshot::gateways::SiteKey;
 use crate::snapshot::hosts::{Host, Route};
 use crate::snapshot::redirects::RequestedUrl;
-use crate::snapshot::subrequests::{Fault, Purpose, Question, Reach, Resolution, Server};
+use crate::snapshot::subrequests::server::Server;
+use crate::snapshot::subrequests::{Fault, Purpose, Question, Reach, Resolution};
 use crate::store::Store;
 
 #[derive(Clone, Default)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::{HeaderName, Method, StatusCode};
 
 use super::redirects::Location;
-use super::subrequests::Server;
+use super::subrequests::server::Server;
 use crate::snippets::request_text::RequestText;
 
 #[derive(Clone, Debug, PartialEq)]

@@ -21,6 +21,8 @@ use crate::names::{HostName, HostPattern, parent_of};
 use crate::net::proxy_protocol::ProxyVersion;
 use crate::snippets::Snippet;
 use crate::snippets::header_rules::HeaderRules;
+use crate::snippets::locations::{self, CompetingRoute, LocationBlock};
+use crate::snippets::variables::decoded_path;
 use crate::telemetry::route_stats::RouteStats;
 use crate::tls::policy::TlsPolicy;
 
@@ -137,6 +139,15 @@ impl Host {
         unconditional.or_else(|| self.routes.find_map(path, |route| Route::for_request(route, request)))
     }
 
+    /// The `location` of the host's snippet that responds in place of `route`. `path` is canonical.
+    pub fn location_for(&self, path: &str, route: Option<&Arc<Route>>) -> Option<&LocationBlock> {
+        let rival = route.map(|route| CompetingRoute {
+            path: &route.path,
+            is_pattern: self.routes.is_pattern(&route.path),
+        });
+        locations::find(&self.snippet.as_ref()?.locations, &decoded_path(path), rival)
+    }
+
     /// Every route that matches a request, in order of precedence.
     pub fn all_routes_for(&self, path: &str, request: Head<'_>) -> Vec<&Arc<Route>> {
         let holds =
@@ -217,6 +228,13 @@ impl Route {
     /// Sort key: the oldest first, and those without a time last.
     pub fn age_order(&self) -> (i64, &ObjectName) {
         (self.created.unwrap_or(i64::MAX), &self.ingress)
+    }
+
+    /// Whether it can deny a client.
+    pub fn restricts_access(&self) -> bool {
+        let RoutePolicy { sources, auth, external_auth, snippet, .. } = &*self.policy;
+        let has_rule = sources.is_some() || auth.is_some() || external_auth.is_some() || snippet.is_some();
+        has_rule || matches!(self.action, RouteAction::Refuse(_) | RouteAction::Fail)
     }
 
     /// All backends that can get its requests, except the fallback.

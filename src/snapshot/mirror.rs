@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::clusters::ClusterKey;
 use super::redirects::Location;
-use super::subrequests::Server;
+use super::subrequests::server::Server;
 use crate::snippets::request_text::RequestText;
 
 /// All mirrors of a route. `P` is the route policy, which contains this type.

@@ -9,29 +9,20 @@
 //! Any namespace can add a route for any host, so a foreign route alone is no reason to send it the credentials of a
 //! visitor, or to let it decide.
 
+pub mod server;
+
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use http::Uri;
 
 use super::Snapshot;
-use super::clusters::{ClusterKey, Endpoint};
 use super::conditions::Head;
 use super::gateways::{Listener, ListenerMode, SiteKey};
 use super::hosts::{Host, Passthrough, Route, RouteAction};
 use super::paths::canonical_path;
 use super::redirects::{Location, RequestedUrl};
 use crate::names::{HostPattern, canonical_host};
-
-/// The host in the URL of a subrequest.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Server {
-    /// A Service, and its DNS name as fallback if the gateway does not know the Service.
-    Service(Arc<ClusterKey>, Endpoint),
-    Name(Endpoint),
-    /// Depends on the request. The client can choose it, so it never goes to DNS.
-    Variable,
-}
 
 /// With the URL as it is configured.
 #[derive(Clone, Copy)]
@@ -170,7 +161,12 @@ impl Snapshot {
         };
         let target = match chosen {
             None => Err(Fault::NoRoute),
-            Some((_, route)) if needs_it(route) => Err(Fault::Loop),
+            // A `location` of the host's snippet responds before the route needs anything.
+            Some((host, route))
+                if needs_it(route) && host.is_none_or(|it| it.location_for(&path, Some(route)).is_none()) =>
+            {
+                Err(Fault::Loop)
+            }
             Some((_, route)) if ignored.is_some() && stands_in(route) => Err(Fault::Displaced),
             Some((host, route)) => Ok(Target {
                 site: offer.site,

@@ -162,3 +162,23 @@ fn changes_apply_without_a_restart() {
     eventually("the setting applies", || now("solver.example") == 403);
     assert_eq!(now("nobody.example"), 403);
 }
+
+#[test]
+fn an_encoded_slash_does_not_lead_past_the_rules_of_a_path() {
+    let backend = Backend::echo();
+    let admin = Ingress::new("admin", "a.example").path("Prefix", "/admin", "web");
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&Ingress::new("web", "a.example").path("Prefix", "/", "web").path("Prefix", "/open", "web"))
+        .ingress(&admin.annotation("whitelist-source-range", "192.0.2.0/24"))
+        .start();
+    for (path, status) in [
+        ("/admin%2fusers", 400),
+        ("/%2Fadmin", 400),
+        ("/admin/a%2Fb", 403),
+        ("/open%2Fa", 200),
+        ("/a%2Fadmin", 200),
+    ] {
+        assert_eq!(gateway.client().get("a.example", path).status, status, "{path}");
+    }
+}

@@ -131,7 +131,7 @@ fn behind_an_untrusted_balancer_every_forwarded_address_must_be_allowed() {
         ("use-forwarded-headers", &[allowed][..], 403),
         (
             "enable-real-ip",
-            &[("configuration-snippet", "allow 127.0.0.1; allow 192.0.2.0/24; deny all;")],
+            &[("configuration-snippet", "allow 127.0.0.0/8; allow 192.0.2.0/24; deny all;")],
             403,
         ),
         ("use-forwarded-headers", &[allowed, ("auth-secret", "users"), ("satisfy", "any")], 401),

@@ -59,7 +59,7 @@ fn the_default_backend_replaces_error_responses() {
     assert_eq!((response.status, response.text().as_str()), (404, "sorry"));
     assert_eq!((response.field("x-page"), response.field("x-debug")), (Some("404"), None));
     let subrequest = pages.only_request();
-    assert_eq!((&*subrequest.method, &*subrequest.target, subrequest.body.len()), ("POST", "/", 0));
+    assert_eq!((&*subrequest.method, &*subrequest.target, subrequest.body.len()), ("POST", "/?a=b", 0));
     for (name, value) in [
         ("x-code", "404"),
         ("x-format", "application/json"),

@@ -136,10 +136,10 @@ fn connects_to_cluster_services_and_own_hosts_directly() {
 
 #[test]
 fn caches_responses_by_key_and_status() {
-    let (backend, auth) = (Backend::echo(), service());
-    let url = format!("http://{}/", auth.address());
+    let (backend, auth) = (Backend::echo(), crate::subrequests::login());
+    let url = format!("http://{}/oauth2/auth", auth.address());
     let cached =
-        [("auth-url", &*url), ("auth-cache-key", "$cookie_session"), ("auth-cache-duration", "202 1h")];
+        [("auth-url", &*url), ("auth-cache-key", "$cookie_session"), ("auth-cache-duration", "200 1h")];
     let gateway =
         Setup::new().service("web", &[backend.address()]).ingress(&ingress("a", &cached)).workers(1).start();
     for _ in 0..3 {
@@ -147,7 +147,7 @@ fn caches_responses_by_key_and_status() {
     }
     assert_eq!(auth.requests().len(), 1);
     for _ in 0..2 {
-        assert_eq!(request(&gateway, "a.example", "/", "Cookie: session=other\r\n").status, 403);
+        assert_eq!(request(&gateway, "a.example", "/", "Cookie: session=other\r\n").status, 401);
     }
     assert_eq!(auth.requests().len(), 3, "this status is not cached");
 }

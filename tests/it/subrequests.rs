@@ -100,8 +100,9 @@ fn an_application_is_not_asked_about_its_own_visitors() {
     let shop = Tenant::new("shop");
     let rules = [shop.protected("a.test/", OWN_HOST), shop.protected("b.test/app", OWN_HOST)];
     let gateway = setup(&[&shop], &rules).setting("default-backend-service: shop/web").start();
+    let before = shop.requests();
     assert_eq!([statuses(&gateway, "a.test/"), statuses(&gateway, "b.test/app")], [[500; 2]; 2]);
-    assert_eq!(shop.requests(), 0);
+    assert_eq!(shop.requests(), before);
     let found = diagnostics(&gateway);
     assert!(
         found.contains("error SubrequestLoop") && found.contains("error SubrequestWithoutRoute"),

@@ -149,8 +149,8 @@ pub(super) const GENERAL: &[General] = &[
         reason: "SubrequestOfVisitor",
         request: "auth-url or a mirror at a host of the gateway",
         message: "The route sees the visitor: its address, and in X-Forwarded-* its URL. In ingress-nginx it sees a \
-                  new request from the controller. A location of server-snippet is no route: \
-                  as auth-url it gets 500.",
+                  new request from the controller. A location of server-snippet receives it only if a rule \
+                  matches its path too.",
     },
     General {
         reason: "RulesOnEveryResponse",

@@ -38,11 +38,12 @@ pub struct LocalResponse {
 impl ClientConnection {
     pub fn dry_run(&self, request: Request<()>) -> Routing {
         let mut head = request.map(|()| RequestBody::Empty);
-        let (settings, authority) = (self.pipeline.settings(), receive::target::authority(&head));
+        let settings = self.pipeline.settings();
+        let authority = receive::authority(&head, &settings);
         let mut context = RequestContext::new(self, &settings, &head);
-        let outcome = match &authority {
-            Ok(authority) => self.rehearse(&mut head, authority.as_ref(), &mut context),
-            Err(message) => Err(Refusal::bad_request(*message)),
+        let outcome = match authority {
+            Ok(ref authority) => self.rehearse(&mut head, authority.as_ref(), &mut context),
+            Err(refusal) => Err(refusal),
         };
         let outcome = outcome.map_err(|refusal| LocalResponse {
             status: refusal.status(),

@@ -94,7 +94,8 @@ impl Service for ClientConnection {
         mut head: Request<RequestBody>,
         interim: Option<&Interim>,
     ) -> Response<RecordedBody> {
-        let (settings, authority) = (self.pipeline.settings(), receive::target::authority(&head));
+        let settings = self.pipeline.settings();
+        let authority = receive::authority(&head, &settings);
         let mut context = RequestContext::new(self, &settings, &head);
         let mut response = 'response: {
             let refusal = match authority {
@@ -104,7 +105,7 @@ impl Service for ClientConnection {
                     }
                     Err(refusal) => refusal,
                 },
-                Err(message) => Refusal::bad_request(message),
+                Err(refusal) => refusal,
             };
             respond::refuse(*refusal, head.headers(), &mut context)
         };

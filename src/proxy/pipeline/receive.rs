@@ -15,10 +15,20 @@ use self::visitor::Visitor;
 use super::connection::ClientConnection;
 use super::context::RequestContext;
 use super::refusal::Refusal;
+use super::settings::RequestSettings;
 use crate::proxy::client::body::RequestBody;
 use crate::proxy::exchange::headers::{join_cookies, strip_named_by_connection};
 
-/// `authority` is the result of [`target::authority`].
+/// Checks the head and returns its authority. The caller keeps that, so that the host can be a part of it.
+#[inline]
+pub fn authority(
+    head: &Request<RequestBody>,
+    settings: &RequestSettings,
+) -> Result<Option<HeaderValue>, Box<Refusal>> {
+    head::check(head, &settings.settings)?;
+    target::authority(head)
+}
+
 #[inline]
 pub fn receive<'a, 'c: 'a>(
     connection: &'a ClientConnection,
@@ -26,7 +36,6 @@ pub fn receive<'a, 'c: 'a>(
     authority: Option<&'a HeaderValue>,
     context: &mut RequestContext<'c>,
 ) -> Result<ClientRequest<'a>, Box<Refusal>> {
-    head::check(head, &context.settings.settings)?;
     let visitor = Visitor::new(connection, context.settings, authority, head.headers());
     context.client = visitor.address.client;
     context.record.set_client(context.client);

@@ -67,6 +67,7 @@ fn find(
         local::answer_health_check(view)?;
         local::answer_acme_challenge(view)?;
         misdirected::check(view)?;
+        matching::check_encoded_slashes(view, route)?;
     }
 
     let (route, answer) = snippets::at_host(view, route, &mut context.scripted);

@@ -39,7 +39,8 @@ use crate::snapshot::Snapshot;
 use crate::snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use crate::snapshot::conditions::Head;
 use crate::snapshot::hosts::{BackendProtocol, Passthrough, Route, RouteAction, RoutePolicy};
-use crate::snapshot::subrequests::{Fault, Purpose, Question, Reach, Server, Target, is_same_resource};
+use crate::snapshot::subrequests::server::Server;
+use crate::snapshot::subrequests::{Fault, Purpose, Question, Reach, Target, is_same_resource};
 
 /// Subrequests of subrequests, such as that of a login service behind another one.
 const MAX_DEPTH: usize = 4;

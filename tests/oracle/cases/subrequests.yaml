@@ -68,7 +68,6 @@
   ingresses:
   - { <<: *app, server-snippet: "location = /oauth2/auth { return 204; }" }
   requests: GET /page
-  refused: { 1: SubrequestOfVisitor }
 
 - name: mirror
   ingresses:

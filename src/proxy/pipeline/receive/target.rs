@@ -14,18 +14,19 @@ use crate::proxy::exchange::original_target::OriginalTarget;
 use crate::proxy::pipeline::refusal::Refusal;
 use crate::snapshot::paths::{canonical_path, forwarded_path};
 
-/// Returns the Host header or the authority of the request target. HTTP/1.0 requests may have neither. The error is
-/// the message for a 400.
-pub fn authority(request: &Request<RequestBody>) -> Result<Option<HeaderValue>, &'static str> {
+/// Returns the Host header or the authority of the request target. HTTP/1.0 requests may have neither.
+pub fn authority(request: &Request<RequestBody>) -> Result<Option<HeaderValue>, Box<Refusal>> {
     let mut hosts = request.headers().get_all(HOST).iter();
     let field = hosts.next();
     if hosts.next().is_some() {
-        return Err("the request has more than one Host");
+        return Err(Refusal::bad_request("the request has more than one Host"));
     }
     let Some(target) = request.uri().authority() else {
         // Required by RFC 9113, section 8.3.1.
         return match field {
-            None if request.version() >= Version::HTTP_2 => Err("the request has no Host header"),
+            None if request.version() >= Version::HTTP_2 => {
+                Err(Refusal::bad_request("the request has no Host header"))
+            }
             field => Ok(field.cloned()),
         };
     };
@@ -33,10 +34,10 @@ pub fn authority(request: &Request<RequestBody>) -> Result<Option<HeaderValue>, 
     if let Some(field) = field
         && canonical_host(authority_text(field)).ok() != canonical_host(target.as_str()).ok()
     {
-        return Err("the Host header and the request target contain different hosts");
+        return Err(Refusal::bad_request("the Host header and the request target contain different hosts"));
     }
     let value = HeaderValue::from_str(target.as_str());
-    value.map(Some).map_err(|_| "invalid host in the request target")
+    value.map(Some).map_err(|_| Refusal::bad_request("invalid host in the request target"))
 }
 
 /// Returns the canonical host.

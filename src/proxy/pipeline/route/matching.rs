@@ -1,12 +1,17 @@
 //! The rules for the host of a request, and the one that matches it.
 
+use std::mem::discriminant;
 use std::sync::Arc;
+
+use memchr::memchr;
 
 use super::view::RouteView;
 use crate::proxy::pipeline::receive::request::ClientRequest;
+use crate::proxy::pipeline::refusal::Refusal;
 use crate::snapshot::Snapshot;
 use crate::snapshot::gateways::{Listener, ListenerMode, SiteKey};
 use crate::snapshot::hosts::{Host, Route};
+use crate::snapshot::paths::canonical_path;
 use crate::tls::accept::{ServedIdentity, TlsPort};
 
 #[inline]
@@ -33,6 +38,35 @@ pub fn find<'a>(
     }
     let rules = host.map_or(snapshot.hosts.any.as_ref(), |host| snapshot.hosts.find(host));
     (view(rules, None), rules.and_then(|host| host.routes.find(path)))
+}
+
+/// Rejects a path in which `%2F` hides a route with access rules, as `/admin%2Fusers` hides `/admin`: many
+/// backends decode it.
+#[inline]
+pub fn check_encoded_slashes(view: &RouteView<'_>, route: Option<&Arc<Route>>) -> Result<(), Box<Refusal>> {
+    let (request, path) = (view.request, view.request.path());
+    if memchr(b'%', path.as_bytes()).is_none() || !path.contains("%2F") {
+        return Ok(());
+    }
+    let decoded = path.replace("%2F", "/");
+    let decoded = canonical_path(&decoded).unwrap_or_default();
+    let hidden = match view.listener {
+        Some(listener) => {
+            listener.find(request.host(), &decoded, request.head()).and_then(|found| found.route)
+        }
+        None => view.rules.and_then(|host| host.routes.find(&decoded)),
+    };
+    let is_alike = |hidden: &Route| {
+        route.is_some_and(|route| {
+            route.policy == hidden.policy && discriminant(&route.action) == discriminant(&hidden.action)
+        })
+    };
+    match hidden {
+        Some(hidden) if hidden.restricts_access() && !is_alike(hidden) => {
+            Err(Refusal::bad_request("an encoded slash (%2F) hides a path with access rules"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The route for a path that a snippet wrote. A subrequest stays in the namespace that received it.

@@ -16,9 +16,7 @@ use crate::proxy::pipeline::scripted::Scripted;
 use crate::snapshot::hosts::{Host, HttpsRedirect, Route};
 use crate::snapshot::paths::assembled_path;
 use crate::snippets::Snippet;
-use crate::snippets::locations::{CompetingRoute, find};
 use crate::snippets::script::{Run, ScriptOutcome};
-use crate::snippets::variables::decoded_path;
 use crate::telemetry::reasons::Reason;
 
 /// Limit for internal redirects by `rewrite … last`.
@@ -44,12 +42,7 @@ pub fn at_host<'a>(
     let outcome = run(view.request, snippet, scripted);
     let route = scripted.path.as_ref().map_or(route, |path| matching::rewritten(view, host, path));
     let answer = outcome.err().or_else(|| {
-        let rival = route.map(|route| CompetingRoute {
-            path: &route.path,
-            is_pattern: host.routes.is_pattern(&route.path),
-        });
-        let path = decoded_path(scripted.path.as_deref().unwrap_or(view.request.path()));
-        let location = find(&snippet.locations, &path, rival)?;
+        let location = host.location_for(scripted.path.as_deref().unwrap_or(view.request.path()), route)?;
         Some(enter(view.request, &location.snippet, scripted))
     });
     scripted.is_answered_by_host = answer.is_some();
