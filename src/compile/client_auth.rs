@@ -2,7 +2,7 @@
 //! configures it for all routes. If its restriction cannot be enforced, all requests to the host are rejected.
 //!
 //! If the owner has no such annotation, the oldest usable requirement of a guest applies to all routes. One that cannot
-//! be enforced closes only the paths of the guest's namespace.
+//! be enforced, or is stricter than that of the host, closes only the paths of the guest's namespace.
 
 use std::sync::Arc;
 
@@ -59,10 +59,14 @@ impl ClientAuths<'_> {
         let first = |wanted: fn(&ClientCertificates) -> bool| {
             own.iter().copied().find(|set: &&RouteSet| wanted(certificates_of(set)))
         };
+        let passes =
+            |set: &&Arc<RouteSet>| set.host_effects.passthrough.is_some() && !ownership.is_guest(&set.owner);
         let (deciding, check) = match (first(|it| it.secret.is_some()), first(|it| it.protection().is_some()))
         {
             (Some(set), _) => (Some(set), self.check(set, HOST_CLOSED, &mut outcome)),
             (None, Some(set)) => (Some(set), None),
+            // The gateway has no part in the handshakes of the owner.
+            (None, None) if self.settings.enable_ssl_passthrough && sets.iter().any(passes) => (None, None),
             (None, None) => self.check_of_guests(ownership, &guests, &mut outcome).unzip(),
         };
         if deciding.is_some() {
@@ -130,6 +134,11 @@ impl ClientAuths<'_> {
         if is_older && required.secret.is_some() && ownership.is_guest(&other.owner) {
             return outcome.close(self, ownership, other, AUTH_TLS_SECRET);
         }
+        if !other.owner.is_beside(&first.owner)
+            && let Some(annotation) = stricter(required, certificates_of(first))
+        {
+            return outcome.close(self, ownership, other, annotation);
+        }
         let message = format!(
             "The {}{} configures client certificates for host {}; the annotation has no effect there.",
             if is_older { "" } else { "older " },
@@ -149,7 +158,7 @@ impl ClientAuths<'_> {
     ) {
         let required = certificates_of(set);
         let (severity, name, consequence) = match required.protection() {
-            // The owner has closed the host.
+            // The owner has closed the host, or passes it through.
             _ if required.secret.is_some() => return outcome.close(self, ownership, set, AUTH_TLS_SECRET),
             Some(name) if ownership.is_guest(&set.owner) => {
                 outcome.close(self, ownership, set, name);
@@ -328,6 +337,20 @@ impl CompiledClientAuth {
 
 fn certificates_of(set: &RouteSet) -> &ClientCertificates {
     &set.host_effects.client_certificates
+}
+
+/// The annotation by which `required` rejects clients that `enforced` accepts, apart from their CA.
+fn stricter(required: &ClientCertificates, enforced: &ClientCertificates) -> Option<&'static str> {
+    let strictness = |it: &ClientCertificates| match it.verify {
+        Some(VerifyClient::On) => 2,
+        None if it.secret.is_some() => 2,
+        Some(VerifyClient::Optional) => 1,
+        _ => 0,
+    };
+    if strictness(required) > strictness(enforced) {
+        return Some(name_of(required));
+    }
+    (required.subject.is_some() && required.subject != enforced.subject).then_some("auth-tls-match-cn")
 }
 
 /// The annotation for diagnostics.

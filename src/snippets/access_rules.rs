@@ -5,7 +5,11 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AccessRules(Vec<Rule>);
+pub struct AccessRules {
+    rules: Vec<Rule>,
+    /// A client that these deny is denied, whatever `rules` say.
+    outer: Option<Box<Self>>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
@@ -19,23 +23,30 @@ impl AccessRules {
     pub fn add(&mut self, allows: bool, who: &str) -> Option<()> {
         let network = || who.parse::<IpNet>().or_else(|_| who.parse::<IpAddr>().map(IpNet::from));
         let network = if who == "all" { None } else { Some(network().ok()?) };
-        self.0.push(Rule { allows, network });
+        self.rules.push(Rule { allows, network });
         Some(())
     }
 
     pub fn extend(&mut self, other: &Self) {
-        self.0.extend(other.0.iter().cloned());
+        self.rules.extend(other.rules.iter().cloned());
+    }
+
+    /// Admits only clients that `outer` admits too.
+    pub fn limit_to(&mut self, outer: &Self) {
+        self.outer = Some(outer.clone().into());
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.rules.is_empty() && self.outer.is_none()
     }
 
     /// Whether the first matching rule allows the client. `None` if no rule matches.
     pub fn verdict(&self, client: IpAddr) -> Option<bool> {
         let client = client.to_canonical();
         let matches = |rule: &&Rule| rule.network.is_none_or(|network| network.contains(&client));
-        self.0.iter().find(matches).map(|rule| rule.allows)
+        let outer = self.outer.as_ref().and_then(|outer| outer.verdict(client));
+        let own = self.rules.iter().find(matches).map(|rule| rule.allows);
+        own.filter(|_| outer != Some(false)).or(outer)
     }
 
     /// Without a matching rule the client is allowed.

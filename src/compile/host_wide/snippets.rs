@@ -65,8 +65,8 @@ pub(in crate::compile) fn prepend(policy: &mut RoutePolicy, server: &Snippet, ho
     if policy.snippet.as_ref().is_some_and(|own| !own.access.is_empty()) {
         all.access = Default::default();
     } else if let Some(host) = host.filter(|_| !server.access.is_empty()) {
-        all.access = host.access.clone();
-        all.access.extend(&server.access);
+        // In one list, an `allow` of the host would end the search before a `deny` of the server.
+        all.access.limit_to(&host.access);
     }
     policy.snippet.iter().for_each(|own| all.extend(own));
     policy.snippet = Some(all.into());

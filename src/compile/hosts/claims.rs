@@ -17,7 +17,7 @@ use crate::routes::effects::PathSyntax;
 use crate::routes::{Role, RouteSet, Rule, RuleAction};
 use crate::snapshot::paths::PathMatch;
 use crate::snapshot::redirects::Redirect;
-use guests::{claim_rest, outranks, remove_respellings};
+use guests::{claim_rest, outranks, remove_respellings, report_taken};
 
 #[derive(Clone)]
 pub(super) struct PathClaim<'a> {
@@ -79,7 +79,7 @@ impl<'a> Hosts<'a> {
                 }
                 match claims.entry(key) {
                     Entry::Vacant(entry) => _ = entry.insert(claim()),
-                    Entry::Occupied(entry) => found.push(path_conflict(set, rule, host, entry.get().set)),
+                    Entry::Occupied(entry) => report_taken(residents, &claim(), entry.get().set, found),
                 }
             }
         }

@@ -87,8 +87,11 @@ fn path_map<'p, 'a: 'p>(paths: impl Iterator<Item = &'p (String, HeldPath<'a>)> 
 fn stem(held: HeldPath<'_>) -> String {
     let mut literal = held.pattern.map_or(held.path, |pattern| pattern.prefix()).to_owned();
     let config = syntax::Config::new().unicode(false).utf8(false);
-    if held.pattern.is_some_and(|pattern| !pattern.is_covering())
-        && let Ok(hir) = syntax::parse_with(held.path, &config)
+    // ACME solvers do not escape this dot.
+    let escaped = held.path.strip_prefix("/.well-known/").map(|rest| format!(r"/\.well-known/{rest}"));
+    // A literal pattern matches its canonical form, which can be shorter than its text.
+    if held.pattern.is_some_and(|pattern| !pattern.is_literal())
+        && let Ok(hir) = syntax::parse_with(escaped.as_deref().unwrap_or(held.path), &config)
     {
         // The prefix of a pattern ends at the first group, but `migrate` writes paths as `(?i:/api)`.
         let mut start = String::new();

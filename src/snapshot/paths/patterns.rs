@@ -95,6 +95,11 @@ impl PathPattern {
         self.covering
     }
 
+    /// Whether [`prefix`](Self::prefix) is the whole pattern.
+    pub fn is_literal(&self) -> bool {
+        self.regex.is_none()
+    }
+
     /// Literal text with which every match starts.
     pub fn prefix(&self) -> &str {
         &self.prefix

@@ -84,14 +84,27 @@ pub(super) fn remove_respellings(
         let Some((winner, path)) = oldest.get(&stem(key)).filter(|(set, _)| outranks(set, claim.set)) else {
             return true;
         };
-        match claim.claimed {
-            Claimed::Rule(rule) if key.1 == *path => {
-                found.push(path_conflict(claim.set, rule, residents.host, winner));
-            }
-            _ => report_lost(residents, claim, winner, found),
+        if key.1 == *path {
+            report_taken(residents, claim, winner, found);
+        } else {
+            report_lost(residents, claim, winner, found);
         }
         false
     });
+}
+
+/// Reports a path that `winner` has in the same spelling, which the webhook denies.
+pub(super) fn report_taken(
+    residents: &Residents<'_, '_>,
+    lost: &PathClaim<'_>,
+    winner: &RouteSet,
+    found: &mut Vec<Diagnostic>,
+) {
+    let Claimed::Rule(rule) = lost.claimed else { return };
+    found.push(path_conflict(lost.set, rule, residents.host, winner));
+    if residents.is_guest(lost.set) && outranks(winner, lost.set) {
+        report_lost(residents, lost, winner, found);
+    }
 }
 
 fn report_lost(
