@@ -37,6 +37,10 @@ const OF_OTHERS: [(&str, &str); 7] = [
     ("nginx.org/basic-auth-secret", "auth-secret"),
 ];
 
+/// Annotations of other controllers that can restrict access, and have no single counterpart.
+const WITHOUT_COUNTERPART: [&str; 3] =
+    ["konghq.com/plugins", "nginx.com/jwt-key", "traefik.ingress.kubernetes.io/router.middlewares"];
+
 /// For an Ingress or a route, whose annotations are read under `prefix` and [`OWN_PREFIX`]. A restriction that is also
 /// set correctly is not reported: charts write the annotations of several controllers.
 pub fn wrong_prefix(
@@ -52,7 +56,11 @@ pub fn wrong_prefix(
         annotations.iter().any(|(key, value)| is_it(key) && !value.is_empty())
     };
     let unread = restrictions(annotations).filter(|(key, name)| !is_read(key) && !is_set(name));
-    unread.map(|(key, name)| warning(object, key, &format!("rename it to {prefix}/{name}"))).collect()
+    let renamed = unread.map(|(key, name)| warning(object, key, &format!("rename it to {prefix}/{name}")));
+    let is_open = |key: &&str| annotations.contains_key(*key) && !RESTRICTIONS.into_iter().any(is_set);
+    let advice = "if it restricts access, set annotations that do the same";
+    let replaced = WITHOUT_COUNTERPART.into_iter().filter(is_open).map(|key| warning(object, key, advice));
+    renamed.chain(replaced).collect()
 }
 
 /// For objects whose annotations never restrict access, such as Services.

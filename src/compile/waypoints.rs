@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Compiled;
-use super::policies::{Target, TargetedPolicy};
+use super::policies::{Policies, Target, TargetedPolicy};
 use super::report::Subject;
 use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
 use crate::settings::Settings;
@@ -59,7 +59,11 @@ impl Compiled {
         let all = all || changes.gateways;
         if all {
             self.waypoints = Waypoints::new(store, settings);
-            self.report.set(Subject::Waypoints, self.waypoints.diagnose());
+        }
+        if all || changes.policies {
+            let mut found = self.waypoints.diagnose();
+            found.extend(self.waypoints.unenforced(store, settings, self.policies.policies()));
+            self.report.set(Subject::Waypoints, found);
         }
         let has_moved =
             settings.waypoint_service.as_ref().is_some_and(|it| changes.mesh_services.contains(it));
@@ -131,6 +135,29 @@ impl Waypoints {
         self.0.iter().filter_map(diagnose).collect()
     }
 
+    /// Reports the policies that target a Gateway of this controller other than a waypoint.
+    fn unenforced(&self, store: &Store, settings: &Settings, policies: &Policies) -> Vec<Diagnostic> {
+        let classes = store.gateways().classes().filter(|it| it.controller == settings.gateway_controller);
+        let classes: BTreeSet<_> = classes.map(|class| &*class.metadata.name.name).collect();
+        let mut found = Vec::new();
+        for gateway in store.gateways().gateways() {
+            let (name, class) = (&gateway.metadata.name, gateway.class.as_str());
+            if !classes.contains(class) || self.0.contains_key(name) {
+                continue;
+            }
+            let targets = [Target::Gateway(name.clone()), Target::GatewayClass(class.into())];
+            found.extend(policies.targeting(&targets).into_keys().map(|policy| {
+                let message = format!(
+                    "Gateway {name} is not a waypoint, so its routes are served without the policy. Set annotations \
+                     that do the same (docs/gateway-api.md)."
+                );
+                let object = ObjectRef::new(Kind::AuthorizationPolicy, policy);
+                Diagnostic::new(Severity::Warning, object, "spec.targetRefs", "UnenforcedPolicy", message)
+            }));
+        }
+        found
+    }
+
     fn binding(&self, store: &Store, settings: &Settings, name: &ObjectName) -> Binding<'_> {
         let Some(service) = store.service(name) else { return Binding::None };
         let namespace = store.namespace(&name.namespace).map(|namespace| &namespace.metadata);
@@ -150,7 +177,9 @@ impl Waypoints {
         let is_allowed = match allowed {
             AllowedNamespaces::All => true,
             AllowedNamespaces::Same => wanted.namespace == name.namespace,
-            AllowedNamespaces::Selected(selector) => namespace.is_some_and(|it| selector.selects(&it.labels)),
+            AllowedNamespaces::Selected(selector) => {
+                store.namespace(&name.namespace).is_some_and(|it| selector.selects(&it.labels()))
+            }
             AllowedNamespaces::None => false,
         };
         if is_allowed { Binding::Own(gateway) } else { Binding::NotAllowed(&gateway.metadata.name) }

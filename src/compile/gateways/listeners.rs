@@ -152,7 +152,7 @@ pub(super) fn is_allowed(allowed: &AllowedNamespaces, own: &str, store: &Store, 
         AllowedNamespaces::All => true,
         AllowedNamespaces::Same => own == namespace,
         AllowedNamespaces::Selected(selector) => {
-            store.namespace(namespace).is_some_and(|namespace| selector.selects(&namespace.metadata.labels))
+            store.namespace(namespace).is_some_and(|namespace| selector.selects(&namespace.labels()))
         }
         AllowedNamespaces::None => false,
     }

@@ -32,13 +32,12 @@ impl RouteObject {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let spec = object.member("spec");
-        let hosts = spec.get("hostnames").map_or_else(Vec::new, |list| list.list(diagnostics, decode_host));
+        let hosts = items(&spec, "hostnames", diagnostics, decode_host);
         let has_hosts = spec.get("hostnames").is_some_and(|list| !is_empty(&list));
         if has_hosts && hosts.is_empty() {
             return None;
         }
-        let parents = spec.get("parentRefs");
-        let parents = parents.map_or_else(Vec::new, |list| list.list(diagnostics, decode_parent));
+        let parents = items(&spec, "parentRefs", diagnostics, decode_parent);
         let namespace = &metadata.name.namespace;
         let rule = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
             Some(decode_rule(kind, item, namespace, diagnostics))
@@ -47,6 +46,10 @@ impl RouteObject {
         if let Some(problems) = check_object(object, fields::route(kind)) {
             let message = format!("{problems}; all requests of the route get 500");
             diagnostics.error(&spec, "UnsupportedValue", message);
+            // The requests would otherwise go to a route with a wider hostname.
+            if rules.is_empty() {
+                rules.push(GatewayRule { matches: all_paths(), ..GatewayRule::default() });
+            }
             rules.iter_mut().for_each(|rule| rule.unsupported = Some(problems.clone()));
         }
         if let Some(field) = spec
@@ -70,6 +73,23 @@ impl RouteObject {
         };
         Some(Self { metadata, route })
     }
+}
+
+/// A single item in place of the list closes the route, but still tells which requests that covers.
+fn items<T>(
+    spec: &Field<'_>,
+    key: &'static str,
+    diagnostics: &mut Diagnostics,
+    decode: fn(&Field<'_>, &mut Diagnostics) -> Option<T>,
+) -> Vec<T> {
+    match spec.get(key) {
+        Some(list) if matches!(list.node(), Node::List(_)) => list.list(diagnostics, decode),
+        single => single.and_then(|item| decode(&item, diagnostics)).into_iter().collect(),
+    }
+}
+
+fn all_paths() -> Box<[RuleMatch]> {
+    [RuleMatch::new(PathMatch::Prefix, "/")].into()
 }
 
 fn is_empty(list: &Field<'_>) -> bool {
@@ -98,7 +118,7 @@ fn decode_rule(kind: Kind, item: &Field<'_>, namespace: &str, diagnostics: &mut 
     let listed = item.member("matches");
     rule.matches = list(&listed).map(|item| matches::decode(kind, &item, &mut rule.unsupported)).collect();
     if rule.matches.is_empty() {
-        rule.matches = [RuleMatch::new(PathMatch::Prefix, "/")].into();
+        rule.matches = all_paths();
     }
     match decode_filters(item, namespace, &mut rule.filters).and_then(|()| attempts::decode(item)) {
         Ok(attempts) => rule.attempts = attempts,

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use super::{Diagnostics, Field, Kind, Metadata, Node, ObjectName};
 
 /// `v1 Namespace`.
@@ -16,6 +18,13 @@ impl Namespace {
 
     pub fn name(&self) -> &str {
         &self.metadata.name.name
+    }
+
+    /// With the label that the API server sets on each Namespace, and that files usually lack.
+    pub fn labels(&self) -> BTreeMap<String, String> {
+        let mut labels = self.metadata.labels.clone();
+        labels.insert("kubernetes.io/metadata.name".into(), self.name().into());
+        labels
     }
 
     /// Decodes without diagnostics. `None` without a valid name.

@@ -16,6 +16,18 @@ use crate::store::objects::{Field, Kind};
 /// Limits of regular expressions for headers and query parameters.
 const BOUNDS: Bounds = Bounds { text: 1024, automaton: 64 << 10 };
 
+const METHODS: [Method; 9] = [
+    Method::GET,
+    Method::HEAD,
+    Method::POST,
+    Method::PUT,
+    Method::DELETE,
+    Method::CONNECT,
+    Method::OPTIONS,
+    Method::TRACE,
+    Method::PATCH,
+];
+
 /// For an invalid match, sets `unsupported` and returns one that covers the requests it could have matched.
 pub(super) fn decode(kind: Kind, item: &Field<'_>, unsupported: &mut Option<Unsupported>) -> RuleMatch {
     let path = item.member("path");
@@ -81,10 +93,11 @@ fn with_pattern(source: &str, pattern: PathPattern) -> RuleMatch {
 }
 
 fn decode_conditions(item: &Field<'_>) -> Result<Conditions, Unsupported> {
-    let method = match text(item, "method") {
-        Some(method) => Some(Method::from_bytes(method.as_bytes()).map_err(|_| "the method is invalid")?),
-        None => None,
+    let known = |name| {
+        let method = METHODS.into_iter().find(|method| method.as_str() == name);
+        method.ok_or_else(|| format!("the method {} is not one of the Gateway API", quoted(name)))
     };
+    let method = text(item, "method").map(known).transpose()?;
     let mut query = Vec::new();
     if let Some(parameters) = item.get("queryParams") {
         for item in list(&parameters) {
