@@ -182,6 +182,7 @@ impl Gateway {
             client_auth: None,
             passthrough: None,
             snippet: None,
+            tenure: None,
         };
         self.snapshot.hosts.set(&pattern, Some(Arc::new(host)));
         stats
@@ -202,6 +203,7 @@ impl Gateway {
             client_auth: None,
             passthrough: None,
             snippet: None,
+            tenure: None,
         };
         self.snapshot.hosts.set(&known.pattern, Some(Arc::new(host)));
     }

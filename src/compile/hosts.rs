@@ -102,6 +102,7 @@ impl<'a> Hosts<'a> {
             client_auth: None,
             passthrough: None,
             snippet: self.settings.server_snippet.snippet(),
+            tenure: None,
         }))
     }
 
@@ -135,8 +136,16 @@ impl<'a> Hosts<'a> {
         let routes = self.routes(pattern, claims, &canaries, &options, clusters, previous);
         let HostWide { tls, client_auth, snippet, recheck_at, .. } = options;
         let routes = routes.reserving(&reservations);
-        let mut host =
-            Host { pattern: pattern.clone(), routes, has_tls, tls, client_auth, passthrough: None, snippet };
+        let mut host = Host {
+            pattern: pattern.clone(),
+            routes,
+            has_tls,
+            tls,
+            client_auth,
+            passthrough: None,
+            snippet,
+            tenure: None,
+        };
         host.passthrough = self.passthrough(&host, residents, &mut found);
         CompiledHost { host: Some(routes::reuse_host(host, previous)), found, recheck_at }
     }

@@ -10,7 +10,7 @@ use super::Snapshot;
 use super::certificates::HostCertificates;
 use super::clusters::ClusterMap;
 use super::host_tree::HostTree;
-use super::hosts::{Host, PassedHost, Passthrough, Route};
+use super::hosts::{Host, PassedHost, Passthrough, Route, Tenure};
 use crate::names::{HostName, HostPattern};
 use crate::tls::policy::TlsPolicy;
 
@@ -133,11 +133,42 @@ impl Site {
 }
 
 impl Listener {
+    /// The hosts whose routes may serve a name, the most specific first.
+    pub fn serving(&self, name: Option<&str>) -> impl Iterator<Item = &Arc<Host>> {
+        let mut owner = None::<&Tenure>;
+        self.hosts.covering(name).filter(move |&host| {
+            let Some(tenure) = &host.tenure else { return true };
+            let owner = *owner.get_or_insert(tenure);
+            !(owner.is_exclusive && owner.outranks(tenure))
+        })
+    }
+
+    /// The host whose TLS options apply to a handshake. That is the most specific one, unless they would change the
+    /// handshake for requests that fall through to an older host of another namespace.
+    pub fn for_handshake(&self, sni: Option<&str>) -> Option<&Arc<Host>> {
+        let mut hosts = self.serving(sni);
+        let mut chosen = hosts.next()?;
+        let mut narrower = chosen;
+        for wider in hosts {
+            if narrower.tenure.as_ref().is_some_and(|it| it.has_all_paths) {
+                break;
+            }
+            let is_older =
+                wider.tenure.as_ref().zip(chosen.tenure.as_ref()).is_some_and(|(a, b)| a.outranks(b));
+            // The request for a client certificate alone rejects no client.
+            if is_older && (chosen.tls.is_some() || wider.tls.is_some() || wider.client_auth.is_some()) {
+                chosen = wider;
+            }
+            narrower = wider;
+        }
+        Some(chosen)
+    }
+
     /// The route for a request; `path` is canonical. If the routes of the most specific hostname do not match, those of
     /// wider ones may.
     pub fn find<B>(&self, host: Option<&str>, path: &str, request: &Request<B>) -> Option<ListenerMatch<'_>> {
         let mut first = None;
-        for host in self.hosts.covering(host) {
+        for host in self.serving(host) {
             if let Some(route) = host.routes.find_map(path, |route| Route::for_request(route, request)) {
                 return Some(ListenerMatch { host, route: Some(route) });
             }

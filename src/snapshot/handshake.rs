@@ -87,7 +87,7 @@ impl Snapshot {
         }
         let certificates = listener.certificates_for(hello.server_name().as_deref());
         let certificates = certificates.ok_or(HandshakeError::UnrecognizedName)?;
-        let host = listener.hosts.covering(hello.server_name().as_deref()).next();
+        let host = listener.for_handshake(hello.server_name().as_deref());
         let policy = listener.tls.as_ref().or(self.tls_policy(TlsPort::Https, host));
         let policy = policy.ok_or(HandshakeError::NoTrust)?.clone();
         let choice = Choice {

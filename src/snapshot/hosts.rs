@@ -130,6 +130,26 @@ pub struct Host {
     pub passthrough: Option<Arc<Passthrough>>,
     /// `server-snippet`, for all of its requests.
     pub snippet: Option<Arc<Snippet>>,
+    /// Only on listeners, where requests can fall through to the host of another namespace.
+    pub tenure: Option<Tenure>,
+}
+
+/// The owner of a host on a listener.
+pub struct Tenure {
+    pub namespace: Arc<str>,
+    /// The creation time of its oldest route.
+    pub since: i64,
+    /// `allow-shared-hosts` is off.
+    pub is_exclusive: bool,
+    /// No request falls through to a wider host.
+    pub has_all_paths: bool,
+}
+
+impl Tenure {
+    /// Whether `other` belongs to another namespace, and is younger.
+    pub(super) fn outranks(&self, other: &Self) -> bool {
+        self.namespace != other.namespace && (self.since, &self.namespace) < (other.since, &other.namespace)
+    }
 }
 
 impl Host {

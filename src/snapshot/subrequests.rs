@@ -190,7 +190,7 @@ impl Snapshot {
         let listener = self.listener(site, Some(host));
         let (hosts, passthrough): (Vec<_>, _) = match listener {
             Some(listener) if listener.mode == ListenerMode::Http => {
-                (listener.hosts.covering(Some(host)).collect(), None)
+                (listener.serving(Some(host)).collect(), None)
             }
             Some(listener) if listener.mode == ListenerMode::TlsPassthrough && is_https => {
                 (Vec::new(), listener.backends.covering(Some(host)).next())

@@ -2,7 +2,7 @@
 //!
 //! A request goes to the listener with the most specific hostname, even if that has no route for it. A listener of
 //! another namespace could thus take the host of an older route. It cedes that host instead, unless the namespace of
-//! the route attaches to it too.
+//! the route attaches to it too, or it has an even older route for the host.
 
 use std::sync::Arc;
 
@@ -53,10 +53,16 @@ pub(super) fn cessions<'a>(
         let keeper = holders.iter().rfind(shares_site).and_then(|(holder, wider)| {
             let keeper = sharing::oldest(on(&wider.id)).filter(|it| !sharing::is_solver_route(&it.route))?;
             let route = &keeper.route.owner;
+            // The age of its own Gateway does not count: a route keeps its host when that is created again.
+            let since = route.age_order().0;
+            let has_claim = |it: &Arc<Attachment>| {
+                it.route.owner.is_beside(route)
+                    || it.hostname == *host && it.route.owner.age_order().0 < since
+            };
             let keeps = !holder.object.is_beside(&parent.object)
                 && !route.is_beside(&parent.object)
-                && keeper.since(holder) < parent.since()
-                && on(&listener.id).all(|it| !it.route.owner.is_beside(route));
+                && since < parent.since()
+                && !on(&listener.id).any(has_claim);
             keeps.then_some(keeper)
         });
         match keeper {

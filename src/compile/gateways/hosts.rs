@@ -24,7 +24,8 @@ use crate::names::HostPattern;
 use crate::routes::RouteSet;
 use crate::routes::gateway::GatewayRoute;
 use crate::snapshot::Snapshot;
-use crate::snapshot::hosts::{Host, Passthrough, Route, RouteAction};
+use crate::snapshot::hosts::{Host, Passthrough, Route, RouteAction, Tenure};
+use crate::snapshot::paths::PathMatch;
 use crate::store::Store;
 use crate::telemetry::route_stats::RouteStats;
 
@@ -257,6 +258,15 @@ impl<'a> HostBuilder<'a, '_> {
         let context = ClientAuths { store: self.store, settings, tls, now: self.now };
         let options = HostWide::compile(context, ownership, sets, None, &mut self.found);
         self.recheck_at = self.recheck_at.into_iter().chain(options.recheck_at).min();
+        let is_rest = |Candidate { matched, .. }: Candidate<'_>| {
+            (matched.kind, &*matched.path) == (PathMatch::Prefix, "/") && matched.conditions.is_empty()
+        };
+        let tenure = routes.iter().any(|route| !sharing::is_solver_route(route)).then(|| Tenure {
+            namespace: ownership.oldest.name.namespace.clone(),
+            since: ownership.oldest.age_order().0,
+            is_exclusive: !settings.allow_shared_hosts,
+            has_all_paths: routes.iter().copied().flat_map(Candidate::all).any(is_rest),
+        });
         let routes = self.paths(RuleTarget { options: &options, ..target }, ownership, routes);
         let of_listener = target.listener.clients.as_ref().map(|clients| clients.auth.clone());
         Host {
@@ -267,6 +277,7 @@ impl<'a> HostBuilder<'a, '_> {
             client_auth: of_listener.or(options.client_auth),
             passthrough: None,
             snippet: options.snippet,
+            tenure,
         }
     }
 

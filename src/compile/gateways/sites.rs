@@ -148,6 +148,7 @@ impl Compiled {
             client_auth: wider.client_auth.clone(),
             passthrough: None,
             snippet: wider.snippet.clone(),
+            tenure: None,
         };
         let mut served = Listener::clone(current);
         served.hosts.insert(host.clone(), challenges.into());

@@ -87,7 +87,8 @@ fn a_guest_adds_paths_without_a_diagnostic() {
 fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
     let settings = || Settings { enable_ssl_passthrough: true, ..as_nginx() };
     let of_owner = |world: &World| {
-        let Host { has_tls, tls, client_auth, passthrough, snippet, pattern: _, routes: _ } = host(world);
+        let Host { has_tls, tls, client_auth, passthrough, snippet, pattern: _, routes: _, tenure: _ } =
+            host(world);
         let options =
             [*has_tls, tls.is_some(), client_auth.is_some(), passthrough.is_some(), snippet.is_some()];
         let route =
