@@ -1,5 +1,7 @@
 //! Two namespaces on one host: `shop` owns it, and the objects of `blog` are younger.
 
+mod neighbors;
+
 use std::process::Command;
 
 use portcullis::testing::backend::{After, Backend};
