@@ -79,13 +79,14 @@ pub(super) const TEXT: Reader<RequestText> = Reader {
 };
 
 const SIGN_IN: Reader<Box<str>> = Reader {
-    expects: "an `http` or `https` URL, with variables such as `$scheme`, `$host` or `$escaped_request_uri`",
+    expects: "an `http` or `https` URL or a path, with variables such as `$host` or `$escaped_request_uri`",
     read: |value| {
-        let is_url = value.text.starts_with("http://") || value.text.starts_with("https://");
-        let is_url = is_url || value.text.starts_with("$scheme://");
-        let is_plain = value.text.bytes().all(|byte| byte.is_ascii_graphic());
-        RequestText::parse(value.text)?;
-        if is_url && is_plain { Ok(value.text.into()) } else { Err(Invalid::Value) }
+        let origin = if value.text.starts_with('/') { "$scheme://$http_host" } else { "" };
+        let url = format!("{origin}{}", value.text);
+        let is_url = ["http://", "https://", "$scheme://"].iter().any(|start| url.starts_with(start));
+        let is_plain = url.bytes().all(|byte| byte.is_ascii_graphic());
+        RequestText::parse(&url)?;
+        if is_url && is_plain { Ok(url.into()) } else { Err(Invalid::Value) }
     },
 };
 

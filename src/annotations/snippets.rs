@@ -43,7 +43,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// directives: `return`, `rewrite`, `set`, `break`, and `if` with `=`, `!=`, `~`, `~*`; `allow` and `deny`;
     /// `add_header`, `more_set_headers`, `more_clear_headers`, `proxy_hide_header`, `proxy_set_header` and
     /// `more_set_input_headers`; `proxy_redirect`, `proxy_cookie_domain` and `proxy_cookie_path`; and `location`
-    /// blocks with these, for paths without a backend. Values can contain the variables of `auth-cache-key`, those
+    /// blocks with these, for paths without a backend. Values can contain [variables](http.md#variables), those
     /// assigned by `set`, and `$1` to `$9`. Regular expressions do not support look-around and backreferences.
     /// `return 444` results in 403. With any other directive, requests get 503, because it may restrict access; the
     /// diagnostic contains the directive and an alternative. Does not apply to paths in the setting

@@ -20,10 +20,10 @@ use crate::settings::Settings;
 use crate::snapshot::Snapshot;
 use crate::snapshot::conditions::Head;
 use crate::snapshot::gateways::SiteKey;
-use crate::snapshot::hosts::{Host, Route};
+use crate::snapshot::hosts::{Host, Route, RouteAction};
 use crate::snapshot::redirects::RequestedUrl;
 use crate::snapshot::subrequests::server::Server;
-use crate::snapshot::subrequests::{Fault, Purpose, Question, Reach, Resolution};
+use crate::snapshot::subrequests::{Fault, MAX_DEPTH, Purpose, Question, Reach, Resolution};
 use crate::store::Store;
 
 #[derive(Clone, Default)]
@@ -101,6 +101,13 @@ fn example_name(pattern: &HostPattern) -> String {
     }
 }
 
+/// A GET of the path of a route.
+struct Visit {
+    site: SiteKey,
+    host: String,
+    route: Arc<Route>,
+}
+
 struct Check<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
@@ -110,51 +117,78 @@ struct Check<'a> {
 
 impl Check<'_> {
     fn host(&mut self, site: SiteKey, host: &Host) {
-        for route in host.routes.iter().flat_map(Route::with_alternatives) {
+        let routes = host.routes.iter().flat_map(Route::with_alternatives);
+        for route in
+            routes.filter(|route| matches!(route.action, RouteAction::Forward(_) | RouteAction::Split(_)))
+        {
+            let visit = Visit { site, host: example_name(&route.host), route: route.clone() };
             if let Some(auth) = &route.policy.external_auth {
-                self.subrequest(site, route, Purpose::Login(&auth.url), &auth.server, &auth.method);
+                self.subrequest(&visit, Purpose::Login(&auth.url), &auth.server, &auth.method);
             }
             if let Some(mirror) = route.policy.mirror.as_ref().and_then(|mirrors| mirrors.target.as_ref()) {
-                self.subrequest(site, route, Purpose::Mirror(&mirror.url), &mirror.server, &Method::GET);
+                self.subrequest(&visit, Purpose::Mirror(&mirror.url), &mirror.server, &Method::GET);
             }
         }
     }
 
-    /// Resolves the subrequest for a GET of the path of `from`.
-    fn subrequest(
+    fn subrequest(&mut self, visit: &Visit, purpose: Purpose<'_>, server: &Server, method: &Method) {
+        let Some((mut resolution, next)) = self.resolve(visit, purpose, server, method) else { return };
+        if next.is_some_and(|next| self.is_endless(next)) {
+            resolution.target = Err(Fault::Loop);
+        }
+        if let Some((severity, reason, message)) = finding(&resolution, purpose, *server != Server::Variable)
+        {
+            let (object, field) = self.origin(&visit.route, purpose);
+            self.found.push(Diagnostic { severity, file: None, object, field, reason, message });
+        }
+    }
+
+    /// Whether the logins that follow a first subrequest exceed the limit, as those of two routes that ask each other do.
+    fn is_endless(&mut self, first: Visit) -> bool {
+        let next = |visit: Visit, _| {
+            let auth = visit.route.policy.external_auth.as_ref()?;
+            self.resolve(&visit, Purpose::Login(&auth.url), &auth.server, &auth.method)?.1
+        };
+        (0..MAX_DEPTH).try_fold(first, next).is_some()
+    }
+
+    /// Resolves the subrequest of a visit. Also returns the visit that it causes, if it reaches a route without DNS.
+    fn resolve(
         &mut self,
-        site: SiteKey,
-        from: &Route,
+        Visit { site, host, route: from }: &Visit,
         purpose: Purpose<'_>,
         server: &Server,
         method: &Method,
-    ) {
+    ) -> Option<(Resolution, Option<Visit>)> {
         if matches!(server, Server::Service(..)) {
-            return;
+            return None;
         }
         let (Purpose::Login(location) | Purpose::Mirror(location)) = purpose;
-        let (name, path) =
-            (example_name(&from.host), if from.path.starts_with('/') { &*from.path } else { "/" });
-        let fill = |path| {
-            let request = RequestedUrl {
+        let fill = |path: &str| {
+            let url = RequestedUrl {
                 https: true,
-                host: Some(&name),
+                host: Some(host),
                 port: None,
                 path,
                 canonical: path,
                 query: None,
             };
-            location.fill(&request)?.parse::<Uri>().ok()
+            location.fill(&url)?.parse::<Uri>().ok().filter(|_| path.starts_with('/'))
         };
-        let Some(url) = fill(path).or_else(|| fill("/")) else { return };
-        self.targets.extend(url.host().and_then(|host| HostName::new(host).ok()));
-        let (headers, is_named) = (&HeaderMap::new(), *server != Server::Variable);
-        let head = Head { method, query: url.query(), headers };
-        let question = Question { from, site, host: Some(&name), purpose, url: &url, is_named, head };
-        let Some(resolution) = self.snapshot.resolve(&question) else { return };
-        let Some((severity, reason, message)) = finding(&resolution, purpose, is_named) else { return };
-        let (object, field) = self.origin(from, purpose);
-        self.found.push(Diagnostic { severity, file: None, object, field, reason, message });
+        let url = &fill(&from.path).or_else(|| fill("/"))?;
+        let target = HostName::new(url.host()?).ok()?;
+        self.targets.insert(target.clone());
+        let head = Head { method, query: url.query(), headers: &HeaderMap::new() };
+        let is_named = *server != Server::Variable;
+        let question = Question { from, site: *site, host: Some(host), purpose, url, is_named, head };
+        let resolution = self.snapshot.resolve(&question)?;
+        let reached = resolution.target.as_ref().ok().filter(|_| resolution.reach != Reach::Dns);
+        let next = reached.map(|it| Visit {
+            site: it.site,
+            host: target.as_str().to_owned(),
+            route: it.route.clone(),
+        });
+        Some((resolution, next))
     }
 
     /// The object and field with the URL.
@@ -198,6 +232,16 @@ fn finding(
     let trust =
         |route: &Route| format!("add {} to the setting subrequest-namespaces", route.ingress.namespace);
     Some(match (reach, target, route.as_deref(), ignored.as_deref()) {
+        (Reach::Dns, Err(Fault::Displaced), Some(route), Some(ignored)) => {
+            let message = format!(
+                "The URL matches {}, which is in another namespace and younger than {}. If the name resolves to this \
+                 gateway, the subrequest fails. If you trust that route, {}.",
+                describe(ignored),
+                route.ingress,
+                trust(ignored)
+            );
+            (Severity::Warning, "SubrequestRouteIgnored", message)
+        }
         (Reach::Dns, _, Some(route), _) if is_named && !matches!(route.host, HostPattern::Exact(_)) => {
             return None;
         }
@@ -208,7 +252,7 @@ fn finding(
                 consequence
             };
             let message = format!(
-                "The URL leads to {} in another namespace. {effect} To send it to that route, {}.",
+                "The URL leads to {} in another namespace. {effect} If you trust that route, {}.",
                 describe(route),
                 trust(route)
             );
@@ -220,7 +264,8 @@ fn finding(
         }
         (_, Err(Fault::Loop), Some(route), _) => {
             let message = format!(
-                "The URL leads to {}, which needs the same subrequest. {consequence} {loop_repair}",
+                "The URL leads to {}, which needs the same subrequest or a chain of more than {MAX_DEPTH}. \
+                 {consequence} {loop_repair}",
                 describe(route)
             );
             (Severity::Error, "SubrequestLoop", message)
@@ -231,7 +276,7 @@ fn finding(
                 Err(_) => consequence.to_owned(),
             };
             let message = format!(
-                "The URL matches {}, which is in another namespace and younger than {}. {effect} To use it, {}.",
+                "The URL matches {}, which is in another namespace and younger than {}. {effect} If you trust it, {}.",
                 describe(ignored),
                 route.ingress,
                 trust(ignored)

@@ -9,20 +9,24 @@
 //! Any namespace can add a route for any host, so a foreign route alone is no reason to send it the credentials of a
 //! visitor, or to let it decide.
 
+mod addresses;
 pub mod server;
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use http::Uri;
 
+use self::addresses::is_same_address;
 use super::Snapshot;
 use super::conditions::Head;
 use super::gateways::{Listener, ListenerMode, SiteKey};
 use super::hosts::{Host, Passthrough, Route, RouteAction};
 use super::paths::canonical_path;
 use super::redirects::{Location, RequestedUrl};
-use crate::names::{HostPattern, canonical_host};
+use crate::names::{HostPattern, canonical_host, parent_of};
+
+/// Subrequests of subrequests, such as that of a login service behind another one.
+pub const MAX_DEPTH: usize = 4;
 
 /// With the URL as it is configured.
 #[derive(Clone, Copy)]
@@ -94,191 +98,179 @@ struct Offer<'a> {
     /// The most specific host pattern.
     pattern: &'a HostPattern,
     /// Those that match, in order of precedence.
-    routes: Vec<(Option<&'a Arc<Host>>, &'a Arc<Route>)>,
+    routes: Vec<Candidate<'a>>,
     passthrough: Option<&'a Arc<Passthrough>>,
+}
+
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    host: Option<&'a Arc<Host>>,
+    route: &'a Arc<Route>,
+}
+
+/// One resolution of a question.
+struct Search<'a> {
+    snapshot: &'a Snapshot,
+    question: &'a Question<'a>,
+    url: RequestedUrl<'a>,
+    /// The port in the URL, if the author wrote it.
+    port: Option<u16>,
 }
 
 impl Snapshot {
     /// `None` if the URL is no matter of this gateway.
     pub fn resolve(&self, question: &Question<'_>) -> Option<Resolution> {
-        let Question { from, url, .. } = *question;
+        let url = question.url;
         let (host, path) = (canonical_host(url.host()?).ok()?, canonical_path(url.path()).ok()?);
-        let is_https = url.scheme_str() == Some("https");
         let port = url.port_u16().filter(|_| question.is_named);
         if port.is_some_and(|port| !self.is_public_port(port) && !self.is_local_port(port)) {
             return None;
         }
-        let usual = if is_https { SiteKey::Https } else { SiteKey::Http };
-        let others = self.gateways.0.keys().copied().filter(|site| *site != usual);
-        let offers = [usual].into_iter().chain(others);
-        let offers = offers.filter_map(|site| self.offer(site, &host, &path, is_https, question.head));
-        let offer = offers.min_by_key(|offer| self.rank(offer, question, port, is_https))?;
-
-        let is_trusted = |route: &Route| {
-            let namespace = &route.ingress.namespace;
-            *namespace == from.ingress.namespace
-                || self.settings.subrequest_namespaces.iter().any(|it| **it == **namespace)
-        };
-        let requested = RequestedUrl {
-            https: is_https,
+        let url = RequestedUrl {
+            https: url.scheme_str() == Some("https"),
             host: Some(&host),
             port: url.port_u16(),
             path: url.path(),
             canonical: &path,
             query: url.query(),
         };
-        let needs_it = |route: &Route| question.purpose.is_needed_by(route, &requested);
-        let routes = offer.routes.iter().map(|(_, route)| *route);
-        let oldest =
-            routes.clone().filter(|route| !needs_it(route)).min_by(|a, b| a.age_order().cmp(&b.age_order()));
-        let may_receive = |route: &Route| {
-            is_trusted(route)
-                || oldest.is_none_or(|oldest| oldest.ingress.namespace == route.ingress.namespace)
-        };
-        let chosen = offer.routes.iter().find(|(_, route)| may_receive(route));
-        let ignored = routes.clone().next().filter(|first| !may_receive(first)).cloned();
+        let search = Search { snapshot: self, question, url, port };
+        let usual = if url.https { SiteKey::Https } else { SiteKey::Http };
+        let sites = [usual].into_iter().chain(self.gateways.0.keys().copied().filter(|site| *site != usual));
+        let offers = sites.filter_map(|site| search.offer(site));
+        search.choose(&offers.min_by_key(|offer| search.rank(offer))?)
+    }
+}
 
-        // A client chooses the host of a wider pattern, and could choose that of a name which is meant for DNS.
-        let is_own = question.host == Some(&*host)
-            && is_same_address(offer.site, question.site)
-            && (!question.is_named || matches!(from.host, HostPattern::Exact(_)));
-        let reach = match chosen {
-            // Rules without a host say nothing about where a name leads, and neither does a wildcard that needs it.
-            Some((_, route)) if !is_own && route.host == HostPattern::Any => Reach::Dns,
-            Some((_, route))
-                if !is_own && needs_it(route) && matches!(route.host, HostPattern::Wildcard(_)) =>
-            {
-                Reach::Dns
-            }
-            Some((_, route)) if is_trusted(route) => Reach::Trusted,
-            _ if is_own => Reach::OwnHost,
-            Some(_) => Reach::Dns,
-            None => return None,
-        };
-        let stands_in = |route: &Route| {
-            let shares_backend = || route.backends().iter().any(|backend| from.backends().contains(backend));
-            is_own && &*route.path == "/" && (!is_trusted(route) || shares_backend())
-        };
-        let target = match chosen {
-            None => Err(Fault::NoRoute),
-            // A `location` of the host's snippet responds before the route needs anything.
-            Some((host, route))
-                if needs_it(route) && host.is_none_or(|it| it.location_for(&path, Some(route)).is_none()) =>
-            {
-                Err(Fault::Loop)
-            }
-            Some((_, route)) if ignored.is_some() && stands_in(route) => Err(Fault::Displaced),
-            Some((host, route)) => Ok(Target {
-                site: offer.site,
-                listener: offer.listener.cloned(),
-                host: host.cloned(),
-                route: Arc::clone(route),
-                passthrough: offer.passthrough.cloned(),
-            }),
-        };
-        Some(Resolution { reach, route: chosen.map(|(_, route)| Arc::clone(route)), target, ignored })
+impl<'a> Search<'a> {
+    fn is_trusted(&self, route: &Route) -> bool {
+        let (namespace, listed) = (&route.ingress.namespace, &self.snapshot.settings.subrequest_namespaces);
+        *namespace == self.question.from.ingress.namespace || listed.iter().any(|it| **it == **namespace)
     }
 
-    fn offer<'a>(
-        &'a self,
-        site: SiteKey,
-        host: &str,
-        path: &str,
-        is_https: bool,
-        head: Head<'_>,
-    ) -> Option<Offer<'a>> {
-        let listener = self.listener(site, Some(host));
-        let (hosts, passthrough): (Vec<_>, _) = match listener {
-            Some(listener) if listener.mode == ListenerMode::Http => {
-                (listener.serving(Some(host)).collect(), None)
-            }
-            Some(listener) if listener.mode == ListenerMode::TlsPassthrough && is_https => {
-                (Vec::new(), listener.backends.covering(Some(host)).next())
+    fn is_needed_by(&self, route: &Route) -> bool {
+        self.question.purpose.is_needed_by(route, &self.url)
+    }
+
+    /// Whether the URL names the host of the request. The client chooses the host of a wider pattern, and could choose
+    /// a name that is meant for DNS.
+    fn is_own_host(&self, site: SiteKey) -> bool {
+        let Question { from, host, is_named, .. } = *self.question;
+        host == self.url.host
+            && is_same_address(site, self.question.site)
+            && (!is_named || matches!(from.host, HostPattern::Exact(_)))
+    }
+
+    fn offer(&self, site: SiteKey) -> Option<Offer<'a>> {
+        let (name, snapshot) = (self.url.host?, self.snapshot);
+        let listener = snapshot.listener(site, Some(name));
+        let (hosts, passthrough): (Vec<_>, _) = match listener.map(|it| (it, it.mode)) {
+            Some((listener, ListenerMode::Http)) => (listener.serving(Some(name)).collect(), None),
+            Some((listener, ListenerMode::TlsPassthrough)) if self.url.https => {
+                (Vec::new(), listener.backends.covering(Some(name)).next())
             }
             None if !matches!(site, SiteKey::Own(_)) => {
-                let host = self.hosts.find(host)?;
-                (vec![host], host.passthrough.as_ref().filter(|_| is_https))
+                let host = snapshot.hosts.find(name)?;
+                (vec![host], host.passthrough.as_ref().filter(|_| self.url.https))
             }
             _ => return None,
         };
         if let Some(Passthrough { route, .. }) = passthrough.map(Arc::as_ref) {
-            return Some(Offer {
-                site,
-                listener,
-                pattern: &route.host,
-                routes: vec![(None, route)],
-                passthrough,
-            });
+            let routes = vec![Candidate { host: None, route }];
+            return Some(Offer { site, listener, pattern: &route.host, routes, passthrough });
         }
-        let routes_of =
-            |host: &'a Arc<Host>| host.all_routes_for(path, head).into_iter().map(move |it| (Some(host), it));
         let pattern = &hosts.first().copied()?.pattern;
-        Some(Offer {
-            site,
-            listener,
-            pattern,
-            routes: hosts.into_iter().flat_map(routes_of).collect(),
-            passthrough,
-        })
+        let mut routes: Vec<_> = hosts.into_iter().flat_map(|host| self.candidates(host)).collect();
+        // For visitors, the host of an Ingress hides wider ones. Another namespace must not take subrequests that way.
+        let is_foreign = routes.first().is_some_and(|first| !self.is_trusted(first.route));
+        if listener.is_none() && is_foreign && !self.is_own_host(site) {
+            let wildcard = parent_of(name).and_then(|parent| snapshot.hosts.wildcard.get(parent));
+            let wider =
+                wildcard.into_iter().chain(&snapshot.hosts.any).filter(|host| host.pattern != *pattern);
+            routes
+                .extend(wider.flat_map(|host| self.candidates(host)).filter(|it| self.is_trusted(it.route)));
+        }
+        Some(Offer { site, listener, pattern, routes, passthrough })
+    }
+
+    fn candidates(&self, host: &'a Arc<Host>) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
+        let routes = host.all_routes_for(self.url.canonical, self.question.head);
+        routes.into_iter().map(move |route| Candidate { host: Some(host), route })
     }
 
     /// Sort key for the sites that have the host. One with the other scheme serves if a load balancer terminates TLS, or
     /// if the first only redirects to HTTPS.
-    fn rank(
-        &self,
-        offer: &Offer<'_>,
-        question: &Question<'_>,
-        port: Option<u16>,
-        is_https: bool,
-    ) -> impl Ord + use<> {
-        let is_tls = self.gateways.site(offer.site).map_or(offer.site == SiteKey::Https, |site| site.is_tls);
-        let has_port = |local: u16| {
-            let mapped = self.settings.gateway_ports.iter().find(|it| Some(it.listener) == port);
-            mapped.map(|it| it.local).or(port) == Some(local)
-        };
+    fn rank(&self, offer: &Offer<'_>) -> [bool; 6] {
+        let Self { snapshot, question, url, port } = self;
+        let is_tls =
+            snapshot.gateways.site(offer.site).map_or(offer.site == SiteKey::Https, |site| site.is_tls);
+        let mapped = snapshot.settings.gateway_ports.iter().find(|it| Some(it.listener) == *port);
+        let local_port = mapped.map(|it| it.local).or(*port);
         let redirects =
-            offer.routes.first().is_some_and(|(_, route)| matches!(route.action, RouteAction::Redirect(_)));
+            offer.routes.first().is_some_and(|it| matches!(it.route.action, RouteAction::Redirect(_)));
         [
             question.is_named && *offer.pattern == HostPattern::Any,
-            !matches!(offer.site, SiteKey::Own(local) if has_port(local.port())),
+            !matches!(offer.site, SiteKey::Own(local) if Some(local.port()) == local_port),
             !is_same_address(offer.site, question.site),
             redirects && !is_tls,
-            is_tls != is_https,
+            is_tls != url.https,
             offer.site != question.site,
         ]
     }
 
-    /// Whether a connection to `address` would arrive at this gateway or at one of its replicas.
-    pub fn is_served_at(&self, address: SocketAddr) -> bool {
-        let (ip, port) = (address.ip().to_canonical(), address.port());
-        let covers = |bound: IpAddr| bound == ip || (bound.is_unspecified() && ip.is_loopback());
-        let is_shared_port = [self.settings.http_port, self.settings.https_port].contains(&port);
-        (self.published.contains(&ip) && self.is_public_port(port))
-            || (is_shared_port && self.settings.bind_address.iter().copied().any(covers))
-            || self.own_sites().any(|local| local.port() == port && covers(local.ip()))
+    /// Among the namespaces with a matching route, only trusted ones and that of the oldest route can receive it.
+    fn choose(&self, offer: &Offer<'_>) -> Option<Resolution> {
+        let able = offer.routes.iter().map(|it| it.route).filter(|route| !self.is_needed_by(route));
+        let oldest =
+            able.min_by(|a, b| a.age_order().cmp(&b.age_order())).map(|route| &route.ingress.namespace);
+        let may_receive =
+            |route: &Route| self.is_trusted(route) || oldest.is_none_or(|it| *it == route.ingress.namespace);
+        let ignored = offer.routes.first().map(|first| first.route).filter(|first| !may_receive(first));
+        let is_own = self.is_own_host(offer.site);
+        let Some(Candidate { host, route }) = offer.routes.iter().copied().find(|it| may_receive(it.route))
+        else {
+            let target = Err(Fault::NoRoute);
+            return is_own.then_some(Resolution {
+                reach: Reach::OwnHost,
+                route: None,
+                target,
+                ignored: None,
+            });
+        };
+        // A `location` of the host's snippet responds before the route needs anything.
+        let is_loop = self.is_needed_by(route)
+            && host.is_none_or(|host| host.location_for(self.url.canonical, Some(route)).is_none());
+        // Rules without a host say nothing about where a name leads, and neither does a wildcard that needs it.
+        let is_vague = match route.host {
+            HostPattern::Any => true,
+            HostPattern::Wildcard(_) => is_loop,
+            HostPattern::Exact(_) => false,
+        };
+        let reach = match (is_own, self.is_trusted(route)) {
+            (true, true) => Reach::Trusted,
+            (false, true) if !is_vague => Reach::Trusted,
+            (true, false) => Reach::OwnHost,
+            (false, _) => Reach::Dns,
+        };
+        let target = if is_loop {
+            Err(Fault::Loop)
+        } else if ignored.is_some_and(|ignored| self.may_be_an_application(route, ignored, is_own)) {
+            Err(Fault::Displaced)
+        } else {
+            let (listener, passthrough) = (offer.listener.cloned(), offer.passthrough.cloned());
+            Ok(Target { site: offer.site, listener, host: host.cloned(), route: route.clone(), passthrough })
+        };
+        Some(Resolution { reach, route: Some(route.clone()), target, ignored: ignored.cloned() })
     }
 
-    /// Whether clients connect to this port of a load balancer.
-    fn is_public_port(&self, port: u16) -> bool {
-        matches!(port, 80 | 443) || self.settings.gateway_ports.iter().any(|it| it.listener == port)
+    /// Whether `route`, which is chosen in place of `ignored`, matches the URL only because it matches everything. An
+    /// application answers unknown paths with 200, so it must not take the place of a login service.
+    fn may_be_an_application(&self, route: &Route, ignored: &Route, is_own_host: bool) -> bool {
+        let protected = self.question.from.backends();
+        let is_protected = route.backends().iter().any(|backend| protected.contains(backend));
+        &*route.path == "/"
+            && (route.host != ignored.host || is_own_host && (is_protected || !self.is_trusted(route)))
     }
-
-    fn is_local_port(&self, port: u16) -> bool {
-        [self.settings.http_port, self.settings.https_port].contains(&port)
-            || self.own_sites().any(|it| it.port() == port)
-    }
-
-    fn own_sites(&self) -> impl Iterator<Item = SocketAddr> {
-        self.gateways
-            .0
-            .keys()
-            .filter_map(|site| if let SiteKey::Own(local) = site { Some(*local) } else { None })
-    }
-}
-
-fn is_same_address(a: SiteKey, b: SiteKey) -> bool {
-    let address = |site| if let SiteKey::Own(local) = site { Some(local.ip()) } else { None };
-    address(a) == address(b)
 }
 
 impl Purpose<'_> {

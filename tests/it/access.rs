@@ -164,9 +164,10 @@ fn changes_apply_without_a_restart() {
 }
 
 #[test]
-fn an_encoded_slash_does_not_lead_past_the_rules_of_a_path() {
+fn an_escape_does_not_lead_past_the_rules_of_a_path() {
     let backend = Backend::echo();
-    let admin = Ingress::new("admin", "a.example").path("Prefix", "/admin", "web");
+    let admin =
+        Ingress::new("admin", "a.example").path("Prefix", "/admin", "web").path("Exact", "/@me", "web");
     let gateway = Setup::new()
         .service("web", &[backend.address()])
         .ingress(&Ingress::new("web", "a.example").path("Prefix", "/", "web").path("Prefix", "/open", "web"))
@@ -175,10 +176,23 @@ fn an_encoded_slash_does_not_lead_past_the_rules_of_a_path() {
     for (path, status) in [
         ("/admin%2fusers", 400),
         ("/%2Fadmin", 400),
+        ("/%40me", 400),
         ("/admin/a%2Fb", 403),
         ("/open%2Fa", 200),
         ("/a%2Fadmin", 200),
     ] {
         assert_eq!(gateway.client().get("a.example", path).status, status, "{path}");
+    }
+}
+
+#[test]
+fn a_client_cannot_invalidate_the_address_that_a_trusted_proxy_appends() {
+    let backend = Backend::echo();
+    let gateway =
+        Gateway::in_front_of(backend.address(), &[("whitelist-source-range", "127.0.0.0/8")], &TRUST);
+    for chain in [&b"\xc3\xa9, 198.51.100.1"[..], b"\xff, 198.51.100.1", b"198.51.100.1,"] {
+        let request =
+            [b"GET / HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: ", chain, b"\r\n\r\n"].concat();
+        assert_eq!(gateway.client().ask(request).status, 403, "{}", chain.escape_ascii());
     }
 }

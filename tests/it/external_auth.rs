@@ -98,6 +98,7 @@ fn redirects_to_the_sign_in_page() {
         .service("web", &[backend.address()])
         .ingress(&with("a", "https://login.example/start"))
         .ingress(&with("b", "https://$host/oauth2/start?rd=$escaped_request_uri"))
+        .ingress(&with("c", "/start?rd=$escaped_request_uri"))
         .start();
     let led = |host: &str| {
         let response = request(&gateway, host, "/a?b=c", "");
@@ -105,6 +106,7 @@ fn redirects_to_the_sign_in_page() {
         response.field("location").unwrap().to_owned()
     };
     assert_eq!(led("a.example"), "https://login.example/start?rd=http://a.example%2Fa%3Fb%3Dc");
+    assert_eq!(led("c.example"), "http://c.example/start?rd=%2Fa%3Fb%3Dc");
     assert_eq!(led("b.example"), "https://b.example/oauth2/start?rd=%2Fa%3Fb%3Dc");
 }
 

@@ -216,6 +216,34 @@ fn a_route_of_another_namespace_does_not_become_the_login_service() {
 }
 
 #[test]
+fn a_more_specific_host_of_another_namespace_does_not_become_the_login_service() {
+    let (shop, blog) = (Tenant::new("shop"), Tenant::new("blog"));
+    let rules = [
+        shop.rule("*.id.test/oauth2", "login", &[]),
+        shop.protected("a.test/", "http://a.id.test/oauth2/auth"),
+        blog.rule("a.id.test/", "web", &[]),
+        // Here the older route is an application, and the younger one may be meant.
+        shop.rule("*.apps.test/", "web", &[]),
+        shop.protected("b.test/", "http://sso.apps.test/oauth2/auth"),
+        blog.rule("sso.apps.test/", "login", &[]),
+    ];
+    let gateway = setup(&[&shop, &blog], &rules).start();
+    assert_eq!([statuses(&gateway, "a.test/"), statuses(&gateway, "b.test/")], [[401, 200], [500, 500]]);
+    assert_eq!(blog.requests(), 0);
+}
+
+#[test]
+fn ordinary_use_causes_no_diagnostic_and_meets_no_limit() {
+    let shop = Tenant::new("shop");
+    let annotations = [("auth-url", OWN_HOST), ("from-to-www-redirect", "true")];
+    let rules = [shop.rule("a.test/", "web", &annotations), shop.rule("a.test/oauth2", "login", &[])];
+    let gateway = setup(&[&shop], &rules).start();
+    let most: String = (0..98).map(|number| format!("X-{number}: a\r\n")).collect();
+    assert_eq!(status(&gateway, "a.test/", &(most + SESSION)), 200);
+    assert_eq!(diagnostics(&gateway), "");
+}
+
+#[test]
 fn a_shared_login_service_is_older_or_named_in_the_settings() {
     let (shop, auth) = (Tenant::new("shop"), Tenant::new("auth"));
     let rules = [
@@ -297,6 +325,7 @@ fn chains_of_subrequests_are_limited() {
     rules.extend([shop.rule("0.a.test/", "login", &[]), link(8, 9), link(9, 8)]);
     let gateway = setup(&[&shop], &rules).start();
     assert_eq!([4, 5, 8].map(|number| status(&gateway, &format!("{number}.a.test/"), "")), [200, 500, 500]);
+    assert_eq!(diagnostics(&gateway).matches("error SubrequestLoop").count(), 3);
 }
 
 #[test]

@@ -123,7 +123,8 @@ pub(super) const GENERAL: &[General] = &[
         reason: "CanonicalPath",
         request: "/a/../b",
         message: "The backend gets the path without dot segments, and a rewrite keeps %2F. ingress-nginx forwards \
-                  dot segments, and a rewrite decodes %2F.",
+                  dot segments, and a rewrite decodes %2F. It also matches rules against the decoded path; here, a \
+                  request gets 400 if that would select other access rules.",
     },
     General {
         reason: "NoUpgradeToHttp",
@@ -172,8 +173,10 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "VariableValues",
         request: "a snippet with variables",
-        message: "$uri keeps %25 and %3F escaped, more_set_input_headers trims its value, and $cookie_NAME skips a \
-                  cookie without a value. nginx does none of these.",
+        message: "$uri keeps %25, %3F, control characters and invalid UTF-8 escaped, also for regular expressions. \
+                  more_set_input_headers trims its value, $cookie_NAME skips a cookie without a value, $http_NAME \
+                  skips a field that Connection names, and rewrite does not escape + and & in a capture. nginx does \
+                  none of these.",
     },
     General {
         reason: "DotsInFieldNames",

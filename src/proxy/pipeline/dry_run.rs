@@ -39,7 +39,7 @@ impl ClientConnection {
     pub fn dry_run(&self, request: Request<()>) -> Routing {
         let mut head = request.map(|()| RequestBody::Empty);
         let settings = self.pipeline.settings();
-        let authority = receive::authority(&head, &settings);
+        let authority = receive::authority(self, &head, &settings);
         let mut context = RequestContext::new(self, &settings, &head);
         let outcome = match authority {
             Ok(ref authority) => self.rehearse(&mut head, authority.as_ref(), &mut context),

@@ -95,7 +95,7 @@ impl Service for ClientConnection {
         interim: Option<&Interim>,
     ) -> Response<RecordedBody> {
         let settings = self.pipeline.settings();
-        let authority = receive::authority(&head, &settings);
+        let authority = receive::authority(self, &head, &settings);
         let mut context = RequestContext::new(self, &settings, &head);
         let mut response = 'response: {
             let refusal = match authority {

@@ -22,10 +22,14 @@ use crate::proxy::exchange::headers::{join_cookies, strip_named_by_connection};
 /// Checks the head and returns its authority. The caller keeps that, so that the host can be a part of it.
 #[inline]
 pub fn authority(
+    connection: &ClientConnection,
     head: &Request<RequestBody>,
     settings: &RequestSettings,
 ) -> Result<Option<HeaderValue>, Box<Refusal>> {
-    head::check(head, &settings.settings)?;
+    // The fields that the gateway adds to a subrequest do not count against the limit of the client.
+    if connection.subrequest.is_none() {
+        head::check(head, &settings.settings)?;
+    }
     target::authority(head)
 }
 

@@ -67,7 +67,7 @@ fn find(
         local::answer_health_check(view)?;
         local::answer_acme_challenge(view)?;
         misdirected::check(view)?;
-        matching::check_encoded_slashes(view, route)?;
+        matching::check_escapes(view, route)?;
     }
 
     let (route, answer) = snippets::at_host(view, route, &mut context.scripted);

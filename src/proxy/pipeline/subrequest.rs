@@ -40,10 +40,8 @@ use crate::snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use crate::snapshot::conditions::Head;
 use crate::snapshot::hosts::{BackendProtocol, Passthrough, Route, RouteAction, RoutePolicy};
 use crate::snapshot::subrequests::server::Server;
-use crate::snapshot::subrequests::{Fault, Purpose, Question, Reach, Target, is_same_resource};
+use crate::snapshot::subrequests::{Fault, MAX_DEPTH, Purpose, Question, Reach, Target, is_same_resource};
 
-/// Subrequests of subrequests, such as that of a login service behind another one.
-const MAX_DEPTH: usize = 4;
 /// Bytes of a response body that are read, so that its connection can be reused.
 const MAX_DRAINED: usize = 64 << 10;
 /// Time for that, if the response was only needed for its head.

@@ -23,8 +23,9 @@ pub struct ForwardedInfo {
 
 /// `client` is the field with the client address. Call it only if the peer is trusted.
 pub fn forwarded_info(headers: &HeaderMap, client: &HeaderName, trusted: &[IpNet]) -> ForwardedInfo {
-    let lines = |name: &HeaderName| -> Vec<&str> {
-        headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).collect()
+    // A proxy appends to the line of the client, so what the client wrote must not invalidate the line.
+    let lines = |name: &HeaderName| -> Vec<_> {
+        headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect()
     };
     let port = first(headers, X_FORWARDED_PORT);
     ForwardedInfo {
@@ -110,10 +111,12 @@ impl ConnectionInfo {
 
 /// Returns the rightmost address that is not trusted; any client can forge those to the left of it. If an entry is
 /// not an address, the last valid one is returned.
-pub(super) fn client_of(chain: &[&str], trusted: &[IpNet]) -> Option<IpAddr> {
+pub(super) fn client_of(chain: &[impl AsRef<str>], trusted: &[IpNet]) -> Option<IpAddr> {
     let mut client = None;
-    for entry in chain.iter().rev().flat_map(|line| line.rsplit(',')) {
-        let Some(address) = parse_address(entry.trim()) else { break };
+    for entry in
+        chain.iter().rev().flat_map(|line| line.as_ref().rsplit([',', ' ', '\t'])).filter(|it| !it.is_empty())
+    {
+        let Some(address) = parse_address(entry) else { break };
         client = Some(address);
         if !is_trusted(address, trusted) {
             break;

@@ -12,6 +12,7 @@ use crate::snapshot::Snapshot;
 use crate::snapshot::gateways::{Listener, ListenerMode, SiteKey};
 use crate::snapshot::hosts::{Host, Route};
 use crate::snapshot::paths::canonical_path;
+use crate::snippets::variables::decoded_path;
 use crate::tls::accept::{ServedIdentity, TlsPort};
 
 #[inline]
@@ -40,15 +41,15 @@ pub fn find<'a>(
     (view(rules, None), rules.and_then(|host| host.routes.find(path)))
 }
 
-/// Rejects a path in which `%2F` hides a route with access rules, as `/admin%2Fusers` hides `/admin`: many
-/// backends decode it.
+/// Rejects a path in which an escape hides a route with access rules, as `/admin%2Fusers` hides `/admin`: many
+/// backends decode before they route.
 #[inline]
-pub fn check_encoded_slashes(view: &RouteView<'_>, route: Option<&Arc<Route>>) -> Result<(), Box<Refusal>> {
+pub fn check_escapes(view: &RouteView<'_>, route: Option<&Arc<Route>>) -> Result<(), Box<Refusal>> {
     let (request, path) = (view.request, view.request.path());
-    if memchr(b'%', path.as_bytes()).is_none() || !path.contains("%2F") {
+    if memchr(b'%', path.as_bytes()).is_none() {
         return Ok(());
     }
-    let decoded = path.replace("%2F", "/");
+    let decoded = decoded_path(path);
     let decoded = canonical_path(&decoded).unwrap_or_default();
     let hidden = match view.listener {
         Some(listener) => {
@@ -63,7 +64,7 @@ pub fn check_encoded_slashes(view: &RouteView<'_>, route: Option<&Arc<Route>>) -
     };
     match hidden {
         Some(hidden) if hidden.restricts_access() && !is_alike(hidden) => {
-            Err(Refusal::bad_request("an encoded slash (%2F) hides a path with access rules"))
+            Err(Refusal::bad_request("an escape such as %2F hides a path with access rules"))
         }
         _ => Ok(()),
     }
