@@ -1,5 +1,9 @@
 //! `location` blocks in the snippet of a server: they answer requests in place of the routes.
 
+use std::borrow::Cow;
+
+use percent_encoding::percent_decode_str;
+
 use super::Snippet;
 use crate::search::SearchPattern;
 
@@ -24,6 +28,14 @@ pub enum LocationPath {
 pub struct CompetingRoute<'a> {
     pub path: &'a str,
     pub is_pattern: bool,
+}
+
+/// Whether `pattern` matches a value of `$uri` as in nginx, where no escape remains and `$` also matches before a final
+/// line feed.
+pub(super) fn matches_path(pattern: &SearchPattern, path: &str) -> bool {
+    let bytes = Cow::from(percent_decode_str(path));
+    let line = bytes.strip_suffix(b"\n").filter(|_| pattern.as_str().contains('$'));
+    pattern.is_match(&bytes) || line.is_some_and(|line| pattern.is_match(line))
 }
 
 /// The location that nginx would choose for `path`: an exact one, then the longest prefix with `^~`, then the first
@@ -52,7 +64,7 @@ pub fn find<'a>(
         return Some(location);
     }
     let matches = |location: &&LocationBlock| match &location.path {
-        LocationPath::Pattern(pattern) => pattern.is_match(path.as_bytes()),
+        LocationPath::Pattern(pattern) => matches_path(pattern, path),
         _ => false,
     };
     // Regular expressions of a snippet take precedence over routes.

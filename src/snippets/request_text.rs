@@ -98,6 +98,11 @@ impl RequestText {
         texts.collect()
     }
 
+    /// Whether it is `$uri` alone.
+    pub fn is_path(&self) -> bool {
+        matches!(&*self.0, [Piece::Variable(Variable::Path)])
+    }
+
     /// Whether it is this text, without variables.
     pub fn is(&self, text: &str) -> bool {
         matches!(&*self.0, [Piece::Text(own)] if **own == *text) || (self.0.is_empty() && text.is_empty())

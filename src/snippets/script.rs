@@ -3,6 +3,7 @@
 use http::StatusCode;
 
 use super::header_rules::ResponseRule;
+use super::locations::matches_path;
 use super::request_text::{Assigned, RequestText, RequestValues};
 use crate::search::SearchPattern;
 
@@ -132,10 +133,13 @@ impl Run<'_> {
                 (self.fill(text) == self.fill(value)) != *is_negated
             }
             Condition::Matches { text, pattern, is_negated } => {
-                let groups = pattern.groups(&self.fill(text));
-                let matches = groups.is_some();
-                if let Some(groups) = groups {
-                    self.assigned.groups = groups;
+                let value = self.fill(text);
+                // Groups keep the escapes of the path, because they can end up in a field or a target.
+                let groups = pattern.groups(&value);
+                let is_escaped_path = text.is_path() && value.contains('%');
+                let matches = if is_escaped_path { matches_path(pattern, &value) } else { groups.is_some() };
+                if matches {
+                    self.assigned.groups = groups.unwrap_or_default();
                 }
                 matches != *is_negated
             }

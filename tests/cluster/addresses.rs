@@ -35,4 +35,15 @@ fn a_name_of_the_own_machine_is_refused_when_connecting() {
     assert!(answer.status == 502 && answer.body.contains("upstream_address_refused"), "{answer:?}");
     assert_eq!(gateway.http("login.example").unwrap().status, 500);
     assert_eq!(server.accepted(), 0);
+    drop(gateway);
+
+    // The settings belong to the operator.
+    let settings = plane.path().join("addresses.yaml");
+    fs::write(&settings, format!("global-auth-url: http://{name}:{port}/")).unwrap();
+    let arguments = ["--watch-namespace=addresses", "--settings", settings.to_str().unwrap()];
+    let gateway = Gateway::start(&plane.kubeconfig(), &arguments);
+    assert_eq!(gateway.http("login.example").unwrap().status, 500);
+    assert_eq!(server.accepted(), 0);
+    gateway.http("plain.example").unwrap();
+    assert!(server.accepted() > 0);
 }

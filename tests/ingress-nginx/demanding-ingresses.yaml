@@ -40,6 +40,18 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
+  name: metrics-viewer-oauth2
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: viewer.example.com
+    http:
+      paths:
+      - { path: /oauth2, pathType: Prefix, backend: { service: { name: oauth2-proxy, port: { number: 4180 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
   name: machine-api
   annotations:
     nginx.ingress.kubernetes.io/proxy-connect-timeout: "5"
@@ -159,6 +171,18 @@ spec:
     http:
       paths:
       - { path: /, pathType: Prefix, backend: { service: { name: console, port: { number: 443 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: cluster-console-oauth2
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: console.example.com
+    http:
+      paths:
+      - { path: /oauth2, pathType: Prefix, backend: { service: { name: oauth2-proxy, port: { number: 4180 } } } }
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -682,8 +682,8 @@ kind: Ingress
 metadata:
   name: longhorn
   annotations:
-    nginx.ingress.kubernetes.io/auth-url: "https://login.example.com/oauth2/auth"
-    nginx.ingress.kubernetes.io/auth-signin: "https://login.example.com/oauth2/start?rd=https://$host$request_uri"
+    nginx.ingress.kubernetes.io/auth-url: "https://gatekeeper.example.com/oauth2/auth"
+    nginx.ingress.kubernetes.io/auth-signin: "https://gatekeeper.example.com/oauth2/start?rd=https://$host$request_uri"
     nginx.ingress.kubernetes.io/ssl-redirect: "true"
 spec:
   ingressClassName: nginx
@@ -762,6 +762,18 @@ spec:
     http:
       paths:
       - { path: /, pathType: Prefix, backend: { service: { name: reports, port: { number: 8080 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: reports-oauth2
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: reports.example.com
+    http:
+      paths:
+      - { path: /oauth2, pathType: Prefix, backend: { service: { name: oauth2-proxy, port: { number: 4180 } } } }
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -173,10 +173,10 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "VariableValues",
         request: "a snippet with variables",
-        message: "$uri keeps %25, %3F, control characters and invalid UTF-8 escaped, also for regular expressions. \
-                  more_set_input_headers trims its value, $cookie_NAME skips a cookie without a value, $http_NAME \
-                  skips a field that Connection names, and rewrite does not escape + and & in a capture. nginx does \
-                  none of these.",
+        message: "$uri keeps %25, %3F, control characters and invalid UTF-8 escaped, unless a location or an if \
+                  matches it with a regular expression. more_set_input_headers trims its value, $cookie_NAME skips \
+                  a cookie without a value, $http_NAME skips a field that Connection names, and rewrite does not \
+                  escape + and & in a capture. nginx does none of these.",
     },
     General {
         reason: "DotsInFieldNames",

@@ -145,7 +145,8 @@ impl Configured {
             writer.set(name, Some(first.clone()));
             more.iter().for_each(|(_, line)| writer.append(name, line));
         }
-        if !head.body().is_end_stream() && !(vouched.is_empty() && input.is_empty()) {
+        let has_reserved_names = !vouched.is_empty() || !input.is_empty();
+        if has_reserved_names && !head.body().is_end_stream() {
             let is_vouched = move |name: &HeaderName| {
                 fields::is_one_of(name, &vouched)
                     || input.iter().any(|rule| fields::is_changed_by(name, rule))

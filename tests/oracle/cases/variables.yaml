@@ -74,6 +74,23 @@
   - server-snippet: location /a/ { deny all; }
   requests: *paths
 
+- name: regular expressions read the bytes of a path
+  ingresses:
+  - server-snippet: |
+      location ~ \.php$ { deny all; }
+      if ($uri ~ "^/a.b$") { return 404; }
+      if ($uri ~ "[\r?]") { return 410; }
+  requests: |
+    GET /x.php
+    GET /x.php%0A
+    GET /x.php%0A%0A
+    GET /x.php%250A
+    GET /a%FFb
+    GET /a%25b
+    GET /a%C3%A4b
+    GET /x%0Dy
+    GET /x%3Fy
+
 - name: paths in rewrites
   ingresses:
   - { path: /(.*), rewrite-target: /new/$1, configuration-snippet: proxy_set_header X-Seen "<$uri> <$request_uri>"; }
