@@ -183,6 +183,10 @@ impl Check<'_> {
         let question = Question { from, site: *site, host: Some(host), purpose, url, is_named, head };
         let resolution = self.snapshot.resolve(&question)?;
         let reached = resolution.target.as_ref().ok().filter(|_| resolution.reach != Reach::Dns);
+        // A `location` of the host's snippet responds in place of the route.
+        let reached = reached.filter(|it| {
+            it.host.as_ref().is_none_or(|host| host.location_for(url.path(), Some(&it.route)).is_none())
+        });
         let next = reached.map(|it| Visit {
             site: it.site,
             host: target.as_str().to_owned(),

@@ -42,7 +42,7 @@ fn a_copy_can_be_without_the_body() {
     let gateway = gateway(&backend, &[("mirror-target", &target), ("mirror-request-body", "off")]);
     assert_eq!(gateway.client().ask(POST).text(), "hello");
     eventually("the copy", || mirror.requests().len() == 1);
-    assert_eq!((mirror.lines(), mirror.only_request().body.len()), (vec!["POST /copy".to_owned()], 0));
+    assert_eq!((mirror.lines(), mirror.only_request().body.len()), (vec!["POST /copy?x=1".to_owned()], 0));
 }
 
 #[test]

@@ -317,6 +317,16 @@ fn a_mirror_passes_the_access_rules_of_its_target_and_never_returns_to_its_route
 }
 
 #[test]
+fn a_location_of_the_host_can_decide() {
+    let shop = Tenant::new("shop");
+    let snippet = "location = /oauth2/auth { if ($cookie_session = good) { return 200; } return 401; }";
+    let rule = shop.rule("a.test/", "web", &[("auth-url", OWN_HOST), ("server-snippet", snippet)]);
+    let gateway = setup(&[&shop], &[rule]).start();
+    assert_eq!(statuses(&gateway, "a.test/"), [401, 200]);
+    assert_eq!(diagnostics(&gateway), "");
+}
+
+#[test]
 fn chains_of_subrequests_are_limited() {
     let shop = Tenant::new("shop");
     let link =
