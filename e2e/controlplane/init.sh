@@ -2,26 +2,28 @@
 # Prepares a control plane in DIR without starting it: keys, kubeconfigs, and a script for each process. The scripts run in
 # the foreground and can be restarted with the same ports and data.
 #
-#   init.sh DIR        DIR/etcd.sh, DIR/kube-apiserver.sh, DIR/kube-controller-manager.sh (where it was built),
-#                      DIR/admin.kubeconfig, DIR/bin (the programs, kubectl among them)
+#   init.sh DIR [PORT PORT PORT]     DIR/etcd.sh, DIR/kube-apiserver.sh, DIR/kube-controller-manager.sh (where it was
+#                                    built), DIR/admin.kubeconfig, DIR/bin (the programs, kubectl among them)
+#
+# The ports are for the clients of etcd, its peers, and the API server. Default: three that are free now. Nothing reserves
+# those, so a caller that starts other servers at the same time must pass ports.
 #
 # The programs are those in $KUBEBUILDER_ASSETS. Default: those of build.sh.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-[ $# = 1 ] || { echo "usage: $0 DIR" >&2; exit 2; }
+[ $# = 1 ] || [ $# = 4 ] || { echo "usage: $0 DIR [PORT PORT PORT]" >&2; exit 2; }
 mkdir -p "$1"
 dir=$(realpath "$1")
 bin=${KUBEBUILDER_ASSETS:-$(realpath -m "${CARGO_TARGET_DIR:-$here/../../target}/controlplane/bin")}
 [ -x "$bin/kube-apiserver" ] || { echo "no kube-apiserver in $bin: run e2e/controlplane/build.sh" >&2; exit 1; }
 ln -sfn "$bin" "$dir/bin"
 
-free_port() {
-    local port
-    while port=$((20000 + RANDOM % 10000)); do
-        (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null || { echo "$port"; return; }
-    done
-}
-etcd=$(free_port) peer=$(free_port) secure=$(free_port)
+ports=("${@:2}")
+# Above the ports of src/testing/ports.rs, and below the ephemeral ones.
+for ((port = 32000 + RANDOM % 200 * 3; ${#ports[@]} < 3; port++)); do
+    (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null || ports+=("$port")
+done
+etcd=${ports[0]} peer=${ports[1]} secure=${ports[2]}
 
 # ECDSA, because generating an RSA key takes a second.
 cd "$dir"

@@ -24,6 +24,7 @@ stop() { # In order: an API server that loses its etcd first may never end.
     exit "${1:-0}"
 }
 trap 'stop 0' INT TERM
+fail() { tail -n 20 "$dir"/{etcd,kube-*}.log >&2 || true; echo "error: $1" >&2; stop 1; }
 run() { "$dir/$1.sh" > "$dir/$1.log" 2>&1 & pids+=($!); }
 
 run etcd
@@ -31,12 +32,11 @@ run kube-apiserver
 kubectl() { "$dir/bin/kubectl" --kubeconfig "$dir/admin.kubeconfig" "$@"; }
 for attempt in $(seq 600); do
     kubectl get --raw /readyz >/dev/null 2>&1 && break
-    kill -0 "${pids[1]}" 2>/dev/null || { tail -n 20 "$dir/kube-apiserver.log" >&2; stop 1; }
-    [ "$attempt" -lt 600 ] || { echo "error: not ready after a minute; see $dir/kube-apiserver.log" >&2; stop 1; }
+    for pid in "${pids[@]}"; do kill -0 "$pid" 2>/dev/null || fail "a part of the control plane exited"; done
+    [ "$attempt" -lt 600 ] || fail "not ready after a minute"
     sleep 0.1
 done
 [ ! -x "$dir/kube-controller-manager.sh" ] || run kube-controller-manager
 echo "ready $(realpath "$dir")/admin.kubeconfig"
 wait -n "${pids[@]}" || true
-echo "error: a part of the control plane ended; see $dir/*.log" >&2
-stop 1
+fail "a part of the control plane exited"

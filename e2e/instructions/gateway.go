@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -206,15 +205,26 @@ func (g *gateway) writeCertificate(folder string) error {
 	return os.WriteFile(filepath.Join(folder, "app.key"), private, 0o600)
 }
 
+// freePorts returns ports that stay bound until this process exits, so the kernel assigns them to no other socket. A
+// server with SO_REUSEADDR can listen on them.
 func freePorts(count int) ([]string, error) {
 	var ports []string
 	for range count {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 		if err != nil {
 			return nil, err
 		}
-		defer listener.Close()
-		ports = append(ports, strconv.Itoa(listener.Addr().(*net.TCPAddr).Port))
+		if err := syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
+			return nil, err
+		}
+		if err := syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
+			return nil, err
+		}
+		address, err := syscall.Getsockname(socket)
+		if err != nil {
+			return nil, err
+		}
+		ports = append(ports, strconv.Itoa(address.(*syscall.SockaddrInet4).Port))
 	}
 	return ports, nil
 }

@@ -169,12 +169,17 @@ class Gateway:
             self.process.kill()
 
 
+RESERVED: list[socket.socket] = []
+
+
 def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [listener.getsockname()[1] for listener in sockets]
-    for listener in sockets:
-        listener.close()
-    return ports
+    """The sockets stay bound, so the kernel assigns their ports to no other. A server with SO_REUSEADDR can listen."""
+    sockets = [socket.socket() for _ in range(count)]
+    for reserved in sockets:
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+    RESERVED.extend(sockets)
+    return [reserved.getsockname()[1] for reserved in sockets]
 
 
 class Control:
@@ -182,7 +187,7 @@ class Control:
 
     def __init__(self, folder):
         self.folder, self.processes = folder, []
-        subprocess.run([ROOT / "e2e/controlplane/init.sh", folder], check=True)
+        subprocess.run([ROOT / "e2e/controlplane/init.sh", folder, *map(str, free_ports(3))], check=True)
         for name in ("etcd", "kube-apiserver"):
             log = open(folder / f"{name}.log", "w")
             command = [folder / f"{name}.sh"]

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Once, OnceLock};
 
-use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use portcullis::testing::ports;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::eventually;
@@ -22,8 +23,12 @@ const WATCHDOG: &str = r#"
     [ "$word" = stop ] || rm -rf "$3"
 "#;
 
+/// Lines of each log in the message of a failed start.
+const LOG_LINES: usize = 30;
+
 pub struct ControlPlane {
     dir: TempDir,
+    pub api_port: u16,
     etcd: Option<Daemon>,
     api_server: Option<Daemon>,
 }
@@ -39,7 +44,8 @@ impl ControlPlane {
     pub fn start() -> Option<Self> {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let init = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/controlplane/init.sh");
-        let output = Command::new(init).arg(dir.path()).output().unwrap();
+        let ports @ [_, _, api_port] = ports::free();
+        let output = Command::new(init).arg(dir.path()).args(ports.map(|port| port.to_string())).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         if error.contains("run e2e/controlplane/build.sh") {
             assert!(std::env::var_os("CI").is_none(), "{error}");
@@ -51,7 +57,7 @@ impl ControlPlane {
             return None;
         }
         assert!(output.status.success(), "{error}");
-        let mut plane = Self { dir, etcd: None, api_server: None };
+        let mut plane = Self { dir, api_port, etcd: None, api_server: None };
         plane.start_etcd();
         plane.start_api_server();
         Some(plane)
@@ -63,18 +69,30 @@ impl ControlPlane {
 
     /// Starts the API server and waits until it is ready.
     pub fn start_api_server(&mut self) {
-        let daemon = self.api_server.insert(Daemon::start(self.dir.path(), "kube-apiserver"));
-        let pid = daemon.pid;
-        let log = self.path().join("kube-apiserver.log");
-        eventually("the API server is not ready", || {
-            let alive = test_kill_process(pid).is_ok();
-            assert!(alive, "{}", fs::read_to_string(&log).unwrap_or_default());
-            self.try_kubectl(&["get", "--raw", "/readyz"], "").map(drop)
-        });
+        self.api_server = Some(Daemon::start(self.path(), "kube-apiserver"));
+        self.wait_for("the API server is not ready", &["get", "--raw", "/readyz"]);
         // Created with every namespace.
-        eventually("no default namespace", || {
-            self.try_kubectl(&["get", "namespace", "default"], "").map(drop)
+        self.wait_for("no default namespace", &["get", "namespace", "default"]);
+    }
+
+    /// Repeats kubectl until it succeeds. Fails with the logs, immediately if a process has exited.
+    fn wait_for(&self, what: &str, arguments: &[&str]) {
+        // A port that accepts connections but does not answer must not block kubectl.
+        let arguments = [arguments, &["--request-timeout=5s"]].concat();
+        eventually(what, || {
+            let has_exited = self.etcd.iter().chain(&self.api_server).any(Daemon::has_exited);
+            assert!(!has_exited, "{what}: a process has exited\n{}", self.logs());
+            self.try_kubectl(&arguments, "").map(drop).map_err(|error| error + &self.logs())
         });
+    }
+
+    fn logs(&self) -> String {
+        let tail = |name| {
+            let log = fs::read_to_string(self.path().join(name)).unwrap_or_default();
+            let lines: Vec<_> = log.lines().collect();
+            format!("--- {name}\n{}\n", lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"))
+        };
+        ["etcd.log", "kube-apiserver.log"].map(tail).concat()
     }
 
     pub fn kill_api_server(&mut self) {
@@ -202,6 +220,12 @@ impl Daemon {
         BufReader::new(watchdog.stdout.take().unwrap()).read_line(&mut pid).unwrap();
         let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
         Self { watchdog, pid }
+    }
+
+    /// The process stays a zombie until the watchdog stops, so a signal cannot detect this.
+    fn has_exited(&self) -> bool {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid.as_raw_nonzero())).unwrap_or_default();
+        stat.rsplit_once(") ").is_none_or(|(_, state)| state.starts_with('Z'))
     }
 }
 

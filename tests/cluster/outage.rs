@@ -201,3 +201,15 @@ fn copy(from: &Path, to: &Path) {
     let status = Command::new("cp").arg("-a").args([from, to]).status().unwrap();
     assert!(status.success());
 }
+
+#[test]
+fn a_control_plane_that_cannot_start_fails_with_its_logs() {
+    let Some(mut plane) = ControlPlane::start() else { return };
+    plane.kill_api_server();
+    let _taken = std::net::TcpListener::bind(("127.0.0.1", plane.api_port)).unwrap();
+    let failure = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| plane.start_api_server()));
+    let message = failure.unwrap_err().downcast::<String>().unwrap();
+    for expected in ["a process has exited", "--- etcd.log", "address already in use"] {
+        assert!(message.contains(expected), "{expected}: {message}");
+    }
+}

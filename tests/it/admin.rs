@@ -101,8 +101,7 @@ fn prints_the_status_as_table_and_json() {
 
 #[test]
 fn explains_a_refused_connection() {
-    // Closed again, so that connections are refused.
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let [address] = portcullis::testing::ports::free_addresses().map(|address| address.to_string());
     for command in ["certs", "status"] {
         let output = portcullis(&[command, "--admin", &address]);
         assert_eq!((output.status.code(), text(&output.stdout)), (Some(1), ""));

@@ -5,6 +5,7 @@ import { once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
 import https from "node:https";
+import net from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -27,9 +28,7 @@ export class Gateway {
   }
 
   async start() {
-    const reserved = await Promise.all([startBackend(), startBackend(), startBackend()]);
-    [this.ports.http, this.ports.https, this.ports.admin] = reserved.map((server) => server.port);
-    reserved.forEach((server) => server.stop());
+    this.ports = { http: await reservePort(), https: await reservePort(), admin: await reservePort() };
     const ports = Object.entries(this.ports).map(([name, port]) => `--${name}-port=${port}`);
     fs.writeFileSync(path.join(this.folder, "settings.yaml"), SETTINGS);
     const flags = ["--manifests=site", "--settings=settings.yaml", "--bind-address=127.0.0.1"];
@@ -83,6 +82,20 @@ export class Gateway {
     if (this.#process?.kill()) await once(this.#process, "exit");
     fs.rmSync(this.folder, { recursive: true, force: true });
   }
+}
+
+/**
+ * An open connection keeps the port bound, so the kernel assigns it to no other socket. A server with SO_REUSEADDR can
+ * listen on it.
+ */
+async function reservePort() {
+  const server = net.createServer((accepted) => accepted.unref()).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = /** @type {net.AddressInfo} */ (server.address());
+  net.connect(port, "127.0.0.1").unref();
+  await once(server, "connection");
+  server.close();
+  return port;
 }
 
 /** @param {http.RequestListener} [respond] */

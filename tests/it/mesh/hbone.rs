@@ -152,7 +152,7 @@ async fn accepts_only_connect_to_known_workloads() {
         assert_eq!(answer.status, 400, "{authority}");
     }
     assert_eq!(backend.accepted(), 0);
-    let gone = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    let [gone] = portcullis::testing::ports::free_addresses();
     assert_eq!(proxy.tunnel(gone).await.status, 503);
     proxy.tunnel(backend.address).await.echo("fine").await.unwrap();
 }

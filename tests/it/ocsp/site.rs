@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use portcullis::testing::openssl::certificate_pem;
+use portcullis::testing::ports;
 use portcullis::tls::ocsp::testing::{Ca, Issued};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
@@ -88,8 +89,7 @@ impl Site {
 
     /// Starts the gateway and waits until it is ready.
     pub fn start(mut self) -> Self {
-        let ports = [(); 3].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-        let [http, https, admin] = ports.map(|listener| listener.local_addr().unwrap().port());
+        let [http, https, admin] = ports::free();
         (self.https, self.admin) = (loopback(https), loopback(admin));
         let at = |name: &str| self.folder.path().join(name);
         let log = File::options().create(true).append(true).open(at("log")).unwrap();

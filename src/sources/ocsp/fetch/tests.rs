@@ -333,7 +333,7 @@ async fn a_name_is_resolved_once_and_the_checked_address_is_used() {
 
 #[tokio::test]
 async fn the_next_address_is_tried_when_one_fails() {
-    let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let [gone] = crate::testing::ports::free_addresses();
     let responder = Responder::start(OK, Then::Close).await;
     let (client, _) = resolving_to(vec![gone, responder.address]);
     assert_eq!(client.fetch(order("http://ocsp.example.com/", loopback())).await.unwrap(), "hello");
