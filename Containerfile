@@ -24,6 +24,7 @@ COPY .ci/build-static .ci/build-pgo .ci/
 COPY bench bench
 # Cargo.toml names them; they are not built.
 COPY benches benches
+COPY fuzz fuzz
 COPY src src
 COPY config/helm/portcullis/files/ingress-nginx.yaml config/helm/portcullis/files/
 # Dependencies are cached. The crate itself is always rebuilt, because Cargo relies on modification times, which are
