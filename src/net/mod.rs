@@ -15,3 +15,4 @@ pub mod scratch;
 pub mod socket_activation;
 mod splice;
 pub mod subscriber;
+pub mod udp;

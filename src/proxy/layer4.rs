@@ -5,7 +5,7 @@
 
 pub mod passthrough;
 mod tcp;
-mod udp;
+pub mod udp;
 
 use std::future::poll_fn;
 use std::io;
@@ -18,7 +18,6 @@ use http::StatusCode;
 
 pub use self::passthrough::pass_through;
 pub use self::tcp::serve_tcp;
-pub use self::udp::{UdpClient, serve_udp};
 use super::client::stream::ClientStream;
 use super::exchange::guards::Peer;
 use super::exchange::record::Record;

@@ -95,7 +95,21 @@ pub struct WorkerStats {
     pub tcp_services: Relayed,
     /// Sessions.
     pub udp_services: Relayed,
+    pub udp_dropped: DroppedDatagrams,
     pub quic: QuicStats,
+}
+
+/// Datagrams of UDP services that were not relayed, in both directions.
+#[derive(Debug, Default)]
+pub struct DroppedDatagrams {
+    /// By the kernel, because the receive buffer of a socket was full.
+    pub buffer_full: Counter,
+    pub queue_full: Counter,
+    /// No session could be opened because of `max-connections`.
+    pub connection_limit: Counter,
+    /// The session was denied, had no endpoint, or closed while the datagram waited.
+    pub session_closed: Counter,
+    pub send_failed: Counter,
 }
 
 #[derive(Debug, Default)]

@@ -1,12 +1,18 @@
 //! UDP services (`udp-services-configmap`).
 
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::{eventually, ports};
+use portcullis::net::udp::dropped;
+use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 
-use crate::gateway::Setup;
+use crate::gateway::{Gateway, Setup};
+
+const DROPPED: &str = "portcullis_udp_datagrams_dropped_total";
 
 /// Echoes datagrams with the source port.
 fn backend() -> SocketAddr {
@@ -112,4 +118,121 @@ fn closes_old_sessions_at_the_limit() {
         ask(client, "a");
     }
     assert!(gateway.metric("portcullis_relayed_connections") <= 8.0);
+}
+
+/// A gateway with a UDP service, whose backend is a socket of the test.
+struct Relay {
+    gateway: Gateway,
+    port: String,
+    backend: UdpSocket,
+}
+
+impl Relay {
+    fn start(settings: &[&str]) -> Self {
+        let [port] = ports::free::<1>().map(|port| port.to_string());
+        let backend = UdpSocket::bind("127.0.0.1:0").unwrap();
+        backend.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+        let setup = Setup::new().workers(1).manifest(service(backend.local_addr().unwrap()));
+        let setup = setup.manifest(config_map(&[(&port, "default/dns:53")]));
+        let setup = setup.setting("udp-services-configmap: default/udp");
+        let gateway = settings.iter().fold(setup, |setup, line| setup.setting(line)).start();
+        eventually("the port", || gateway.log().contains("UDP service opened"));
+        Self { gateway, port, backend }
+    }
+
+    fn client(&self) -> UdpSocket {
+        let client = client(&self.port);
+        client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+        client
+    }
+
+    /// Stops the generation during `send`, so that it finds all datagrams at once.
+    fn burst(&self, send: impl FnOnce()) {
+        let status: Value = serde_json::from_str(&self.gateway.admin("/api/v1/status")).unwrap();
+        let pid = Pid::from_raw(status["pid"].as_i64().unwrap() as i32).unwrap();
+        kill_process(pid, Signal::STOP).unwrap();
+        eventually("all threads to stop", || {
+            let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())).unwrap().flatten();
+            let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+            states.all(|stat| stat.contains(") T "))
+        });
+        send();
+        kill_process(pid, Signal::CONT).unwrap();
+    }
+
+    fn dropped(&self, reason: &str) -> u32 {
+        let (metrics, name) = (self.gateway.admin("/metrics"), format!("{DROPPED}{{reason=\"{reason}\"}} "));
+        metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+    }
+}
+
+#[test]
+fn bursts_are_relayed_in_order_in_both_directions() {
+    const BURST: u8 = 150;
+    let relay = Relay::start(&[]);
+    let client = relay.client();
+    let receive = |socket: &UdpSocket| {
+        let sources = (0..BURST).map(|number| {
+            let mut datagram = [0];
+            let (_, source) = socket.recv_from(&mut datagram).unwrap();
+            assert_eq!(datagram, [number]);
+            source
+        });
+        sources.reduce(|first, _| first).unwrap()
+    };
+    // The first burst opens the session.
+    for _ in 0..2 {
+        relay.burst(|| (0..BURST).for_each(|number| _ = client.send(&[number]).unwrap()));
+        let session = receive(&relay.backend);
+        relay.burst(|| (0..BURST).for_each(|number| _ = relay.backend.send_to(&[number], session).unwrap()));
+        receive(&client);
+    }
+    assert_eq!(relay.gateway.metric(DROPPED), 0.0);
+}
+
+#[test]
+fn every_datagram_of_an_overload_is_relayed_or_counted() {
+    const BURST: u32 = 1000;
+    const DATAGRAM: &[u8] = &[0; 30_000];
+    let relay = Relay::start(&[]);
+    let client = relay.client();
+    client.send(b"a").unwrap();
+    let (_, session) = relay.backend.recv_from(&mut [0]).unwrap();
+    for (sender, to, receiver) in
+        [(&client, client.peer_addr().unwrap(), &relay.backend), (&relay.backend, session, &client)]
+    {
+        let (before, by_kernel) = (relay.gateway.metric(DROPPED), relay.dropped("buffer_full"));
+        relay.burst(|| (0..BURST).for_each(|_| _ = sender.send_to(DATAGRAM, to).unwrap()));
+        receiver.set_nonblocking(true).unwrap();
+        let mut received = 0;
+        eventually("the sum of relayed and dropped datagrams", || {
+            received += std::iter::from_fn(|| receiver.recv(&mut [0]).ok()).count() as u32;
+            let relayed = received + dropped(receiver).unwrap();
+            f64::from(relayed) + relay.gateway.metric(DROPPED) - before == f64::from(BURST)
+        });
+        assert!(received > 0 && relay.dropped("buffer_full") > by_kernel);
+    }
+}
+
+#[test]
+fn datagrams_of_a_denied_client_are_counted() {
+    let relay = Relay::start(&["block-cidrs: 127.0.0.1/32"]);
+    let client = relay.client();
+    relay.burst(|| (0..10).for_each(|_| _ = client.send(b"a").unwrap()));
+    eventually("the count", || relay.dropped("session_closed") == 10);
+}
+
+#[test]
+fn datagrams_beyond_the_connection_limit_are_counted() {
+    const CLIENTS: u32 = 40;
+    let relay = Relay::start(&["max-connections: 8"]);
+    let clients: Vec<_> = (0..CLIENTS).map(|_| relay.client()).collect();
+    relay.burst(|| clients.iter().for_each(|client| _ = client.send(b"a").unwrap()));
+    relay.backend.set_nonblocking(true).unwrap();
+    let mut received = 0;
+    eventually("the sum of relayed and dropped datagrams", || {
+        received += std::iter::from_fn(|| relay.backend.recv(&mut [0]).ok()).count() as u32;
+        f64::from(received) + relay.gateway.metric(DROPPED) == f64::from(CLIENTS)
+    });
+    assert!(relay.dropped("connection_limit") > 0);
 }

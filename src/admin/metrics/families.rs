@@ -168,6 +168,8 @@ families! {
         "Open connections that are relayed unchanged, by protocol: tls (ssl-passthrough), tcp or udp (sessions of UDP services).";
     RELAYED: Counter "portcullis_relayed_connections_total" ["protocol", "result"]
         "Connections to relay unchanged, by result: opened, denied or unavailable.";
+    UDP_DROPPED: Counter "portcullis_udp_datagrams_dropped_total" ["reason"]
+        "Dropped datagrams of UDP services and UDPRoutes, in both directions, by reason: buffer_full (raise net.core.rmem_max), queue_full, connection_limit, session_closed or send_failed.";
     HANDSHAKES_IN_FLIGHT: Gauge "portcullis_tls_handshakes_in_flight" []
         "TLS handshakes in progress.";
     UPSTREAM_IDLE: Gauge "portcullis_upstream_idle_connections" []

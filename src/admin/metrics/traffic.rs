@@ -247,6 +247,12 @@ pub(super) fn workers(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
         family.add(&[protocol, "denied"], sum(|relayed| &relayed.denied));
         family.add(&[protocol, "unavailable"], sum(|relayed| &relayed.unavailable));
     }
+    let mut family = out.family(&family::UDP_DROPPED);
+    family.add(&["buffer_full"], counter(|w| &w.udp_dropped.buffer_full));
+    family.add(&["queue_full"], counter(|w| &w.udp_dropped.queue_full));
+    family.add(&["connection_limit"], counter(|w| &w.udp_dropped.connection_limit));
+    family.add(&["session_closed"], counter(|w| &w.udp_dropped.session_closed));
+    family.add(&["send_failed"], counter(|w| &w.udp_dropped.send_failed));
     out.family(&family::UPSTREAM_IDLE).add(&[], gauge(|w| &w.upstream_idle));
     out.family(&family::PROXY_HEADERS_REFUSED).add(&[], counter(|w| &w.proxy_headers_refused));
     out.family(&family::RESPONSES_BROKEN).add(&[], counter(|w| &w.responses_broken));

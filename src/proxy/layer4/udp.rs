@@ -1,17 +1,24 @@
 //! UDP services (`udp-services-configmap`) and UDPRoutes.
 
-use std::cell::RefCell;
+pub mod queue;
+pub mod socket;
+#[cfg(test)]
+mod tests;
+
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Instant;
 
 use http::StatusCode;
-use tokio::net::UdpSocket;
-use tokio::sync::mpsc::Receiver;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::coop::consume_budget;
 
+use self::queue::{QueueShare, Queued};
+use self::socket::RelaySocket;
 use super::passthrough;
 use crate::net::connections::OpenConnection;
 use crate::proxy::exchange::guards::{ExchangeGuard, Peer};
@@ -21,9 +28,12 @@ use crate::proxy::upstream::admission::admit;
 use crate::snapshot::clusters::Endpoint;
 use crate::snapshot::gateways::UdpListener;
 use crate::telemetry::access_log::LoggedProtocol;
+use crate::telemetry::worker_stats::DroppedDatagrams;
 
-/// Maximum number of datagrams that a session sends to the client before other tasks run.
-const MAX_AT_ONCE: usize = 64;
+/// Requested size of the buffers of a socket to a backend. The usual default holds less than 100 full datagrams.
+const BACKEND_BUFFER: usize = 1 << 20;
+/// Reason for the access log.
+const REFUSED: &str = "upstream_connect_refused";
 
 thread_local! {
     /// Receive buffer for datagrams from backends.
@@ -33,15 +43,20 @@ thread_local! {
 /// Client session.
 pub struct UdpClient {
     /// Socket of the service, from which responses are sent.
-    pub socket: Rc<UdpSocket>,
+    pub socket: Rc<RelaySocket>,
     pub address: SocketAddr,
     /// Port of the service.
     pub port: u16,
-    pub datagrams: Receiver<Vec<u8>>,
+    pub share: Rc<QueueShare>,
 }
 
 /// Relays datagrams until none was sent for `proxy-stream-timeout` or the port closes.
-pub async fn serve_udp(pipeline: &Pipeline, client: UdpClient, connection: &OpenConnection) {
+pub async fn serve_udp(
+    pipeline: &Pipeline,
+    client: UdpClient,
+    datagrams: UnboundedReceiver<Queued>,
+    connection: &OpenConnection,
+) {
     connection.set_task().await;
     let worker = &pipeline.worker;
     let source = client.address.ip().to_canonical();
@@ -53,7 +68,7 @@ pub async fn serve_udp(pipeline: &Pipeline, client: UdpClient, connection: &Open
         record.set_reason("source_denied");
         return stats.denied.add_one();
     }
-    let local = client.socket.local_addr().ok();
+    let local = client.socket.io.local_addr().ok();
     let cluster = match worker.with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned()) {
         None => worker.with_snapshot(|snapshot| snapshot.streams.udp.get(&client.port).cloned()),
         Some(UdpListener { route: None, .. }) => None,
@@ -76,7 +91,7 @@ pub async fn serve_udp(pipeline: &Pipeline, client: UdpClient, connection: &Open
     let opened = pipeline.upstream.open_datagrams(&cluster, &admit).await;
     record.set_authorization(&guard);
     let backend = match opened {
-        Ok(backend) => backend,
+        Ok(backend) => RelaySocket::new(backend, BACKEND_BUFFER, worker.journal.stats.clone()),
         Err(error) => {
             tracing::debug!(client = %client.address, %error, "datagrams not relayed");
             record.status = error.status();
@@ -89,7 +104,7 @@ pub async fn serve_udp(pipeline: &Pipeline, client: UdpClient, connection: &Open
     stats.opened.add_one();
     stats.open.enter();
     let started = Instant::now();
-    let reason = relay(pipeline, client, &backend, &guard, connection, &mut record).await;
+    let reason = relay(pipeline, &client, datagrams, &backend, &guard, connection, &mut record).await;
     stats.open.leave();
     record.upstream = Some(started.elapsed());
     record.set_reason(reason);
@@ -98,58 +113,116 @@ pub async fn serve_udp(pipeline: &Pipeline, client: UdpClient, connection: &Open
 /// Returns the reason for the access log. Empty if the session was idle.
 async fn relay(
     pipeline: &Pipeline,
-    mut client: UdpClient,
-    backend: &UdpSocket,
+    client: &UdpClient,
+    datagrams: UnboundedReceiver<Queued>,
+    backend: &RelaySocket,
     guard: &ExchangeGuard,
     connection: &OpenConnection,
     record: &mut Record,
 ) -> &'static str {
-    let idle = pipeline.worker.settings().proxy_stream_timeout;
-    let mut idle_deadline = pipeline.worker.deadlines.deadline(idle);
-    loop {
-        let ended = poll_fn(|cx| match (guard.poll_denied(cx), connection.is_evicted()) {
-            (Poll::Ready(()), _) => Poll::Ready("policy_changed"),
-            (_, true) => Poll::Ready("crowded_out"),
-            _ => idle_deadline.poll_passed(cx).map(|()| ""),
-        });
-        tokio::select! {
-            reason = ended => return reason,
-            datagram = client.datagrams.recv() => {
-                let Some(datagram) = datagram else { return "" };
-                match backend.send(&datagram).await {
-                    Ok(sent) => record.received += sent as u64,
-                    Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
-                        return "upstream_connect_refused";
-                    }
-                    // For example, the datagram is too large for the route. The next one may be smaller.
-                    Err(_) => {}
-                }
-            }
-            Ok(()) = backend.readable() => match pass_back(backend, &client) {
-                Ok(sent) => record.sent += sent,
-                Err(ErrorKind::ConnectionRefused) => return "upstream_connect_refused",
-                Err(_) => {}
-            },
-        }
+    let worker = &pipeline.worker;
+    let idle = worker.settings().proxy_stream_timeout;
+    let idle_deadline = RefCell::new(worker.deadlines.deadline(idle));
+    let on_datagram = || {
         connection.set_idle();
-        idle_deadline.reset(idle);
-    }
+        idle_deadline.borrow_mut().reset(idle);
+    };
+    let session = Session {
+        client,
+        backend,
+        dropped: &worker.journal.stats.udp_dropped,
+        on_datagram: &on_datagram,
+        received: Cell::new(0),
+        sent: Cell::new(0),
+    };
+    let ended = poll_fn(|cx| match (guard.poll_denied(cx), connection.is_evicted()) {
+        (Poll::Ready(()), _) => Poll::Ready("policy_changed"),
+        (_, true) => Poll::Ready("crowded_out"),
+        _ => idle_deadline.borrow_mut().poll_passed(cx).map(|()| ""),
+    });
+    let reason = tokio::select! {
+        biased;
+        reason = ended => reason,
+        never = backend.count_kernel_drops(&worker.deadlines) => match never {},
+        reason = session.run(datagrams) => reason,
+    };
+    (record.received, record.sent) = (session.received.get(), session.sent.get());
+    reason
 }
 
-/// Sends datagrams from the backend to the client. Drops those that cannot be sent.
-fn pass_back(backend: &UdpSocket, client: &UdpClient) -> Result<u64, ErrorKind> {
-    BUFFER.with_borrow_mut(|buffer| {
-        let mut sent = 0;
-        for _ in 0..MAX_AT_ONCE {
-            match backend.try_recv(buffer) {
-                Ok(length) => {
-                    let datagram = buffer.get(..length).unwrap_or_default();
-                    sent += client.socket.try_send_to(datagram, client.address).unwrap_or_default() as u64;
-                }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-                Err(error) => return Err(error.kind()),
+/// Both directions of a session. Each datagram consumes the cooperative budget of the task, so that a busy session
+/// yields to the others.
+struct Session<'a> {
+    client: &'a UdpClient,
+    backend: &'a RelaySocket,
+    dropped: &'a DroppedDatagrams,
+    on_datagram: &'a dyn Fn(),
+    /// Bytes from the client that were relayed.
+    received: Cell<u64>,
+    /// Bytes that were relayed to the client.
+    sent: Cell<u64>,
+}
+
+impl Session<'_> {
+    /// Returns the reason for the access log.
+    async fn run(&self, datagrams: UnboundedReceiver<Queued>) -> &'static str {
+        // Polled in random order, so that neither direction starves the other.
+        tokio::select! {
+            reason = self.relay_to_backend(datagrams) => reason,
+            reason = self.relay_to_client() => reason,
+        }
+    }
+
+    async fn relay_to_backend(&self, mut datagrams: UnboundedReceiver<Queued>) -> &'static str {
+        while let Some(datagram) = datagrams.recv().await {
+            (self.on_datagram)();
+            let result = self.backend.io.send(datagram.bytes()).await;
+            datagram.finish();
+            self.count(&result, &self.received);
+            // Other errors affect one datagram, which may be too large for the route.
+            if result.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
+                return REFUSED;
             }
         }
-        Ok(sent)
-    })
+        ""
+    }
+
+    async fn relay_to_client(&self) -> &'static str {
+        while self.backend.io.readable().await.is_ok() {
+            consume_budget().await;
+            match BUFFER.with_borrow_mut(|buffer| self.try_relay_to_client(buffer)) {
+                // Further datagrams wait in the receive buffer meanwhile.
+                Ok(Some(datagram)) => {
+                    let result = self.client.socket.io.send_to(datagram.bytes(), self.client.address).await;
+                    datagram.finish();
+                    self.count(&result, &self.sent);
+                }
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => return REFUSED,
+                Ok(None) | Err(_) => {}
+            }
+        }
+        ""
+    }
+
+    /// Relays one datagram, or returns it if the socket of the service is not writable.
+    fn try_relay_to_client(&self, buffer: &mut [u8]) -> io::Result<Option<Queued>> {
+        let length = self.backend.io.try_recv(buffer)?;
+        self.backend.note_received();
+        (self.on_datagram)();
+        let datagram = buffer.get(..length).unwrap_or_default();
+        match self.client.socket.io.try_send_to(datagram, self.client.address) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                return Ok(self.client.share.hold(datagram));
+            }
+            result => self.count(&result, &self.sent),
+        }
+        Ok(None)
+    }
+
+    fn count(&self, result: &io::Result<usize>, bytes: &Cell<u64>) {
+        match result {
+            Ok(length) => bytes.set(bytes.get() + *length as u64),
+            Err(_) => self.dropped.send_failed.add_one(),
+        }
+    }
 }

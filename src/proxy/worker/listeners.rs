@@ -13,6 +13,7 @@ use super::quic::QuicEndpoints;
 use super::shared::Worker;
 use crate::net::drain::Closing;
 use crate::net::quic::EndpointSocket;
+use crate::proxy::layer4::udp::queue::QueueBudget;
 use crate::snapshot::shared::Shared;
 
 pub struct WorkerListener {
@@ -38,6 +39,7 @@ pub enum Command {
 pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command>) -> io::Result<()> {
     let mut open: Vec<AcceptLoop> = Vec::new();
     let mut datagrams: Vec<Datagrams> = Vec::new();
+    let queues = QueueBudget::new(worker.state.journal.stats.clone());
     let quic = QuicEndpoints::default();
     let closing = loop {
         match commands.recv().await {
@@ -49,7 +51,9 @@ pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command
                     accept_loop.stop(worker, &Closing::All).await;
                 }
             }
-            Some(Command::ListenUdp(socket, port)) => datagrams.push(Datagrams::start(worker, socket, port)?),
+            Some(Command::ListenUdp(socket, port)) => {
+                datagrams.push(Datagrams::start(worker, &queues, socket, port)?);
+            }
             Some(Command::CloseUdp(address)) => datagrams.retain(|it| it.address != address),
             Some(Command::ListenQuic(socket, snapshots)) => quic.start(worker, socket, snapshots)?,
             Some(Command::Drain(closing)) => break closing,
