@@ -272,7 +272,10 @@ impl Control {
                     }
                 }
                 Some(reload) = reload.recv() => self.reload(reload),
-                Some(question) = self.webhook.questions.recv() => self.answer(question),
+                Some(question) = self.webhook.questions.recv() => {
+                    let is_ready = self.handover.ready_sent;
+                    webhook::answer(question, is_ready, &mut self.store, &self.compiled, &self.settings);
+                }
                 () = outbox_changed(self.cluster.as_mut()) => self.publish_view(),
                 () = changed(ca_problem.as_mut()) => self.publish_view(),
                 () = changed(Some(&mut untrusted_peers)) => self.publish_view(),

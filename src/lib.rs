@@ -20,6 +20,7 @@ pub mod ca;
 pub mod cli;
 pub mod clock;
 pub mod compile;
+pub mod control_port;
 pub mod demo;
 pub mod diagnostics;
 pub mod health_checks;

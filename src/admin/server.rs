@@ -1,9 +1,6 @@
 //! HTTP/1.1 server of the admin port, with its limits and host name check.
 
-use std::convert::Infallible;
-use std::future::pending;
 use std::net::IpAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,12 +10,8 @@ use http::header::{
 };
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
-use tokio::time::{sleep, timeout};
 
 use super::query::{Query, Rejection};
 use super::scrape::{Body, scrape, whole};
@@ -26,20 +19,14 @@ use super::{
     AdminState, api, changes, expiry, explain, host, metrics, overview, page, problems, routes, verdicts,
 };
 use crate::clock::now;
+use crate::control_port::http1::{self, Timeouts};
+use crate::control_port::{ControlPort, Stop};
 use crate::names::canonical_host;
 use crate::net::connect::{AdminClient, record_connections_to};
-use crate::net::limited::LimitedListener;
 
-/// Maximum concurrent connections; further ones wait in the kernel's queue.
 const CONNECTIONS: usize = 64;
-/// Maximum age of a connection, after which it closes with the current response…
-const LIFETIME: Duration = Duration::from_secs(120);
-/// …or after this additional time.
-const GRACE: Duration = Duration::from_secs(60);
-/// Timeout for a request head, and for an idle connection.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(12);
-/// Maximum bytes of a request head.
-const HEAD: usize = 16 * 1024;
+const TIMEOUTS: Timeouts =
+    Timeouts { header: Duration::from_secs(12), lifetime: Some(Duration::from_secs(120)) };
 
 /// Fields that the gateway adds to requests. Other proxies, such as that of the API server, send `X-Forwarded-For` but
 /// not these.
@@ -64,21 +51,14 @@ pub(super) const API: [(&str, Render); 12] = [
     ("/api/v1/diagnostics", |state, _, _| Ok(api::diagnostics(state))),
 ];
 
-/// Accepts connections until the task is dropped.
-pub async fn serve(listener: TcpListener, state: Arc<AdminState>) {
+/// Returns when the port has drained.
+pub async fn serve(listener: TcpListener, state: Arc<AdminState>, stop: Stop) {
     if let Ok(address) = listener.local_addr() {
         record_connections_to(address.port());
     }
-    let listener = LimitedListener::new(listener, CONNECTIONS, "admin");
     let admin = Arc::new(Admin { state, turn: Arc::default() });
-    loop {
-        let (stream, place) = listener.accept().await;
-        let admin = admin.clone();
-        tokio::spawn(async move {
-            let _place = place;
-            admin.connection(stream).await;
-        });
-    }
+    let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop };
+    port.serve(|stream, stop| admin.clone().connection(stream, stop)).await;
 }
 
 struct Admin {
@@ -89,33 +69,13 @@ struct Admin {
 }
 
 impl Admin {
-    async fn connection(self: Arc<Self>, stream: TcpStream) {
+    async fn connection(self: Arc<Self>, stream: TcpStream, stop: Stop) {
         let Ok(client) = stream.peer_addr().map(AdminClient::new) else { return };
-        let mut view = self.state.view.clone();
-        let draining = async move {
-            // A client that connects during the drain may want to see its progress, so it gets a response.
-            if view.borrow().draining || view.wait_for(|view| view.draining).await.is_err() {
-                pending().await
-            }
-        };
-        let service = service_fn(move |request| {
+        let answer = move |request| {
             let (admin, is_from_gateway) = (self.clone(), client.is_gateway());
-            async move { Ok::<_, Infallible>(admin.answer(&request, is_from_gateway).await) }
-        });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .max_buf_size(HEAD)
-            .serve_connection(TokioIo::new(stream), service);
-        let mut connection = pin!(connection);
-        // Errors only affect this client, and hyper has responded to them.
-        tokio::select! {
-            _ = connection.as_mut() => return,
-            () = sleep(LIFETIME) => connection.as_mut().graceful_shutdown(),
-            // Clients should send further requests to the next worker generation.
-            () = draining => connection.as_mut().graceful_shutdown(),
-        }
-        let _ = timeout(GRACE, connection).await;
+            async move { admin.answer(&request, is_from_gateway).await }
+        };
+        http1::serve(stream, TIMEOUTS, stop, answer).await;
     }
 
     /// hyper omits the body for HEAD requests.

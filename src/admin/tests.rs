@@ -26,6 +26,7 @@ use crate::tls::keys::Algorithm;
 struct Server {
     address: std::net::SocketAddr,
     view: watch::Sender<Arc<View>>,
+    _stop: watch::Sender<bool>,
 }
 
 impl Server {
@@ -33,8 +34,9 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (state, view) = gateway.state();
-        tokio::spawn(serve(listener, Arc::new(state)));
-        Self { address, view }
+        let (_stop, stopped) = watch::channel(false);
+        tokio::spawn(serve(listener, Arc::new(state), stopped));
+        Self { address, view, _stop }
     }
 
     /// Sends `request` and returns the complete response.

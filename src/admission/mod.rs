@@ -18,6 +18,7 @@ use bytes::Bytes;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::control_port::Stop;
 use crate::tls::services::ServiceTls;
 pub use review::{Review, ReviewError};
 pub use verdict::{AdmissionVerdict, judge};
@@ -44,8 +45,7 @@ pub struct Admission {
     pub listener: TcpListener,
     /// Each new connection uses the latest certificate.
     pub tls: watch::Receiver<ServiceTls>,
-    /// Becomes true when the next generation takes over.
-    pub stop: watch::Receiver<bool>,
+    pub stop: Stop,
 }
 
 /// Channel from the webhook to the control loop.

@@ -23,6 +23,7 @@ use crate::telemetry::histogram::{APPLY_BOUNDS, Histogram};
 pub(super) struct AdminPort {
     listener: Option<TcpListener>,
     task: Option<JoinHandle<()>>,
+    stop: watch::Sender<bool>,
     pub view: watch::Sender<Arc<View>>,
     /// Time from a change to its snapshot, in microseconds.
     pub applied: Arc<Histogram>,
@@ -41,6 +42,7 @@ impl AdminPort {
         Ok(Self {
             listener: Some(listener),
             task: None,
+            stop: watch::Sender::new(false),
             view: watch::Sender::new(Arc::default()),
             applied: Arc::new(Histogram::new(&APPLY_BOUNDS)),
             started: now,
@@ -50,10 +52,15 @@ impl AdminPort {
         })
     }
 
-    /// Releases the port for the next generation.
-    pub fn close(&mut self) {
+    /// Releases the port for the next generation, and starts to drain its connections.
+    pub fn stop(&self) {
+        self.stop.send_replace(true);
+    }
+
+    pub async fn drain(&mut self) {
+        self.stop();
         if let Some(task) = self.task.take() {
-            task.abort();
+            let _ = task.await;
         }
     }
 }
@@ -86,7 +93,8 @@ impl Control {
             monitor: self.admin.monitor.clone(),
             view: self.admin.view.subscribe(),
         };
-        self.admin.task = Some(tokio::task::spawn_local(admin::serve(listener, Arc::new(state))));
+        let server = admin::serve(listener, Arc::new(state), self.admin.stop.subscribe());
+        self.admin.task = Some(tokio::task::spawn_local(server));
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Control;
+use super::{Control, webhook};
 use crate::net::drain::Closing;
 use crate::supervisor::messages::FromGeneration;
 
@@ -18,34 +18,37 @@ impl Control {
         if let Some(source) = self.source_task.take() {
             source.abort();
         }
-        self.publish_view();
-        if closing != Closing::All {
-            self.admin.close();
+        let last = closing == Closing::All;
+        if last {
+            // The admin port reports the drain until it is over.
+            self.publish_view();
+        } else {
+            // The gateway stays ready, so probes that still reach this generation must succeed.
+            self.admin.stop();
         }
-        self.webhook.stop();
-        while let Ok(question) = self.webhook.questions.try_recv() {
-            self.answer(question);
-        }
-        let (ca, cluster, last) = (self.ca.take(), self.cluster.take(), closing == Closing::All);
+        let (ca, cluster) = (self.ca.take(), self.cluster.take());
         let issuers = std::mem::take(&mut self.issuers);
         let stats = self.workers.stats.clone();
         let connections = || stats.iter().map(|worker| worker.connections.get()).sum();
-        let link = &self.handover.link;
-        // In parallel: an unresponsive API server must not delay draining.
-        let ended = async move {
-            let ca_ended = async {
-                if let Some(ca) = ca {
-                    ca.end().await;
-                }
-            };
-            let cluster_ended = async {
-                if let Some(cluster) = cluster {
-                    cluster.outbox.end(last).await;
-                }
-            };
-            tokio::join!(ca_ended, cluster_ended, issuers.stop())
+        let (link, is_ready) = (&self.handover.link, self.handover.ready_sent);
+        let reviews = self.webhook.drain(|review| {
+            webhook::answer(review, is_ready, &mut self.store, &self.compiled, &self.settings);
+        });
+        let ca_ended = async {
+            if let Some(ca) = ca {
+                ca.end().await;
+            }
         };
-        let mut drained = std::pin::pin!(async { tokio::join!(ended, self.workers.drain(closing)) });
+        let cluster_ended = async {
+            if let Some(cluster) = cluster {
+                cluster.outbox.end(last).await;
+            }
+        };
+        let mut drained = std::pin::pin!(async {
+            // In parallel: an unresponsive API server must not delay draining.
+            tokio::join!(reviews, ca_ended, cluster_ended, issuers.stop(), self.workers.drain(closing));
+            self.admin.drain().await;
+        });
         loop {
             link.send(&FromGeneration::Draining { connections: connections() });
             if tokio::time::timeout(DRAIN_REPORT, &mut drained).await.is_ok() {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_local};
+use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::sockets;
@@ -72,7 +72,8 @@ pub(super) async fn wait_for(
 /// The admin port without a configuration. The supervisor keeps its socket open for the one that follows.
 struct StandbyAdmin {
     view: watch::Sender<Arc<View>>,
-    task: JoinHandle<()>,
+    /// Dropping it drains the connections in the background.
+    _stop: watch::Sender<bool>,
 }
 
 impl StandbyAdmin {
@@ -92,7 +93,9 @@ impl StandbyAdmin {
             registry: None,
             view: view.subscribe(),
         };
-        Ok(Self { view, task: spawn_local(admin::serve(listener, Arc::new(state))) })
+        let (_stop, stopped) = watch::channel(false);
+        spawn_local(admin::serve(listener, Arc::new(state), stopped));
+        Ok(Self { view, _stop })
     }
 
     /// Reports the error in the same way as that of a watch.
@@ -116,13 +119,5 @@ impl StandbyAdmin {
 
     fn change(&self, change: impl FnOnce(&mut View)) {
         self.view.send_modify(|view| change(Arc::make_mut(view)));
-    }
-}
-
-impl Drop for StandbyAdmin {
-    fn drop(&mut self) {
-        self.task.abort();
-        // Closes the open connections.
-        self.change(|view| view.draining = true);
     }
 }

@@ -2,20 +2,27 @@
 //! consistent store.
 
 use std::net::TcpListener;
+use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
 
 use super::{Cluster, Control};
 use crate::admission::certificate_files::CertificateFiles;
 use crate::admission::{self, Admission, Review, ReviewRequest, ReviewResult, judge};
 use crate::ca::webhook::WebhookIdentity;
 use crate::clock::now;
+use crate::compile::Compiled;
+use crate::control_port::{Stop, stopped};
+use crate::settings::Settings;
+use crate::store::Store;
 use crate::tls::services::ServiceTls;
 
 /// Disabled without a socket.
 pub(super) struct Webhook {
     /// `None` after the start.
     listener: Option<TcpListener>,
+    task: Option<JoinHandle<()>>,
     stop: watch::Sender<bool>,
     pub questions: mpsc::Receiver<ReviewRequest>,
     sender: mpsc::Sender<ReviewRequest>,
@@ -24,13 +31,19 @@ pub(super) struct Webhook {
 impl Webhook {
     pub fn new(listener: Option<TcpListener>) -> Self {
         let (sender, reviews) = admission::review_channel();
-        Self { listener, stop: watch::channel(false).0, questions: reviews, sender }
+        Self { listener, task: None, stop: watch::channel(false).0, questions: reviews, sender }
     }
 
-    /// Accepts no further reviews. Received ones are still answered.
-    pub fn stop(&mut self) {
+    /// Accepts no further connections, and passes the reviews of open ones to `answer` until they have closed.
+    pub async fn drain(&mut self, mut answer: impl FnMut(ReviewRequest)) {
         self.stop.send_replace(true);
-        self.questions.close();
+        let Some(mut task) = self.task.take() else { return };
+        loop {
+            tokio::select! {
+                _ = &mut task => return,
+                Some(review) = self.questions.recv() => answer(review),
+            }
+        }
     }
 }
 
@@ -51,23 +64,26 @@ impl Control {
             }
         };
         let (reviews, stop) = (self.webhook.sender.clone(), self.webhook.stop.subscribe());
-        tokio::task::spawn_local(serve(listener, certificate, reviews, stop));
+        self.webhook.task = Some(tokio::task::spawn_local(serve(listener, certificate, reviews, stop)));
         Ok(())
     }
+}
 
-    /// Reviews an Ingress without changing the configuration.
-    pub(super) fn answer(&mut self, review: ReviewRequest) {
-        let result = match Review::parse(&review.body) {
-            _ if !self.handover.ready_sent => ReviewResult::NotReady,
-            Err(error) => ReviewResult::Malformed(error),
-            Ok(review) => {
-                let verdict = judge(&review, &mut self.store, &self.compiled, &self.settings, now());
-                ReviewResult::Review(review.answer(&verdict))
-            }
-        };
-        // Fails if the request timed out.
-        let _ = review.result.send(result);
-    }
+/// Reviews an Ingress without changing the configuration.
+pub(super) fn answer(
+    review: ReviewRequest,
+    is_ready: bool,
+    store: &mut Store,
+    compiled: &Compiled,
+    settings: &Arc<Settings>,
+) {
+    let result = match Review::parse(&review.body) {
+        _ if !is_ready => ReviewResult::NotReady,
+        Err(error) => ReviewResult::Malformed(error),
+        Ok(review) => ReviewResult::Review(review.answer(&judge(&review, store, compiled, settings, now()))),
+    };
+    // Fails if the request timed out.
+    let _ = review.result.send(result);
 }
 
 /// Source of the webhook's certificate.
@@ -97,14 +113,18 @@ async fn serve(
     listener: tokio::net::TcpListener,
     mut certificate: Certificate,
     reviews: mpsc::Sender<ReviewRequest>,
-    mut stop: watch::Receiver<bool>,
+    mut stop: Stop,
 ) {
     let tls = tokio::select! {
         tls = certificate.first() => tls,
-        _ = stop.wait_for(|stop| *stop) => return,
+        () = stopped(&mut stop) => return,
     };
-    tokio::select! {
-        () = Admission { listener, tls, stop }.run(reviews) => {}
-        () = certificate.keep() => {}
-    }
+    let admission = Admission { listener, tls, stop: stop.clone() };
+    let renew = async {
+        tokio::select! {
+            () = certificate.keep() => {}
+            () = stopped(&mut stop) => {}
+        }
+    };
+    tokio::join!(admission.run(reviews), renew);
 }

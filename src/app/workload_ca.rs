@@ -5,6 +5,7 @@
 
 use std::net::TcpListener;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -31,6 +32,7 @@ use crate::ca::store::any::AnyStore;
 use crate::ca::store::directory::DirectoryStore;
 use crate::ca::store::kubernetes::KubernetesStore;
 use crate::clock::now;
+use crate::control_port::{Stop, stopped};
 use crate::diagnostics::{Diagnostic, Severity};
 use crate::net::listen;
 use crate::pod::PodIdentity;
@@ -135,14 +137,14 @@ impl WorkloadCa {
             listen::start(socket).context("cannot listen on the port of the workload CA")?;
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (sockets, problem) = (std::mem::take(&mut self.sockets), self.problem.clone());
+        let (mut sockets, problem) = (std::mem::take(&mut self.sockets), self.problem.clone());
         let shared = self.shared.clone();
         let mut stop = self.stop.subscribe();
         let work = move || {
             lower_thread_priority();
             runtime.block_on(async {
                 loop {
-                    match run(&shared, &sockets, &problem, stop.clone()).await {
+                    match run(&shared, &mut sockets, &problem, stop.clone()).await {
                         Ok(()) => return,
                         Err(error) => {
                             let state = format!("is not running: {}", with_causes(&error));
@@ -151,7 +153,7 @@ impl WorkloadCa {
                     }
                     tokio::select! {
                         () = tokio::time::sleep(RETRY) => {}
-                        () = until_stopped(&mut stop) => return,
+                        () = stopped(&mut stop) => return,
                     }
                 }
             });
@@ -160,7 +162,7 @@ impl WorkloadCa {
         Ok(())
     }
 
-    /// Stops the CA. Open calls get a moment to finish.
+    /// Stops the CA and drains its connections.
     pub async fn end(self) {
         self.stop.send_replace(true);
         if let Some(thread) = self.thread {
@@ -169,34 +171,35 @@ impl WorkloadCa {
     }
 }
 
-async fn until_stopped(stop: &mut watch::Receiver<bool>) {
-    // The sender is only dropped when the process exits.
-    let _ = stop.wait_for(|stop| *stop).await;
-}
-
 async fn run(
     shared: &Shared,
-    sockets: &[TcpListener],
+    sockets: &mut Vec<TcpListener>,
     problem: &watch::Sender<Option<Diagnostic>>,
-    stop: watch::Receiver<bool>,
+    mut stop: Stop,
 ) -> anyhow::Result<()> {
-    let mut stopped = stop.clone();
     let start = async {
         let setup = setup(shared)?;
         Ok(Instance::start(store(&shared.settings).await?, setup, shared.metrics.clone()).await?)
     };
     let instance: anyhow::Result<Instance> = tokio::select! {
         instance = start => instance,
-        () = until_stopped(&mut stopped) => return Ok(()),
+        () = stopped(&mut stop) => return Ok(()),
     };
     let instance = instance?;
     problem.send_replace(None);
-    let sockets = sockets.iter().map(TcpListener::try_clone).collect::<Result<_, _>>()?;
+    let listeners = sockets.iter().map(TcpListener::try_clone).collect::<Result<_, _>>()?;
     let describe = |found: &CaProblem| match found {
         CaProblem::Election { .. } => diagnostic("WorkloadCaLeaseUnavailable", &found.to_string()),
         CaProblem::Root(_) => diagnostic("WorkloadCaRootUnavailable", &found.to_string()),
     };
-    Ok(instance.run(sockets, stop, |found| drop(problem.send_replace(found.map(describe)))).await?)
+    let report = |found: Option<&CaProblem>| drop(problem.send_replace(found.map(describe)));
+    let mut running = pin!(instance.run(listeners, stop.clone(), report));
+    tokio::select! {
+        result = &mut running => return Ok(result?),
+        // While the CA drains, new clients must be refused instead of waiting in a queue that is not read.
+        () = stopped(&mut stop) => sockets.clear(),
+    }
+    Ok(running.await?)
 }
 
 fn diagnostic(reason: &'static str, state: &str) -> Diagnostic {

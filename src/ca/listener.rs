@@ -15,11 +15,12 @@ use hyper_util::service::TowerToHyperService;
 use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tonic::codegen::Service;
 
 use super::source_limit::SourceLimit;
+use crate::control_port::{ControlPort, Stop, stopped};
+use crate::net::drain::LAST_REQUEST;
 use crate::tls::services::{ServiceTls, peer_chain};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -39,8 +40,6 @@ const MAX_CONNECTIONS_PER_SOURCE: usize = 256;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Detects dead peers.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
-/// For open calls at shutdown.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Request extension: the client certificate chain, leaf first. Verified in the handshake, which may be long ago.
 #[derive(Clone, Debug)]
@@ -50,13 +49,9 @@ pub struct PeerChain(pub Arc<[CertificateDer<'static>]>);
 #[derive(Clone, Copy, Debug)]
 pub struct PeerAddress(pub IpAddr);
 
-/// Serves until `stop` becomes true, then drains open calls.
-pub async fn serve<S, B>(
-    listener: TcpListener,
-    tls: watch::Receiver<ServiceTls>,
-    service: S,
-    mut stop: watch::Receiver<bool>,
-) where
+/// Returns when the port has drained.
+pub async fn serve<S, B>(listener: TcpListener, tls: watch::Receiver<ServiceTls>, service: S, stop: Stop)
+where
     S: Service<http::Request<Incoming>, Response = http::Response<B>> + Clone + Send + 'static,
     S::Future: Send,
     S::Error: Into<BoxError>,
@@ -66,46 +61,30 @@ pub async fn serve<S, B>(
 {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let sources = SourceLimit::new(MAX_CONNECTIONS_PER_SOURCE);
-    let mut connections = JoinSet::new();
     let mut warned: Option<Instant> = None;
-    loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            Some(_) = connections.join_next() => continue,
-            _ = stop.wait_for(|stop| *stop) => break,
-        };
-        match accepted {
-            Ok((stream, address)) => {
-                let permit = Arc::clone(&permits).try_acquire_owned().ok();
-                let Some(permit) =
-                    permit.and_then(|permit| Some((permit, sources.try_acquire(address.ip())?)))
-                else {
-                    if warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
-                        warned = Some(Instant::now());
-                        let open = MAX_CONNECTIONS - permits.available_permits();
-                        let source = address.ip();
-                        tracing::warn!(open, %source, "CSR service: connection rejected, limit of connections reached");
-                    }
-                    continue;
-                };
-                let peer = PeerAddress(address.ip());
-                let (tls, service, stop) = (tls.clone(), service.clone(), stop.clone());
-                connections.spawn(async move {
-                    if let Err(error) = connection(stream, peer, tls, service, stop).await {
-                        tracing::debug!(%error, "connection to the CSR service failed");
-                    }
-                    drop(permit);
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "CSR service: cannot accept a connection");
-                // Probably no file descriptors left: an immediate retry would busy-loop.
-                tokio::time::sleep(Duration::from_millis(100)).await;
+    let mut admit = |source: IpAddr| {
+        let permit = Arc::clone(&permits).try_acquire_owned().ok();
+        let permit = permit.and_then(|permit| Some((permit, sources.try_acquire(source)?)));
+        if permit.is_none() && warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            warned = Some(Instant::now());
+            let open = MAX_CONNECTIONS - permits.available_permits();
+            tracing::warn!(open, %source, "CSR service: connection rejected, limit of connections reached");
+        }
+        Some((PeerAddress(source), permit?))
+    };
+    // The additional one is rejected, so that its client tries another replica instead of waiting.
+    let port = ControlPort { listener, name: "ca", max_connections: MAX_CONNECTIONS + 1, stop };
+    let serve = move |stream: TcpStream, stop| {
+        let admitted = stream.peer_addr().ok().and_then(|address| admit(address.ip()));
+        let (tls, service) = (tls.clone(), service.clone());
+        async move {
+            let Some((peer, _permit)) = admitted else { return };
+            if let Err(error) = connection(stream, peer, tls, service, stop).await {
+                tracing::debug!(%error, "connection to the CSR service failed");
             }
         }
-    }
-    let drained = async { while connections.join_next().await.is_some() {} };
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, drained).await;
+    };
+    port.serve(serve).await;
 }
 
 async fn connection<S, B>(
@@ -113,7 +92,7 @@ async fn connection<S, B>(
     address: PeerAddress,
     mut tls: watch::Receiver<ServiceTls>,
     service: S,
-    mut stop: watch::Receiver<bool>,
+    mut stop: Stop,
 ) -> io::Result<()>
 where
     S: Service<http::Request<Incoming>, Response = http::Response<B>> + Clone + Send + 'static,
@@ -128,7 +107,7 @@ where
     let stream = timeout(HANDSHAKE_TIMEOUT, current.accept(stream)).await??;
     let peer = peer_chain(&stream).map(PeerChain);
     let calls = watch::Sender::new(CallCounts::default());
-    let mut seen = calls.subscribe();
+    let (mut seen, mut last_calls) = (calls.subscribe(), calls.subscribe());
     let inner = TowerToHyperService::new(service);
     let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
         request.extensions_mut().insert(address);
@@ -150,11 +129,15 @@ where
         .max_header_list_size(32 * 1024)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
+    let draining = async {
+        stopped(&mut stop).await;
+        wait_for_last_call(&mut last_calls).await;
+    };
     tokio::select! {
         done = connection.as_mut() => return done.map_err(io::Error::other),
         () = wait_until_idle(&mut seen) => {}
         Ok(()) = tls.changed() => {}
-        _ = stop.wait_for(|stop| *stop) => {}
+        () = draining => {}
     }
     connection.as_mut().graceful_shutdown();
     timeout(CALL_TIMEOUT, connection).await?.map_err(io::Error::other)
@@ -183,6 +166,14 @@ impl Drop for CallGuard {
     fn drop(&mut self) {
         self.0.send_modify(|calls| calls.in_flight -= 1);
     }
+}
+
+/// Completes when a GOAWAY is safe. A client that is about to call would fail instead of reconnecting, unless its
+/// library retries.
+async fn wait_for_last_call(calls: &mut watch::Receiver<CallCounts>) {
+    let before = calls.borrow().started;
+    let has_called = |calls: &CallCounts| calls.in_flight > 0 || calls.started != before;
+    let _ = timeout(LAST_REQUEST, calls.wait_for(has_called)).await;
 }
 
 /// Completes when the connection has been idle for too long.

@@ -1,12 +1,18 @@
 //! The admission webhook, with the permissions in `config/kubernetes/rbac.yaml`.
 
+use std::net::TcpStream;
+
+use portcullis::testing::client::Client;
+use portcullis::testing::ports;
+use portcullis::testing::wire::Wire;
+use serde_json::{Value, json};
+
 use super::backend::Backend;
 use super::control_plane::ControlPlane;
 use super::eventually;
 use super::gateway::Gateway;
 use super::rights::{RBAC, kubeconfig};
 use super::secrets::ingress;
-use portcullis::testing::ports;
 
 /// The provided configuration with another address and failure policy, because there is neither kube-proxy nor DNS.
 fn configuration(port: u16) -> String {
@@ -79,4 +85,48 @@ fn rejects_conflicts_and_returns_warnings() {
     assert!(refused.contains("belongs to the older Ingress admission/web"), "{refused}");
     let secrets = plane.kubectl(&["-n", "portcullis", "get", "secrets", "-o", "name"]);
     assert_eq!(secrets.trim(), "secret/portcullis-admission");
+}
+
+#[test]
+fn open_connections_get_a_verdict_after_a_restart_and_after_sigterm() {
+    let Some(plane) = ControlPlane::start() else { return };
+    plane.namespace("portcullis");
+    plane.apply(RBAC);
+    plane.namespace("admission");
+    let [address] = ports::free_addresses();
+    plane.apply(&configuration(address.port()));
+    let mut gateway = start(&plane, address.port());
+    let ingress: Value = serde_saphyr::from_str(&plain("web", "a.example.com")).unwrap();
+    let review = json!({
+        "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview",
+        "request": {
+            "uid": "1", "operation": "CREATE", "namespace": "admission", "name": "web", "object": ingress,
+            "kind": { "group": "networking.k8s.io", "version": "v1", "kind": "Ingress" },
+        },
+    })
+    .to_string();
+    let length = review.len();
+    let request = format!(
+        "POST /networking/v1/ingresses HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n{review}"
+    );
+    for (drains, signal) in [(1, Gateway::hang_up as fn(&Gateway)), (2, Gateway::terminate)] {
+        let before_handshake = TcpStream::connect(address).unwrap();
+        let clients = [0, 10, request.len() - 10].map(|sent| {
+            let mut client = Client::tls(address, None);
+            assert_eq!(client.ask(&request).status, 200);
+            client.send(&request[..sent]);
+            (client, &request[sent..])
+        });
+        signal(&gateway);
+        eventually("the generation does not drain", || {
+            let has_started = gateway.log().matches("draining connections").count() == drains;
+            has_started.then_some(()).ok_or_else(String::new)
+        });
+        let late = Client { wire: Wire::client(before_handshake, None, &[]).unwrap() };
+        for (mut client, rest) in clients.into_iter().chain([(late, &*request)]) {
+            let response = client.ask(rest);
+            assert!(response.text().contains(r#""allowed":true"#), "{}", response.text());
+        }
+    }
+    gateway.wait();
 }

@@ -45,7 +45,8 @@ impl ControlPlane {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let init = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/controlplane/init.sh");
         let ports @ [_, _, api_port] = ports::free();
-        let output = Command::new(init).arg(dir.path()).args(ports.map(|port| port.to_string())).output().unwrap();
+        let output =
+            Command::new(init).arg(dir.path()).args(ports.map(|port| port.to_string())).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         if error.contains("run e2e/controlplane/build.sh") {
             assert!(std::env::var_os("CI").is_none(), "{error}");
@@ -224,7 +225,8 @@ impl Daemon {
 
     /// The process stays a zombie until the watchdog stops, so a signal cannot detect this.
     fn has_exited(&self) -> bool {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid.as_raw_nonzero())).unwrap_or_default();
+        let stat =
+            fs::read_to_string(format!("/proc/{}/stat", self.pid.as_raw_nonzero())).unwrap_or_default();
         stat.rsplit_once(") ").is_none_or(|(_, state)| state.starts_with('Z'))
     }
 }

@@ -47,7 +47,10 @@ fn start() -> SocketAddr {
             view,
         });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async { serve(tokio::net::TcpListener::from_std(listener).unwrap(), state).await });
+        let (_stop, stopped) = tokio::sync::watch::channel(false);
+        runtime.block_on(async {
+            serve(tokio::net::TcpListener::from_std(listener).unwrap(), state, stopped).await
+        });
     });
     address
 }

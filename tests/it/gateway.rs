@@ -194,6 +194,11 @@ impl Gateway {
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     }
 
+    pub fn hang_up(&self) {
+        let pid = rustix::process::Pid::from_child(&self.process);
+        rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();
+    }
+
     /// Starts another generation and waits until it has replaced the old one.
     pub fn restart(&self) {
         let mut before = None;
@@ -201,8 +206,7 @@ impl Gateway {
             before = self.serving();
             before.is_some()
         });
-        let pid = rustix::process::Pid::from_child(&self.process);
-        rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();
+        self.hang_up();
         eventually("another generation", || self.serving().is_some_and(|now| Some(now) > before));
     }
 

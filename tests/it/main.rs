@@ -19,6 +19,7 @@ mod client_certificates;
 mod commands;
 mod compression;
 mod configured_fields;
+mod control_ports;
 mod cors;
 mod coverage;
 mod demo;

@@ -30,3 +30,18 @@ async fn a_connection_with_an_open_call_is_not_idle() {
     });
     assert_eq!(lasted.await, long + IDLE_TIMEOUT);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_goaway_of_a_drain_waits_for_one_call_or_until_the_connection_is_idle() {
+    let calls = watch::Sender::new(CallCounts::default());
+    let (mut seen, start) = (calls.subscribe(), Instant::now());
+    wait_for_last_call(&mut seen).await;
+    assert_eq!(start.elapsed(), LAST_REQUEST);
+
+    let call = async {
+        tokio::time::sleep(LAST_REQUEST / 2).await;
+        drop(CallGuard::start(calls.clone()));
+    };
+    tokio::join!(wait_for_last_call(&mut seen), call);
+    assert_eq!(start.elapsed(), LAST_REQUEST + LAST_REQUEST / 2);
+}

@@ -1,6 +1,6 @@
 //! Admin server of `ca serve`: `/metrics` in the Prometheus text format and `/healthz`.
 
-use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,43 +9,28 @@ use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
-use tokio::time::timeout;
 
 use crate::admin::metrics::{self, process_metrics};
-use crate::net::limited::LimitedListener;
+use crate::control_port::http1::{self, Timeouts};
+use crate::control_port::{ControlPort, Stop};
 
 const CONNECTIONS: usize = 16;
-/// Maximum duration of a connection.
-const LIFETIME: Duration = Duration::from_secs(120);
-const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUTS: Timeouts =
+    Timeouts { header: Duration::from_secs(10), lifetime: Some(Duration::from_secs(120)) };
 
-pub async fn serve(listener: TcpListener, registry: Registry) {
+/// Returns when the port has drained.
+pub async fn serve(listener: TcpListener, registry: Registry, stop: Stop) {
     let registry = Arc::new(registry);
     let started = crate::clock::now();
-    let listener = LimitedListener::new(listener, CONNECTIONS, "admin");
-    loop {
-        let (stream, place) = listener.accept().await;
+    let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop };
+    port.serve(|stream, stop| {
         let registry = Arc::clone(&registry);
-        tokio::spawn(async move {
-            let _place = place;
-            let answer = service_fn(move |request| {
-                let answer = answer(&request, &registry, started);
-                async move { Ok::<_, Infallible>(answer) }
-            });
-            let connection = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_TIMEOUT)
-                .serve_connection(TokioIo::new(stream), answer);
-            // A failed connection concerns only its client.
-            let _ = timeout(LIFETIME, connection).await;
-        });
-    }
+        http1::serve(stream, TIMEOUTS, stop, move |request| ready(answer(&request, &registry, started)))
+    })
+    .await;
 }
 
 fn answer(request: &Request<Incoming>, registry: &Registry, started: i64) -> Response<Full<Bytes>> {

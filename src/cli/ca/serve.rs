@@ -122,17 +122,18 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
 
     let default = args.citadel.grpc_port.is_none().then_some(DEFAULT_GRPC_ADDRESS);
     let grpc = listen(args.grpc_address.as_deref().or(default), args.bind_address, args.citadel.grpc_port)?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let (stop, stopped) = watch::channel(false);
+    let mut admin = None;
     if let Some(listener) =
         listen(args.admin_address.as_deref(), args.bind_address, args.citadel.monitoring_port)?
     {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
         println!("serving /metrics on {}", listener.local_addr()?);
-        tokio::spawn(metrics_server::serve(listener, registry));
+        admin = Some(tokio::spawn(metrics_server::serve(listener, registry, stopped.clone())));
     }
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let (stop, stopped) = watch::channel(false);
     tokio::spawn(async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -150,6 +151,9 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
         }
     };
     instance.run(grpc.into_iter().collect(), stopped, report).await?;
+    if let Some(admin) = admin {
+        admin.await?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 
