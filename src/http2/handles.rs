@@ -35,6 +35,16 @@ impl RequestStream {
         self.state.borrow_mut().poll_data(self.key, cx)
     }
 
+    /// Like [`Self::poll_data`], but a reset does not overtake the data and END_STREAM that preceded it.
+    pub fn poll_data_in_order(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
+        let polled = self.poll_data(cx);
+        let Poll::Ready(Some(Err(reset))) = polled else { return polled };
+        Poll::Ready(self.state.borrow_mut().stream(self.key).and_then(|stream| match stream.inbox.take() {
+            Some(data) => Some(Ok(data)),
+            None => (!stream.received).then_some(Err(reset)),
+        }))
+    }
+
     /// Must be called after the end of the data.
     pub fn take_trailers(&mut self) -> Option<HeaderMap> {
         self.state.borrow_mut().stream(self.key)?.trailers.take()

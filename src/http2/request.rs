@@ -1,7 +1,7 @@
 //! Validates the header blocks of requests and trailers (RFC 9113, section 8).
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, HOST};
+use http::header::{CONTENT_LENGTH, HOST, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 use super::hpack::Field;
@@ -12,14 +12,22 @@ const FIELDS: usize = 24;
 #[derive(Debug)]
 pub struct RequestHead {
     pub method: Method,
-    /// Original path. Empty for CONNECT.
+    /// Original path. Empty for CONNECT without `:protocol`.
     pub path: Bytes,
-    /// Contains `:authority` as Host.
+    /// Contains `:authority` as Host, and `:protocol` as Upgrade, which clients cannot send themselves.
     pub headers: HeaderMap,
     /// Host field in addition to `:authority`. It must contain the same host.
     pub second_host: Option<HeaderValue>,
     /// From Content-Length.
     pub length: Option<u64>,
+}
+
+impl RequestHead {
+    /// Whether the request has `:protocol` (RFC 8441, RFC 9220).
+    #[inline]
+    pub fn is_extended_connect(&self) -> bool {
+        self.method == Method::CONNECT && !self.path.is_empty()
+    }
 }
 
 /// Error in a header block.
@@ -37,6 +45,7 @@ pub struct FieldCollector {
     path: Option<Bytes>,
     scheme: bool,
     authority: bool,
+    protocol: bool,
     /// A regular field was received, so no pseudo-header field may follow.
     regular: bool,
     headers: HeaderMap,
@@ -63,6 +72,7 @@ impl FieldCollector {
             path: None,
             scheme: false,
             authority: false,
+            protocol: false,
             regular: false,
             headers: HeaderMap::with_capacity(if kind == Kind::Request { FIELDS } else { 0 }),
             second_host: None,
@@ -99,6 +109,10 @@ impl FieldCollector {
                 self.headers.insert(HOST, authority);
                 std::mem::replace(&mut self.authority, true)
             }
+            Field::Protocol(protocol) => {
+                self.headers.insert(UPGRADE, protocol);
+                std::mem::replace(&mut self.protocol, true)
+            }
             Field::Header(..) | Field::Malformed(_) => true,
         };
         (!repeated).then_some(())
@@ -124,13 +138,18 @@ impl FieldCollector {
     }
 
     #[inline]
-    pub fn request(self) -> Result<RequestHead, HeadFault> {
+    pub fn request(mut self) -> Result<RequestHead, HeadFault> {
         if let Some(fault) = self.fault {
             return Err(fault);
         }
         let method = self.method.ok_or(HeadFault::Malformed)?;
-        // RFC 9113, sections 8.3.1 and 8.5.
+        // RFC 9113, sections 8.3.1 and 8.5; RFC 8441, section 4.
         let is_complete = match method {
+            _ if self.protocol => {
+                // The DATA of a tunnel is not content (RFC 9110, section 9.3.6).
+                let has_content = self.length.take().is_some_and(|length| length > 0);
+                method == Method::CONNECT && self.scheme && self.path.is_some() && !has_content
+            }
             Method::CONNECT => self.authority && !self.scheme && self.path.is_none(),
             _ => self.scheme && self.path.is_some(),
         };

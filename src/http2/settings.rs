@@ -9,6 +9,7 @@ const MAX_CONCURRENT_STREAMS: u16 = 3;
 const INITIAL_WINDOW_SIZE: u16 = 4;
 const MAX_FRAME_SIZE: u16 = 5;
 const MAX_HEADER_LIST_SIZE: u16 = 6;
+const ENABLE_CONNECT_PROTOCOL: u16 = 8;
 
 /// Initial window of a connection.
 const DEFAULT_WINDOW: u32 = 65_535;
@@ -19,6 +20,8 @@ pub struct Config {
     /// Flow-control windows in bytes, per stream and per connection.
     pub stream_window: u32,
     pub connection_window: u32,
+    /// Announces support for `:protocol` (RFC 8441).
+    pub extended_connect: bool,
 }
 
 /// Limits for a client.
@@ -38,7 +41,8 @@ pub fn announce(config: &Config, state: &mut Http2State) {
         (MAX_HEADER_LIST_SIZE, config.limits.header_bytes),
     ];
     let mut payload = Vec::new();
-    for (setting, value) in settings {
+    let extended_connect = config.extended_connect.then_some((ENABLE_CONNECT_PROTOCOL, 1));
+    for (setting, value) in settings.into_iter().chain(extended_connect) {
         payload.extend(setting.to_be_bytes());
         payload.extend(value.to_be_bytes());
     }
@@ -69,6 +73,9 @@ pub fn apply(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Resul
             HEADER_TABLE_SIZE => state.encoder.set_limit(value),
             ENABLE_PUSH if value > 1 => {
                 return Err(Violation::protocol("SETTINGS_ENABLE_PUSH must be 0 or 1"));
+            }
+            ENABLE_CONNECT_PROTOCOL if value > 1 => {
+                return Err(Violation::protocol("SETTINGS_ENABLE_CONNECT_PROTOCOL must be 0 or 1"));
             }
             INITIAL_WINDOW_SIZE if value > u32::MAX >> 1 => {
                 let what = "SETTINGS_INITIAL_WINDOW_SIZE is too large";

@@ -19,6 +19,7 @@ mod budget;
 
 const CONFIG: Config = Config {
     limits: ReceiveLimits { streams: 100, header_bytes: 10_000 },
+    extended_connect: false,
     stream_window: 100_000,
     connection_window: 150_000,
 };

@@ -15,6 +15,7 @@ use crate::net::deadlines::Deadlines;
 use crate::net::quic::{self, RecvStream, SendStream};
 
 const MAX_FIELD_SECTION_SIZE: u64 = 6;
+const ENABLE_CONNECT_PROTOCOL: u64 = 8;
 const MAX_REQUEST_ID: u64 = (1 << 62) - 4;
 const CONTROL_STOPPED: Violation = ErrorCode::ClosedCriticalStream.because("the control stream was stopped");
 
@@ -43,8 +44,14 @@ pub struct Http3Connection {
 }
 
 impl Http3Connection {
-    /// `header_bytes` is the maximum size of a header block.
-    pub fn new(quic: quic::QuicConnection, header_bytes: usize, deadlines: &Deadlines) -> Self {
+    /// `header_bytes` is the maximum size of a header block. `extended_connect` announces support for `:protocol`
+    /// (RFC 9220).
+    pub fn new(
+        quic: quic::QuicConnection,
+        header_bytes: usize,
+        extended_connect: bool,
+        deadlines: &Deadlines,
+    ) -> Self {
         let mut connection = Self {
             control: quic.open_uni(),
             quic,
@@ -55,7 +62,9 @@ impl Http3Connection {
             next_request_id: 0,
             rejected: None,
         };
-        connection.send_frame(SETTINGS, &[MAX_FIELD_SECTION_SIZE, header_bytes as u64]);
+        let settings =
+            [MAX_FIELD_SECTION_SIZE, header_bytes as u64, ENABLE_CONNECT_PROTOCOL, extended_connect.into()];
+        connection.send_frame(SETTINGS, &settings);
         connection
     }
 

@@ -185,8 +185,13 @@ impl OpenConnection {
 
     fn evict(&self) {
         self.evicted.set(true);
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
+        self.wake();
+    }
+
+    /// Wakes the task of the connection.
+    pub fn wake(&self) {
+        if let Some(waker) = &*self.waker.borrow() {
+            waker.wake_by_ref();
         }
     }
 }

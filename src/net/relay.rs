@@ -4,7 +4,6 @@
 //! An idle relay holds no buffer: all relays of a thread read into a shared one, and only bytes that the peer does not
 //! accept immediately are copied. Large transfers between two plain sockets stay in the kernel.
 
-use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -66,17 +65,6 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
     pub fn passed(&self) -> (u64, u64) {
         (self.a_to_b.passed, self.b_to_a.passed)
     }
-}
-
-/// Runs a [`Relay`] until it closes.
-pub async fn relay(
-    a: (impl RelayStream, Vec<u8>),
-    b: (impl RelayStream, Vec<u8>),
-    deadlines: &Deadlines,
-    idle: Duration,
-) -> io::Result<()> {
-    let mut relay = Relay::new(a, b, deadlines, idle);
-    poll_fn(|cx| relay.poll(cx)).await
 }
 
 struct Direction {
@@ -186,6 +174,8 @@ fn write(cx: &mut Context<'_>, sink: &mut impl RelayStream, bytes: &[u8]) -> Pol
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
+
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
     use tokio::net::TcpListener;
 
@@ -201,6 +191,16 @@ mod tests {
         fn plain(&self) -> Option<&TcpStream> {
             Some(self)
         }
+    }
+
+    async fn relay(
+        a: (impl RelayStream, Vec<u8>),
+        b: (impl RelayStream, Vec<u8>),
+        deadlines: &Deadlines,
+        idle: Duration,
+    ) -> io::Result<()> {
+        let mut relay = Relay::new(a, b, deadlines, idle);
+        poll_fn(|cx| relay.poll(cx)).await
     }
 
     async fn socket_pair() -> (TcpStream, TcpStream) {

@@ -538,6 +538,10 @@ settings! {
     /// Maximum number of concurrent requests per HTTP/2 connection.
     http2_max_concurrent_streams: u32 = 128,
         Dynamic, Count("streams"), "256";
+    /// Allows [WebSockets over HTTP/2 and HTTP/3](http.md#websockets-over-http2-and-http3) on new connections. With
+    /// `false`, browsers open an HTTP/1.1 connection for each WebSocket.
+    use_extended_connect: bool = true,
+        Dynamic, None, "false";
     /// Enables [HTTP/3](http3.md) on the UDP port with the number of `https-port`.
     use_http3: bool = false,
         Restart("listeners are opened before workers start"), None, "true";

@@ -89,6 +89,9 @@ reasons! {
     Unauthorized: "unauthorized", UNAUTHORIZED, "Credentials are missing or wrong.";
     UnsupportedProtection: "unsupported_protection", SERVICE_UNAVAILABLE,
         "The route is closed, because its access control cannot be enforced.";
+    WebSocketNotAccepted: "websocket_not_accepted", BAD_GATEWAY,
+        "The response to a WebSocket handshake over HTTP/2 or HTTP/3 was 2xx instead of 101.",
+        "Route the path to a backend that serves WebSockets over HTTP/1.1.";
 }
 
 impl Reason {

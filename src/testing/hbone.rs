@@ -22,7 +22,7 @@ use super::http2::receive_body;
 use super::wire::{client_config, mutual_config};
 
 pub struct NodeProxy {
-    sender: SendRequest<Bytes>,
+    pub sender: SendRequest<Bytes>,
     /// Completes when the connection is closed.
     pub driver: JoinHandle<Result<(), h2::Error>>,
 }

@@ -87,23 +87,58 @@ fn http3_libcurl_and_aioquic() {
 fn http3_chromium() {
     let Some([_, chromium]) = programs::find(["go", "chromium"]) else { return };
     let site = Site::with_http3();
-    // Chromium follows Alt-Svc only for certificates of public CAs.
-    let force = format!("--origin-to-force-quic-on={}", site.url().trim_start_matches("https://"));
-    browse(
-        &chromium,
-        site,
-        "h3",
-        &[&force, "--host-resolver-rules=MAP localhost 127.0.0.1, MAP * ~NOTFOUND"],
-    );
+    let flags = [&force_quic(&site), ONLY_LOCALHOST];
+    browse(&chromium, site, "/page?protocol=h3", &flags);
 }
 
 #[test]
 fn chromium() {
     let Some([_, chromium]) = programs::find(["go", "chromium"]) else { return };
-    browse(&chromium, Site::start(), "h2", &["--disable-quic"]);
+    browse(&chromium, Site::start(), "/page?protocol=h2", &["--disable-quic"]);
 }
 
-fn browse(chromium: &Path, site: Site, protocol: &str, flags: &[&str]) {
+#[test]
+fn http3_chromium_websockets() {
+    let Some([_, chromium]) = programs::find(["go", "chromium"]) else { return };
+    let site = Site::for_websockets();
+    let flags = [&force_quic(&site), ONLY_LOCALHOST, "--enable-features=EnableWebsocketsOverHttp3"];
+    assert_websockets(&browse(&chromium, site, "/websockets", &flags), "HTTP/3.0");
+}
+
+#[test]
+fn chromium_websockets() {
+    let Some([_, chromium]) = programs::find(["go", "chromium"]) else { return };
+    let log = browse(&chromium, Site::for_websockets(), "/websockets", &["--disable-quic", ONLY_LOCALHOST]);
+    assert_websockets(&log, "HTTP/2.0");
+    assert!(log.contains("misdirected"), "Chromium did not reuse its connection for the other host:\n{log}");
+}
+
+/// A page cannot see the HTTP version of a WebSocket.
+fn assert_websockets(access_log: &str, version: &str) {
+    for (path, status) in [
+        ("echo", 101),
+        ("close", 101),
+        ("abort", 101),
+        ("leave", 101),
+        ("many", 101),
+        ("refuse", 403),
+        ("page", 502),
+    ] {
+        let parts = [format!("/socket/{path}"), version.into(), status.to_string()];
+        let is_logged = access_log.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+        assert!(is_logged, "no line with {parts:?}:\n{access_log}");
+    }
+}
+
+const ONLY_LOCALHOST: &str = "--host-resolver-rules=MAP *localhost 127.0.0.1, MAP * ~NOTFOUND";
+
+/// Chromium follows Alt-Svc only for certificates of public CAs.
+fn force_quic(site: &Site) -> String {
+    format!("--origin-to-force-quic-on={}", site.url().trim_start_matches("https://"))
+}
+
+/// Returns the access log.
+fn browse(chromium: &Path, site: Site, page: &str, flags: &[&str]) -> String {
     let mut browser = Command::new(chromium);
     browser.args(["--headless", "--disable-gpu", "--no-first-run", "--disable-sync"]).args(flags);
     browser.args(["--disable-background-networking", "--disable-component-update"]);
@@ -112,6 +147,6 @@ fn browse(chromium: &Path, site: Site, protocol: &str, flags: &[&str]) {
     if rustix::process::geteuid().is_root() {
         browser.arg("--no-sandbox");
     }
-    browser.arg(format!("{}/page?protocol={protocol}", site.url()));
-    site.run(browser);
+    browser.arg(format!("{}{page}", site.url()));
+    site.run(browser)
 }

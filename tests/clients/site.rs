@@ -23,6 +23,9 @@ use super::backend::Backend;
 use super::gateway::{Gateway, Plan};
 
 const NAME: &str = "localhost";
+/// Two hosts with one certificate and address, whose connections a browser coalesces.
+const TERMINATED: &str = "terminated.localhost";
+const PASSED_THROUGH: &str = "passthrough.localhost";
 /// Clients take half a minute, and longer on a busy machine.
 const TEST_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -43,10 +46,18 @@ impl Site {
         Self::with(|plan| plan.with("use-http3", "true").with("worker-shutdown-timeout", "10s"))
     }
 
+    /// With an access log, which [`Self::run`] returns.
+    pub fn for_websockets() -> Self {
+        Self::with(|plan| {
+            let plan = plan.with("use-http3", "true").with("worker-shutdown-timeout", "2s");
+            plan.with("access-log", "true").with("enable-ssl-passthrough", "true")
+        })
+    }
+
     fn with(settings: impl FnOnce(Plan) -> Plan) -> Self {
         let root = Authority::new("Root of the client tests");
         let issuer = root.intermediate("Issuer of the client tests");
-        let pair = issuer.leaf(&[NAME]).issue();
+        let pair = issuer.leaf(&[NAME, TERMINATED, PASSED_THROUGH]).issue();
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("ca.pem"), root.pem()).unwrap();
         fs::write(folder.path().join("tls.crt"), pair.certificates_pem()).unwrap();
@@ -58,9 +69,15 @@ impl Site {
             service("web", "/", backend.http, "HTTP"),
             service("impatient", "/impatient", backend.impatient, "HTTP"),
             service("calls", "/grpc.testing.TestService", backend.grpc, "GRPC"),
+            service("terminated", "/", backend.http, "HTTP")
+                .replace(&format!("[{NAME}]"), &format!("[{TERMINATED}]"))
+                .replace(&format!("host: {NAME}"), &format!("host: {TERMINATED}")),
+            passthrough(backend.tls),
         ];
         fs::write(plan.folder.path().join("manifests/services.yaml"), services.concat()).unwrap();
-        Self { gateway: plan.start(), backend, issuer, folder }
+        let mut command = plan.command();
+        command.stdout(File::create(folder.path().join("access.log")).unwrap());
+        Self { gateway: plan.start_as(command), backend, issuer, folder }
     }
 
     pub fn url(&self) -> String {
@@ -84,8 +101,9 @@ impl Site {
         BASE64_STANDARD.encode(digest(&SHA256, certificate.public_key().raw))
     }
 
-    /// Runs a client until it exits or, for a web page, reports to the backend. Panics on failures.
-    pub fn run(mut self, mut client: Command) {
+    /// Runs a client until it exits or, for a web page, reports to the backend. Panics on failures. Returns the
+    /// access log.
+    pub fn run(mut self, mut client: Command) -> String {
         let log = File::create(self.file("client.log")).unwrap();
         client.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         let mut client = client.spawn().unwrap();
@@ -115,13 +133,14 @@ impl Site {
         client.wait().unwrap();
         assert!(failures.is_empty(), "{failures}\nlog of the gateway:\n{}", self.gateway.log());
         assert_eq!(self.gateway.stop(), Some(0));
+        fs::read_to_string(self.folder.path().join("access.log")).unwrap()
     }
 
     /// Replaces certificates and restarts workers, which clients must not notice.
     fn change(&mut self) {
         let mut generation = self.gateway.serving();
         for workers in ["3", "2"] {
-            let pair = self.issuer.leaf(&[NAME]).issue();
+            let pair = self.issuer.leaf(&[NAME, TERMINATED, PASSED_THROUGH]).issue();
             write_secret(&self.gateway.folder, &pair);
             let leaf = CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap();
             eventually("the new certificate is served", || {
@@ -146,6 +165,13 @@ fn write_secret(gateway: &TempDir, pair: &PemPair) {
     let staged = gateway.path().join("staged-secret");
     fs::write(&staged, secret.to_string()).unwrap();
     fs::rename(staged, gateway.path().join("manifests/secret.json")).unwrap();
+}
+
+fn passthrough(endpoint: SocketAddr) -> String {
+    service("passthrough", "/", endpoint, "HTTPS")
+        .replace("proxy-body-size: \"0\"", "ssl-passthrough: \"true\"")
+        .replace(&format!("  tls: [{{hosts: [{NAME}], secretName: {NAME}}}]\n"), "")
+        .replace(NAME, PASSED_THROUGH)
 }
 
 /// Requests may have any size.

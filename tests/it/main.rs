@@ -83,4 +83,5 @@ mod udp_services;
 mod unenforced;
 mod upgrades;
 mod verdicts;
+mod websockets;
 mod windows_files;

@@ -13,6 +13,8 @@ pub enum Field {
     Scheme,
     Authority(HeaderValue),
     Path(Bytes),
+    /// RFC 8441, section 4.
+    Protocol(HeaderValue),
     Header(HeaderName, HeaderValue),
     /// Makes the request malformed (RFC 9113, sections 8.2 and 8.3).
     Malformed(Name),
@@ -24,6 +26,7 @@ pub enum Name {
     Scheme,
     Authority,
     Path,
+    Protocol,
     Header(HeaderName),
     /// Name that is not allowed in requests, with its length.
     Malformed(usize),
@@ -36,6 +39,7 @@ impl Name {
             b":scheme" => Self::Scheme,
             b":authority" => Self::Authority,
             b":path" => Self::Path,
+            b":protocol" => Self::Protocol,
             b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => {
                 Self::Malformed(name.len())
             }
@@ -48,6 +52,7 @@ impl Name {
             Self::Path => ":path".len(),
             Self::Method | Self::Scheme => ":method".len(),
             Self::Authority => ":authority".len(),
+            Self::Protocol => ":protocol".len(),
             Self::Header(name) => name.as_str().len(),
             Self::Malformed(length) => *length,
         }
@@ -61,6 +66,7 @@ impl Name {
             Self::Scheme => is_http(value).then_some(Field::Scheme),
             Self::Authority => text(value).map(Field::Authority),
             Self::Path => (!value.is_empty()).then(|| Field::Path(Bytes::copy_from_slice(value))),
+            Self::Protocol => text(value).filter(|value| !value.is_empty()).map(Field::Protocol),
             Self::Header(name) if *name == TE && value != b"trailers" => None,
             Self::Header(name) => text(value).map(|value| Field::Header(name.clone(), value)),
             Self::Malformed(_) => None,
@@ -88,6 +94,7 @@ impl Field {
             Self::Scheme => Name::Scheme,
             Self::Authority(_) => Name::Authority,
             Self::Path(_) => Name::Path,
+            Self::Protocol(_) => Name::Protocol,
             Self::Header(name, _) => Name::Header(name.clone()),
             Self::Malformed(name) => name.clone(),
         }

@@ -120,13 +120,13 @@ impl<S: Services> Hbone<S> {
         let settings = self.worker.settings();
         let timing =
             Timing { header_timeout: settings.client_header_timeout, keep_alive: settings.keep_alive };
-        let config = limits.config(CONNECTION_WINDOW);
+        let config = Http2Limits { extended_connect: false, ..limits }.config(CONNECTION_WINDOW);
         drive(&self.worker, stream, &config, timing, &self, drain).await;
     }
 
     async fn tunnel(&self, request: http2::Request) {
         let http2::Request { head, body, mut response } = request;
-        let Ok(request) = read_head(head, Version::HTTP_2) else {
+        let Ok(request) = read_head(head, Version::HTTP_2, false) else {
             self.log_unread();
             return response.reject();
         };

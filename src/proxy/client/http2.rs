@@ -8,6 +8,8 @@ pub mod limits;
 pub(super) mod open_stream;
 pub mod request;
 pub(super) mod stream;
+mod websocket;
+pub(super) mod websocket_count;
 
 use std::rc::Rc;
 
@@ -17,6 +19,7 @@ use self::activity::Activity;
 use self::connection::{StreamHandler, Timing, drive};
 use self::limits::{Http2Limits, STREAM_WINDOW};
 use self::open_stream::ServedConnection;
+use self::websocket_count::WebSockets;
 use super::http1::head::HeadError;
 use super::service::Service;
 use super::stream::ClientStream;
@@ -39,7 +42,9 @@ pub async fn serve<S: Service + 'static>(
     let timing =
         Timing { header_timeout: client_limits.header_timeout, keep_alive: client_limits.keep_alive };
     let activity = Activity::new(drain.connection.clone());
-    let requests = Requests(Rc::new(ServedConnection { worker: worker.clone(), service, activity }));
+    let websockets = WebSockets::new(limits.extended_connect, limits.streams);
+    let requests =
+        Requests(Rc::new(ServedConnection { worker: worker.clone(), service, activity, websockets }));
     drive(worker, stream, &limits.config(CONNECTION_WINDOW), timing, &requests, drain).await;
 }
 

@@ -17,6 +17,7 @@ use super::http2::abuse::Abuse;
 use super::http2::activity::Activity;
 use super::http2::limits::STREAM_WINDOW;
 use super::http2::open_stream::ServedConnection;
+use super::http2::websocket_count::WebSockets;
 use super::http2::{CONNECTION_WINDOW, stream};
 use super::service::Service;
 use crate::http3::{End, ErrorCode, Http3Connection, IncomingRequest, Violation};
@@ -52,9 +53,17 @@ pub struct Server<S> {
 impl<S: Service + 'static> Server<S> {
     pub fn new(worker: &Rc<WorkerState>, quic: quic::QuicConnection, service: S, drain: DrainWatch) -> Self {
         let (limits, activity) = (service.limits(), Activity::new(drain.connection.clone()));
+        let settings = worker.settings();
+        let websockets =
+            WebSockets::new(settings.use_extended_connect, settings.http3_max_concurrent_streams);
         Self {
-            connection: Http3Connection::new(quic, limits.head.bytes, &worker.deadlines),
-            served: Rc::new(ServedConnection { worker: worker.clone(), service, activity }),
+            connection: Http3Connection::new(
+                quic,
+                limits.head.bytes,
+                websockets.are_allowed,
+                &worker.deadlines,
+            ),
+            served: Rc::new(ServedConnection { worker: worker.clone(), service, activity, websockets }),
             lifetime: Lifetime::new(&limits, drain, &worker.deadlines),
             header_timeout: limits.header_timeout,
         }

@@ -24,11 +24,19 @@ pub enum Abort {
     Broken,
     /// The complete response reports a malformed request.
     Malformed,
+    /// The client can repeat the request on another connection.
+    Refused,
 }
 
 pub trait RequestStream {
     /// Returns the next data, and its flow-control window to the client.
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, RequestBodyError>>>;
+
+    /// The same for a WebSocket. Its last messages must reach the backend also if a reset follows them at once. QUIC
+    /// discards such data.
+    fn poll_tunnel_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
+        self.poll_data(cx).map_err(|_| Reset)
+    }
 
     /// Must be called after the end of the data.
     fn take_trailers(&mut self) -> Option<HeaderMap>;
@@ -71,6 +79,13 @@ impl RequestStream for http2::RequestStream {
         polled.map_err(RequestBodyError::Http2)
     }
 
+    fn poll_tunnel_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
+        self.poll_data_in_order(cx).map_err(|_| Reset).map_ok(|data| {
+            self.release(data.len());
+            data
+        })
+    }
+
     fn take_trailers(&mut self) -> Option<HeaderMap> {
         self.take_trailers()
     }
@@ -107,6 +122,7 @@ impl ResponseStream for http2::ResponseStream {
             Abort::Stalled => self.reset(http2::ErrorCode::CANCEL),
             Abort::Broken => self.reset(http2::ErrorCode::INTERNAL_ERROR),
             Abort::Malformed => self.reject(),
+            Abort::Refused => self.reset(http2::ErrorCode::REFUSED_STREAM),
         }
     }
 
@@ -171,6 +187,7 @@ impl ResponseStream for http3::ResponseStream {
             Abort::Broken => self.reset(http3::ErrorCode::InternalError),
             // In QUIC, a reset would discard the response.
             Abort::Malformed => {}
+            Abort::Refused => self.reset(http3::ErrorCode::RequestRejected),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Interface between the HTTP servers and the pipeline.
 
 use std::error::Error;
-use std::task::Context;
+use std::io;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -11,6 +12,7 @@ use http_body::Body;
 use super::body::RequestBody;
 use super::http1::head::{HeadError, HeadLimits};
 use super::stream::ClientStream;
+use crate::net::relay::RelayStream;
 use crate::proxy::exchange::interim::Interim;
 use crate::settings::Settings;
 
@@ -52,6 +54,26 @@ pub trait DownloadBody: Body<Data = Bytes, Error: Error> + Unpin {
     fn drive_upload(&mut self, cx: &mut Context<'_>);
 }
 
+/// The client's side of a tunnel: a connection, or a stream of HTTP/2 or HTTP/3.
+pub trait UpgradedClient: RelayStream {
+    /// Ready when the client has reset its stream.
+    fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<ClientReset>;
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ClientReset {
+    /// The data of the client is incomplete.
+    WhileSending,
+    /// The client had closed its direction, and all of its data was read.
+    AfterEnd,
+}
+
+impl UpgradedClient for ClientStream {
+    fn poll_reset(&mut self, _: &mut Context<'_>) -> Poll<ClientReset> {
+        Poll::Pending
+    }
+}
+
 pub trait Service {
     type Body: DownloadBody;
 
@@ -73,11 +95,11 @@ pub trait Service {
     /// Counts a panic that did not close the connection.
     fn panicked(&self);
 
-    /// Serves a connection after a protocol upgrade.
+    /// Relays bytes after a protocol upgrade. Fails unless both directions close in order.
     fn upgraded(
         &self,
-        client: ClientStream,
+        client: impl UpgradedClient,
         read_ahead: BytesMut,
         tunnel: <Self::Body as DownloadBody>::Tunnel,
-    ) -> impl Future<Output = ()>;
+    ) -> impl Future<Output = io::Result<()>>;
 }

@@ -6,6 +6,7 @@ pub mod forwarded;
 pub mod request_id;
 pub mod upgrade;
 mod via;
+pub mod websocket;
 
 use std::borrow::Cow;
 

@@ -16,6 +16,7 @@ use super::responses;
 use super::scripted::Scripted;
 use super::settings::RequestSettings;
 use crate::proxy::client::body::RequestBody;
+use crate::proxy::exchange::headers::websocket::ExtendedConnect;
 use crate::proxy::exchange::record::Record;
 use crate::snapshot::hosts::Route;
 
@@ -27,6 +28,7 @@ pub struct RequestContext<'a> {
     /// From the connection or a trusted proxy.
     pub client: IpAddr,
     pub version: Version,
+    pub is_extended_connect: bool,
     /// Content type of gRPC responses, for gRPC clients.
     pub grpc: Option<HeaderValue>,
     /// Content coding for compression.
@@ -62,6 +64,7 @@ impl<'a> RequestContext<'a> {
         if let Some(identity) = &connection.tls {
             record.set_tls(identity);
         }
+        let is_extended_connect = ExtendedConnect::marks(request);
         // The body of the response to a subrequest is discarded.
         let compression = settings.compression.as_ref().filter(|_| connection.subrequest.is_none());
         Self {
@@ -70,7 +73,9 @@ impl<'a> RequestContext<'a> {
             record,
             client,
             version: request.version(),
-            grpc: responses::grpc_type(request.headers()).filter(|_| connection.subrequest.is_none()),
+            is_extended_connect,
+            grpc: responses::grpc_type(request.headers())
+                .filter(|_| connection.subrequest.is_none() && !is_extended_connect),
             coding: compression.and_then(|compression| compression.choose(request)),
             http3_port: settings.alt_svc.as_ref().and_then(|it| connection.http3_port(it, request.headers())),
             scripted: None,

@@ -27,7 +27,7 @@ pub mod shared;
 mod subrequest;
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::io;
 use std::task::Poll;
 
 use bytes::BytesMut;
@@ -43,11 +43,10 @@ use self::respond::body::{RecordedBody, UpgradeTunnel};
 use self::route::Matched;
 use super::client::body::RequestBody;
 use super::client::http1::head::HeadError;
-use super::client::service::{ClientLimits, Service};
-use super::client::stream::ClientStream;
+use super::client::service::{ClientLimits, ClientReset, Service, UpgradedClient};
 use super::exchange::interim::Interim;
 use super::exchange::record::Record;
-use crate::net::relay::relay;
+use crate::net::relay::Relay;
 
 impl ClientConnection {
     /// Runs the stages up to `prepare`.
@@ -115,6 +114,9 @@ impl Service for ClientConnection {
             // Boxed, to keep the future of the common case small.
             response = Box::pin(respond::replace(page, response, &mut context)).await;
         }
+        if context.is_extended_connect {
+            respond::to_extended_connect(&mut response, &mut context);
+        }
         respond::finish(response, context)
     }
 
@@ -135,16 +137,32 @@ impl Service for ClientConnection {
         self.pipeline.worker.journal.stats.panics.add_one();
     }
 
-    async fn upgraded(&self, client: ClientStream, read_ahead: BytesMut, tunnel: Box<UpgradeTunnel>) {
+    async fn upgraded(
+        &self,
+        client: impl UpgradedClient,
+        read_ahead: BytesMut,
+        tunnel: Box<UpgradeTunnel>,
+    ) -> io::Result<()> {
         let UpgradeTunnel { backend, guard, slot: _slot, open: _open } = *tunnel;
         let (client, backend_side) =
             ((client, read_ahead.into()), (backend.stream, backend.read_ahead.into()));
-        let deadlines = &self.pipeline.worker.deadlines;
-        let mut tunnel = pin!(relay(client, backend_side, deadlines, backend.idle_timeout));
-        poll_fn(|cx| match &guard {
-            Some(guard) if guard.poll_denied(cx).is_ready() => Poll::Ready(()),
-            _ => tunnel.as_mut().poll(cx).map(drop),
+        let mut relay =
+            Relay::new(client, backend_side, &self.pipeline.worker.deadlines, backend.idle_timeout);
+        poll_fn(|cx| {
+            if guard.as_ref().is_some_and(|guard| guard.poll_denied(cx).is_ready()) {
+                return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
+            }
+            let relayed = relay.poll(cx);
+            if !matches!(relayed, Poll::Ready(Ok(())))
+                && let Poll::Ready(reset) = relay.a.poll_reset(cx)
+            {
+                if reset == ClientReset::WhileSending {
+                    relay.b.abort();
+                }
+                return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+            }
+            relayed
         })
-        .await;
+        .await
     }
 }

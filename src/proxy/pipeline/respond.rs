@@ -25,6 +25,7 @@ use crate::proxy::client::body::RequestBody;
 use crate::proxy::exchange::headers::{request_id, strip_response};
 use crate::proxy::upstream::body::ResponseBody;
 use crate::proxy::upstream::error::UpstreamError;
+use crate::telemetry::reasons::Reason;
 
 type Unfinished = Response<ResponseBody<RequestBody>>;
 
@@ -40,6 +41,22 @@ pub fn refuse(refusal: Refusal, headers: &HeaderMap, context: &mut RequestContex
         context.record.set_request_id(id);
     }
     refusal.into_response(context.grpc.as_ref()).map(ResponseBody::from)
+}
+
+/// Replaces a 2xx response, which the client would take for an open WebSocket (RFC 9110, section 9.3.6). It can come
+/// from a backend, an error page or a snippet.
+#[cold]
+pub fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'_>) {
+    let status = response.status();
+    if status.is_success() {
+        let message =
+            format!("the response to the WebSocket handshake was {} instead of 101", status.as_u16());
+        context.is_from_backend = false;
+        *response = refuse(*Refusal::new(Reason::WebSocketNotAccepted, message), &HeaderMap::new(), context);
+    } else if status == StatusCode::MISDIRECTED_REQUEST {
+        // The server refuses the stream instead, and an unsent body would be logged as a broken response.
+        *response.body_mut() = ResponseBody::Empty;
+    }
 }
 
 /// The response to a request for which no backend responded.

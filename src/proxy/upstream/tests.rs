@@ -31,7 +31,7 @@ use crate::net::drain::Drain;
 use crate::proxy::client::body::RequestBody;
 use crate::proxy::client::http1::head::{HeadError, HeadLimits};
 use crate::proxy::client::http1::serve;
-use crate::proxy::client::service::{ClientLimits, DownloadBody, Service};
+use crate::proxy::client::service::{ClientLimits, DownloadBody, Service, UpgradedClient};
 use crate::proxy::client::stream::ClientStream;
 use crate::proxy::exchange::body_error::RequestBodyError;
 use crate::settings::Settings;
@@ -257,7 +257,7 @@ impl Service for Forwarder {
 
     fn panicked(&self) {}
 
-    async fn upgraded(&self, _: ClientStream, _: BytesMut, (): ()) {
+    async fn upgraded(&self, _: impl UpgradedClient, _: BytesMut, (): ()) -> std::io::Result<()> {
         panic!("unexpected upgrade")
     }
 }

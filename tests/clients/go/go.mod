@@ -3,6 +3,7 @@ module portcullis/clients
 go 1.26.0
 
 require (
+	github.com/coder/websocket v1.8.16
 	github.com/quic-go/quic-go v0.67.0
 	google.golang.org/grpc v1.86.0
 )

@@ -106,14 +106,24 @@ impl Http3 {
 
     /// Waits for GOAWAY frame number `index`, and returns its stream ID. Cancel-safe.
     pub async fn goaway(&mut self, index: usize) -> u64 {
+        take_integer(&mut &self.control_frame(GOAWAY, index).await[..]).unwrap()
+    }
+
+    pub async fn setting(&mut self, id: u64) -> Option<u64> {
+        let mut payload = &self.control_frame(SETTINGS, 0).await[..];
+        let mut settings = std::iter::from_fn(|| take_integer(&mut payload).zip(take_integer(&mut payload)));
+        settings.find(|(known, _)| *known == id).map(|(_, value)| value)
+    }
+
+    async fn control_frame(&mut self, wanted: u64, index: usize) -> Vec<u8> {
         if self.control.is_none() {
             self.control = Some((soon(self.quic.accept_uni()).await.unwrap(), Vec::new()));
         }
         let (stream, received) = self.control.as_mut().unwrap();
         loop {
             let all = frames(received.get(1..).unwrap_or_default());
-            if let Some((_, mut id)) = all.filter(|(kind, _)| *kind == GOAWAY).nth(index) {
-                return take_integer(&mut id).unwrap();
+            if let Some((_, payload)) = all.filter(|(kind, _)| *kind == wanted).nth(index) {
+                return payload.to_vec();
             }
             received.extend(soon(stream.read_chunk(100, true)).await.unwrap().unwrap().bytes);
         }

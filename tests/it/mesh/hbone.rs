@@ -36,6 +36,21 @@ async fn waits_for(mesh: &Mesh, pair: &PemPair, to: SocketAddr, status: u16) -> 
 }
 
 #[tokio::test]
+async fn an_extended_connect_opens_no_tunnel() {
+    let backend = TcpBackend::echo();
+    let mesh = Mesh::before(backend.address, &[]);
+    let mut proxy = proxy(&mesh, &mesh.ca.issue(WEB)).await;
+    proxy.tunnel(backend.address).await.echo("plain CONNECT").await.unwrap();
+    assert!(!proxy.sender.is_extended_connect_protocol_enabled());
+    let accepted = backend.accepted();
+    let request = http::Request::connect(format!("https://{}/", backend.address));
+    let request = request.extension(h2::ext::Protocol::from_static("websocket")).body(()).unwrap();
+    let (response, _stream) = proxy.sender.send_request(request, false).unwrap();
+    assert_eq!(response.await.unwrap_err().reason(), Some(h2::Reason::PROTOCOL_ERROR));
+    assert_eq!(backend.accepted(), accepted);
+}
+
+#[tokio::test]
 async fn tunnels_are_bidirectional() {
     let backend = TcpBackend::echo();
     let mesh = Mesh::before(backend.address, &[]);

@@ -7,12 +7,15 @@ use http::Request;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
 use portcullis::testing::grpc::Grpc;
+use portcullis::testing::http2::Http2;
 use portcullis::testing::recording::Recording;
 use portcullis::testing::tcp::{self, TcpBackend};
 use tokio::net::TcpStream;
 
 use super::services::{API, Services};
 use super::setup::WEB;
+use crate::websockets::client::{Connection, Ended};
+use crate::websockets::server::Server;
 
 pub const LABEL: &str = "istio.io/use-waypoint: waypoint";
 pub const SERVICE: &str = "{group: '', kind: Service, name: api}";
@@ -148,6 +151,29 @@ fn an_upgraded_connection_is_relayed_until_a_policy_denies_its_request() {
         kept.echo("still open").await.unwrap();
         kept.finish();
         assert_eq!(kept.rest().await.unwrap(), b"bye");
+    });
+}
+
+#[test]
+fn a_websocket_over_http2_is_relayed_until_a_policy_denies_its_request() {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let it = Services::before(listener.local_addr().unwrap(), &[]);
+    let only_get = targeted(SERVICE, "ALLOW", "to: [{operation: {methods: [GET]}}]");
+    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &only_get]);
+    let tunnel = it.open(Some(&it.web), API);
+    let (_client, mut kept, mut closed) = it.runtime.block_on(async {
+        let server = Server::on(listener);
+        let tcp = TcpStream::connect(tunnel.into_port().await).await.unwrap();
+        let (sender, connection) = h2::client::handshake(tcp).await.unwrap();
+        let mut client = Connection::Http2(Http2 { sender, driver: tokio::spawn(connection) });
+        let (kept, closed) = (client.open(&server, "/chat").await, client.open(&server, "/admin").await);
+        (client, kept, closed)
+    });
+    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &only_get, &deny_admin()]);
+    it.runtime.block_on(async {
+        assert_eq!(closed.client.rest().await, Err(Ended::Cancelled));
+        assert_eq!(closed.backend.rest().await.unwrap(), b"");
+        kept.exchange().await;
     });
 }
 

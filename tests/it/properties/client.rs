@@ -63,7 +63,7 @@ pub struct Peer {
 #[derive(Clone)]
 pub struct Probe {
     pub peer: Peer,
-    /// POST has a body.
+    /// POST has a body. CONNECT requests a WebSocket over HTTP/2 or HTTP/3.
     pub method: &'static str,
     pub host: String,
     pub path: &'static str,
@@ -256,6 +256,9 @@ async fn exchange_http2(client: &mut Http2, probe: &Probe) -> Option<Response> {
     let url = format!("https://{}{}", probe.host, probe.path);
     let mut request = Request::builder().method(probe.method).uri(url).body(()).unwrap();
     *request.headers_mut() = map(&probe.fields);
+    if probe.method == "CONNECT" {
+        request.extensions_mut().insert(h2::ext::Protocol::from_static("websocket"));
+    }
     let (response, mut stream) = client.begin(request, probe.method != "POST").await.ok()?;
     if probe.method == "POST" {
         // The gateway may refuse the request before it has the body.
@@ -274,7 +277,11 @@ async fn exchange_http3(client: &Http3, probe: &Probe) -> Option<Response> {
     if client.quic.close_reason().is_some() {
         return None;
     }
-    let mut bytes = http3::head(probe.method, &probe.host, probe.path, &borrowed(&probe.fields));
+    let mut fields = borrowed(&probe.fields);
+    if probe.method == "CONNECT" {
+        fields.insert(0, (":protocol", "websocket"));
+    }
+    let mut bytes = http3::head(probe.method, &probe.host, probe.path, &fields);
     if probe.method == "POST" {
         bytes.extend(http3::frame(http3::DATA, BODY.as_bytes()));
         if !probe.trailers.is_empty() {

@@ -65,6 +65,8 @@ pub enum HeadError {
     BodyTimeout,
     #[error("the HTTP/2 header block is malformed")]
     HeaderBlock,
+    #[error("unsupported :protocol: only websocket is supported")]
+    Protocol,
 }
 
 impl HeadError {
@@ -80,6 +82,7 @@ impl HeadError {
             Self::Host => "bad_host",
             Self::BodyTimeout => "client_body",
             Self::HeaderBlock => "bad_header_block",
+            Self::Protocol => "unsupported_protocol",
         }
     }
 
@@ -90,6 +93,7 @@ impl HeadError {
             Self::Version => StatusCode::HTTP_VERSION_NOT_SUPPORTED,
             Self::Expect => StatusCode::EXPECTATION_FAILED,
             Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
+            Self::Protocol => StatusCode::NOT_IMPLEMENTED,
             _ => StatusCode::BAD_REQUEST,
         }
     }

@@ -74,7 +74,8 @@ pub async fn serve(
             Next::Abort => return None,
             Next::Upgrade(tunnel) => {
                 if let Some((stream, read_ahead)) = connection.into_parts() {
-                    Box::pin(service.upgraded(stream, read_ahead, tunnel)).await;
+                    // The connection closes either way.
+                    let _ = Box::pin(service.upgraded(stream, read_ahead, tunnel)).await;
                 }
                 return None;
             }

@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::head::HeadLimits;
 use super::*;
 use crate::net::drain::Drain;
+use crate::proxy::client::service::UpgradedClient;
 use crate::proxy::exchange::interim::Interim;
 
 /// Service that responds with the request line and body, and records the request lines.
@@ -81,7 +82,7 @@ impl Service for Echo {
         }
     }
 
-    async fn upgraded(&self, _: ClientStream, _: BytesMut, tunnel: Infallible) {
+    async fn upgraded(&self, _: impl UpgradedClient, _: BytesMut, tunnel: Infallible) -> io::Result<()> {
         match tunnel {}
     }
 }

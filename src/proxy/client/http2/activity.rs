@@ -27,6 +27,7 @@ pub struct Activity {
     cancelled: Cell<u32>,
     since: Cell<Tick>,
     cancelled_too_many: Cell<bool>,
+    retired: Cell<bool>,
     abuse: Cell<Option<Abuse>>,
 }
 
@@ -40,6 +41,7 @@ impl Activity {
             cancelled: Cell::default(),
             since: Cell::default(),
             cancelled_too_many: Cell::default(),
+            retired: Cell::default(),
             abuse: Cell::default(),
         }
     }
@@ -94,6 +96,17 @@ impl Activity {
         // A connection is therefore closed after one to two times `keep_alive`.
         idle.reset(keep_alive);
         idle.poll_passed(cx).is_ready()
+    }
+
+    /// Makes the connection send GOAWAY, so that the client uses another one for new requests. Open streams continue.
+    pub fn retire(&self) {
+        if !self.retired.replace(true) {
+            self.connection.wake();
+        }
+    }
+
+    pub fn is_retired(&self) -> bool {
+        self.retired.get()
     }
 
     /// Ends all streams, because the gateway closes the connection.

@@ -172,7 +172,7 @@ impl<S: StreamHandler> Driver<'_, S> {
         if is_idle && !self.connection.has_started() {
             return Some(End::Lost);
         }
-        if is_idle {
+        if is_idle || activity.is_retired() {
             self.end(State::Ending);
         } else if is_draining {
             self.state = State::Draining;

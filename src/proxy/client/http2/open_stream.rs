@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::activity::Activity;
+use super::websocket_count::WebSockets;
 use crate::proxy::client::service::Service;
 use crate::proxy::exchange::worker_state::WorkerState;
 
@@ -11,6 +12,7 @@ pub struct ServedConnection<S> {
     pub worker: Rc<WorkerState>,
     pub service: S,
     pub activity: Activity,
+    pub websockets: WebSockets,
 }
 
 /// Counts a stream as open until dropped.

@@ -6,8 +6,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::HOST;
-use http::{Method, Request, Uri, Version};
+use http::header::{CONNECTION, HOST, SEC_WEBSOCKET_KEY, UPGRADE};
+use http::{HeaderValue, Method, Request, Uri, Version};
 use http_body::{Frame, SizeHint};
 
 use crate::http2::{HeadFault, RequestHead};
@@ -16,10 +16,16 @@ use crate::net::deadlines::{Deadline, Deadlines};
 use crate::proxy::client::http1::head::{HeadError, parse_target};
 use crate::proxy::client::multiplexed::RequestStream;
 use crate::proxy::exchange::body_error::RequestBodyError;
+use crate::proxy::exchange::headers::websocket::{ExtendedConnect, new_key};
 
-/// The URI of the result is in origin form; for CONNECT it is the authority.
+/// The URI of the result is in origin form; for CONNECT it is the authority. An extended CONNECT becomes a GET with
+/// `Upgrade` if the connection `has_websockets`, and is malformed otherwise (RFC 8441, section 3).
 #[inline]
-pub fn read_head(head: Result<RequestHead, HeadFault>, version: Version) -> Result<Request<()>, HeadError> {
+pub fn read_head(
+    head: Result<RequestHead, HeadFault>,
+    version: Version,
+    has_websockets: bool,
+) -> Result<Request<()>, HeadError> {
     let head = head.map_err(|fault| match fault {
         HeadFault::Malformed => HeadError::HeaderBlock,
         HeadFault::TooLarge => HeadError::TooLarge,
@@ -31,8 +37,8 @@ pub fn read_head(head: Result<RequestHead, HeadFault>, version: Version) -> Resu
             return Err(HeadError::Host);
         }
     }
-    let mut request = Request::new(());
-    *request.uri_mut() = if head.method == Method::CONNECT {
+    let (mut request, is_extended_connect) = (Request::new(()), head.is_extended_connect());
+    *request.uri_mut() = if head.method == Method::CONNECT && !is_extended_connect {
         host.and_then(|host| Uri::try_from(host).ok()).ok_or(HeadError::Host)?
     } else {
         let path = std::str::from_utf8(&head.path).map_err(|_| HeadError::RequestLine)?;
@@ -49,7 +55,33 @@ pub fn read_head(head: Result<RequestHead, HeadFault>, version: Version) -> Resu
     *request.method_mut() = head.method;
     *request.version_mut() = version;
     *request.headers_mut() = head.headers;
+    if is_extended_connect {
+        if !has_websockets {
+            return Err(HeadError::HeaderBlock);
+        }
+        to_upgrade(&mut request)?;
+    }
     Ok(request)
+}
+
+/// Turns an extended CONNECT into the handshake of HTTP/1.1 (RFC 8441, section 5).
+#[cold]
+fn to_upgrade(request: &mut Request<()>) -> Result<(), HeadError> {
+    let headers = request.headers_mut();
+    if !headers.get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket")) {
+        return Err(HeadError::Protocol);
+    }
+    for (name, value) in [
+        (UPGRADE, HeaderValue::from_static("websocket")),
+        // Spelled as by browsers, for snippets that compare `$http_connection`.
+        (CONNECTION, HeaderValue::from_static("Upgrade")),
+        (SEC_WEBSOCKET_KEY, new_key().ok_or(HeadError::Protocol)?),
+    ] {
+        headers.try_insert(name, value).map_err(|_| HeadError::TooLarge)?;
+    }
+    *request.method_mut() = Method::GET;
+    request.extensions_mut().insert(ExtendedConnect);
+    Ok(())
 }
 
 /// Request body of a stream. It fails if the client pauses for too long or resets the stream, so that a backend never

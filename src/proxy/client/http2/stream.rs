@@ -15,7 +15,8 @@ use http_body::Frame;
 
 use super::open_stream::{OpenStream, ServedConnection};
 use super::request::{Progress, StreamBody, read_head};
-use crate::http2::{self, HeadFault};
+use super::websocket;
+use crate::http2::{self, HeadFault, RequestHead};
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::proxy::client::body::RequestBody;
 use crate::proxy::client::date;
@@ -83,11 +84,17 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     let pause_limit = service.limits().body_timeout;
     let (mut progress, mut bodiless, mut malformed) = (None, false, false);
     let length = head.as_ref().ok().and_then(|head| head.length);
+    let is_websocket = head.as_ref().is_ok_and(RequestHead::is_extended_connect);
     let body = {
-        let answer = match read_head(mem::replace(head, Err(HeadFault::Malformed)), R::VERSION) {
+        let answer = match read_head(
+            mem::replace(head, Err(HeadFault::Malformed)),
+            R::VERSION,
+            connection.websockets.are_allowed,
+        ) {
             Ok(head) => {
                 bodiless = *head.method() == Method::HEAD;
-                let body = match body.take() {
+                // The data of a WebSocket stays in its stream until the backend has accepted the handshake.
+                let body = match body.take_if(|_| !is_websocket) {
                     Some(body) => {
                         let body = StreamBody::new(body, length, deadlines, pause_limit);
                         progress = Some(body.progress().clone());
@@ -99,7 +106,8 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
                 match (body, expects_continue(head.headers())) {
                     (Ok(body), Ok(expects)) => {
                         let interim = Interim::default();
-                        let call = pin!(service.call(head.map(|()| body), Some(&interim)));
+                        let call =
+                            pin!(service.call(head.map(|()| body), (!is_websocket).then_some(&interim)));
                         let awaited = progress.as_deref().filter(|_| expects);
                         match response_of(call, &interim, response, awaited).await {
                             Some(answer) => answer,
@@ -115,10 +123,16 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
                 }
             }
             Err(error) => {
-                malformed = true;
+                malformed = error != HeadError::Protocol;
                 service.refuse(error, R::VERSION)
             }
         };
+        if is_websocket {
+            if websocket::takes_stream(&answer) {
+                return websocket::serve(open, answer, body.take(), response).await;
+            }
+            *body = None;
+        }
         let (status, headers, body) = finish_head(answer, bodiless);
         if response.send_head(status, &headers, body.is_none()).is_err() {
             return open.count_cancelled();

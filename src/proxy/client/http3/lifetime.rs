@@ -99,6 +99,7 @@ impl Lifetime {
         let is_draining = self.drain.poll_started(cx).is_ready()
             && (connection.has_had_requests() || self.transit.poll_passed(cx).is_ready());
         is_draining
+            || activity.is_retired()
             || activity.has_cancelled_too_many()
             || activity.is_idle(&mut self.deadline, self.keep_alive, cx)
     }

@@ -63,7 +63,7 @@ impl<'a> Visitor<'a> {
     ) -> Rc<ClientFields> {
         let (connection, settings) = (self.connection, &self.settings.settings);
         let upgrade = strip_request(fields, settings.enable_underscores_in_headers);
-        if let (Some(protocol), Version::HTTP_11) = (upgrade, version) {
+        if let Some(protocol) = upgrade.filter(|_| version >= Version::HTTP_11) {
             fields.insert(UPGRADE, protocol);
         }
         if let Some(id) = self.request_id.get() {

@@ -6,6 +6,7 @@ use http::{Request, Version};
 
 use crate::proxy::client::body::RequestBody;
 use crate::proxy::exchange::guards::ServiceTunnel;
+use crate::proxy::exchange::headers::websocket::ExtendedConnect;
 use crate::proxy::pipeline::refusal::Refusal;
 use crate::snapshot::Snapshot;
 use crate::snapshot::clusters::Cluster;
@@ -29,7 +30,8 @@ pub fn destination(
     else {
         return Err(Refusal::new(Reason::NoBackend, "the port of the Service no longer exists"));
     };
-    let is_http2 = port.protocol == AppProtocol::Http2 || request.version() == Version::HTTP_2;
+    let keeps_http2 = request.version() == Version::HTTP_2 && !ExtendedConnect::marks(request);
+    let is_http2 = port.protocol == AppProtocol::Http2 || keeps_http2;
     let route = if is_http2 { &routes.http2 } else { &routes.http1 };
     Ok((route.clone(), port.cluster.clone()))
 }

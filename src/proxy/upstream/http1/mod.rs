@@ -17,7 +17,8 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
 
-use http::{HeaderMap, Response, StatusCode};
+use http::request::Parts;
+use http::{Response, StatusCode, Version};
 
 use self::body::{BodyDecoder, Http1ResponseBody};
 use self::connection::UpstreamConnection;
@@ -33,7 +34,7 @@ use super::upgraded::Upgraded;
 use super::upload_body::UploadBody;
 use crate::net::deadlines::Deadlines;
 use crate::proxy::exchange::chunked::ChunkDecoder;
-use crate::proxy::exchange::headers::upgrade;
+use crate::proxy::exchange::headers::{upgrade, websocket};
 use crate::snapshot::hosts::Persistence;
 
 /// Sends a request and waits for the response head. After the response body, the connection returns to `stack`.
@@ -70,7 +71,7 @@ pub async fn send<B: UploadBody>(
         Err(error) => return Err(SendFailure { error, unsent: exchange.upload.into_unsent() }),
     };
     if head.status == StatusCode::SWITCHING_PROTOCOLS {
-        return upgrade(exchange, head, &request.parts.headers, timeouts.read)
+        return upgrade(exchange, head, request.parts, timeouts.read)
             .map_err(|error| SendFailure { error, unsent: None });
     }
     if request.persistence != Persistence::KeepAlive {
@@ -115,14 +116,18 @@ fn respond<B: UploadBody>(mut exchange: Http1Exchange<B>, head: ResponseHead) ->
 fn upgrade<B: UploadBody>(
     exchange: Http1Exchange<B>,
     head: ResponseHead,
-    request: &HeaderMap,
+    request: &Parts,
     idle_timeout: Duration,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-    if !upgrade::is_offered(request) {
+    if !upgrade::is_offered(&request.headers) {
         return Err(FailureReason::InvalidResponse("unexpected 101").into());
     }
-    if !upgrade::is_agreed(request, &head.headers) {
+    if !upgrade::is_agreed(&request.headers, &head.headers) {
         return Err(FailureReason::InvalidResponse("101 for a protocol that was not offered").into());
+    }
+    // An HTTP/1.1 client has chosen the key, and verifies the response itself.
+    if request.version >= Version::HTTP_2 && !websocket::is_accepted(&request.headers, &head.headers) {
+        return Err(FailureReason::InvalidResponse("101 without the correct Sec-WebSocket-Accept").into());
     }
     if exchange.upload.state() != UploadState::Done {
         return Err(FailureReason::InvalidResponse("101 before the end of the request").into());

@@ -33,6 +33,9 @@ func newSite(steady *steady, scripts fs.FS) http.Handler {
 	site.Handle("GET /steady", steady)
 	site.HandleFunc("GET /resource/{name}", resource)
 	site.HandleFunc("GET /page", page)
+	site.HandleFunc("GET /websockets", websocketPage)
+	site.HandleFunc("GET /socket/", socket)
+	site.HandleFunc("GET /closed/{name}", closed)
 	site.Handle("GET /js/", http.StripPrefix("/js/", http.FileServerFS(scripts)))
 	site.HandleFunc("POST /report", report)
 	// The same service for connections that the backend closes after a second.

@@ -75,6 +75,9 @@ fn visit(
     let verdict = site.verdict(has, protocol);
     let mut probe = Probe::new(protocol, &site.host, "/app/page");
     probe.method = pick(rng, &["GET", "GET", "POST"]);
+    if !protocol.is_http1() && one_in(rng, 4) {
+        probe.method = "CONNECT";
+    }
     if has.address {
         probe.peer.source = OFFICE;
     }
@@ -117,6 +120,7 @@ fn disguise(rng: &mut Rng, probe: &mut Probe, site: &Site, other_host: &str) {
             probe.method = "GET";
             probe.field("connection", "upgrade").field("upgrade", "websocket");
         }
+        4 => probe.method = "CONNECT",
         5 if site.certificates.is_some() && probe.peer.certificate.is_none() => {
             probe.peer.sni = other_host.into()
         }
@@ -159,7 +163,9 @@ impl Visit {
             let response = client.send(&request).response.unwrap();
             let challenge = response.field("www-authenticate").unwrap();
             let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
-            let credentials = digest(self.probe.method, self.probe.path, nonce);
+            // Browsers compute the digest of a WebSocket for GET, in every version.
+            let method = if self.probe.method == "CONNECT" { "GET" } else { self.probe.method };
+            let credentials = digest(method, self.probe.path, nonce);
             self.probe.field("authorization", credentials);
         }
         client.send(&self.probe)
