@@ -117,8 +117,8 @@ pub const ROWS: &[Annotation] = annotations! {
     "proxy-send-timeout": SECONDS => |stated, time| stated.route.policy.send_timeout = Some(time),
         Ignored, "the setting `proxy-send-timeout`", "3600";
     /// Causes for a retry at another endpoint: `error`, `timeout` (of connecting), `http_500`, `http_502`, `http_503`,
-    /// `http_504`, `http_403`, `http_404`, `http_429`, `non_idempotent` or `off`. A request with a body is not sent
-    /// again after a status.
+    /// `http_504`, `http_403`, `http_404`, `http_429`, `non_idempotent` or `off`. A request is not repeated after
+    /// more than 64 KiB of its body were read.
     "proxy-next-upstream": NEXT_UPSTREAM => |stated, causes| stated.route.backend.retries().causes = Some(causes),
         Ignored, "the setting `proxy-next-upstream`", "error timeout http_503";
     /// Attempts for one request; 0 means one for every endpoint.

@@ -9,7 +9,11 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use socket2::SockRef;
 use tokio::net::TcpStream;
+
+/// In bytes. Data that waits for its acknowledgement does not count, so this does not limit the throughput.
+const MAX_UNSENT: u32 = 128 << 10;
 
 static ADMIN_PORT: AtomicU16 = AtomicU16::new(0);
 /// Source addresses of the connections of this process to its admin port.
@@ -26,6 +30,12 @@ pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         }
     }
     Ok(stream)
+}
+
+/// For connections with several streams: a new frame cannot overtake data in the kernel, which would queue megabytes.
+pub fn limit_unsent(stream: &TcpStream) {
+    // Without the option, the connection is only less fair.
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT);
 }
 
 /// Starts to record the connections to this port of the own machine.

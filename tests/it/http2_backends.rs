@@ -105,7 +105,7 @@ fn an_early_response_does_not_affect_the_next_request() {
 fn stalled_uploads_reset_their_streams() {
     let resets = Arc::new(AtomicUsize::new(0));
     let count = resets.clone();
-    let settings = Builder::new().max_concurrent_streams(3).clone();
+    let settings = Builder::new().max_concurrent_streams(3).initial_connection_window_size(1 << 20).clone();
     let (address, connections) = backend(&settings, move |request, mut respond| {
         let count = count.clone();
         async move {
@@ -123,6 +123,7 @@ fn stalled_uploads_reset_their_streams() {
         }
     });
     let gateway = Gateway::in_front_of(address, &[GRPC, ("proxy-send-timeout", "1")], &[]);
+    assert_eq!(gateway.client().get("a.example", "/").text(), "ok");
     for round in 1..=2 {
         let uploads = [(); 3].map(|()| {
             let mut client = gateway.client();

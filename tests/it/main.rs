@@ -66,6 +66,7 @@ mod proxy_command;
 mod proxy_protocol;
 mod responses;
 mod restart;
+mod retries;
 mod rewrites;
 mod rotation;
 mod routing;

@@ -61,11 +61,6 @@ impl RequestBody {
         (Self::Copying(Box::new(body)), Self::Copied(Box::new(copy)))
     }
 
-    /// Whether the whole body is in memory.
-    pub fn is_buffered(&self) -> bool {
-        matches!(self, Self::Empty) || matches!(self, Self::Copied(copy) if copy.is_complete())
-    }
-
     /// Counts the bytes, and fails after more than `limit`.
     pub fn limited(self, limit: Option<u64>) -> (Self, Rc<Cell<u64>>) {
         let received = Rc::<Cell<u64>>::default();

@@ -1,6 +1,5 @@
 //! Stage `forward`: sends the request to its backend and waits for the response head.
 
-mod attempts;
 pub mod send;
 
 use std::time::Instant;
@@ -23,13 +22,7 @@ pub async fn forward(
     let (connection, backend, sent) = (context.connection, destination.backend(), Instant::now());
     let rules = backend.policy.retries.as_ref();
     let retries = rules.map_or(context.settings.retries, |rules| context.settings.retries.with(rules));
-    let (guard, forwarded) = match rules.and_then(|rules| rules.attempts.as_deref()) {
-        None => send::send(connection, backend, about_client, head, retries, interim).await,
-        Some(rules) => {
-            Box::pin(attempts::forward_by(rules, connection, backend, about_client, head, retries, interim))
-                .await
-        }
-    };
+    let (guard, forwarded) = send::send(connection, backend, about_client, head, &retries, interim).await;
     if forwarded.as_ref().map_or(true, |response| response.status().is_server_error()) {
         respond::counts::count_failure(connection, &context.record, &guard, &forwarded);
     }

@@ -9,7 +9,7 @@ pub mod error_page;
 mod protocol;
 pub mod rules;
 
-use std::time::Duration;
+use std::mem;
 
 use http::header::{SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
@@ -28,9 +28,6 @@ use crate::proxy::upstream::error::UpstreamError;
 use crate::telemetry::reasons::Reason;
 
 type Unfinished = Response<ResponseBody<RequestBody>>;
-
-/// Time to read the rest of a replaced response, so that its connection can be reused.
-const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// A response of the gateway itself. `headers` are those of the request.
 #[cold]
@@ -102,7 +99,7 @@ pub async fn replace(
     let (status, connection, is_from_backend) =
         (response.status(), context.connection, context.is_from_backend);
     if is_from_backend {
-        let _ = connection.pipeline.worker.deadlines.timeout(DRAIN_TIME, response.body_mut().drain()).await;
+        mem::replace(response.body_mut(), ResponseBody::Empty).discard(&connection.pipeline.worker.deadlines);
     }
     let page =
         page.request(status, is_from_backend, connection, context.settings.retries, &mut context.record);

@@ -30,7 +30,7 @@ pub struct RequestSettings {
     /// Response headers that are removed.
     pub hidden: Vec<HeaderName>,
     pub limits: ClientLimits,
-    pub retries: Retries,
+    pub retries: Retries<'static>,
 }
 
 impl RequestSettings {

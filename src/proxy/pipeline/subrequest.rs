@@ -154,7 +154,7 @@ impl Receiver {
     }
 
     /// Returns the response head as soon as it has arrived, however slow the body is.
-    pub async fn send(self, outgoing: Outgoing, retries: Retries) -> Result<Parts, SubrequestError> {
+    pub async fn send(self, outgoing: Outgoing, retries: Retries<'_>) -> Result<Parts, SubrequestError> {
         let deadlines = self.pipeline.worker.deadlines.clone();
         let (head, mut body) = self.exchange(outgoing, retries).await?;
         if poll_fn(|cx| Poll::Ready(body.as_mut().poll(cx))).await.is_pending() {
@@ -167,7 +167,7 @@ impl Receiver {
     pub async fn exchange(
         self,
         outgoing: Outgoing,
-        retries: Retries,
+        retries: Retries<'_>,
     ) -> Result<(Parts, LocalBoxFuture<'static, ()>), SubrequestError> {
         let Self { pipeline, peer, place } = self;
         let outside = match place {
@@ -193,7 +193,7 @@ impl Receiver {
         let about_client = outgoing.fields.about_client.clone();
         let request = &mut outgoing.into_request();
         let response =
-            pipeline.upstream.forward(backend, retries, &admit, &about_client, None, request, None).await?;
+            pipeline.upstream.forward(backend, &retries, &admit, &about_client, None, request, None).await?;
         let (mut head, body) = response.into_parts();
         strip_response(&mut head.headers, head.status);
         Ok((head, discard(body).boxed_local()))

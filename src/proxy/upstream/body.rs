@@ -4,8 +4,10 @@
 //! HTTP/2 streams end with their last DATA frame. Data is not copied.
 
 use std::future::poll_fn;
+use std::mem;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -19,8 +21,10 @@ use super::upload_body::UploadBody;
 use crate::net::deadlines::Deadlines;
 use crate::snapshot::limits::DownloadRate;
 
-/// In bytes.
+/// Bytes of a discarded body that are read.
 const MAX_DRAINED: usize = 64 << 10;
+/// Time for that.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 pub enum ResponseBody<B> {
     Empty,
@@ -54,15 +58,28 @@ impl<B: UploadBody> ResponseBody<B> {
         }
     }
 
-    /// Discards the rest of the body, so that the connection can be reused. After [`MAX_DRAINED`] bytes it stops,
-    /// which closes the connection.
-    pub async fn drain(&mut self) {
-        let mut read = 0;
-        while read <= MAX_DRAINED {
-            match poll_fn(|cx| Pin::new(&mut *self).poll_frame(cx)).await {
-                Some(Ok(frame)) => read += frame.data_ref().map_or(0, Bytes::len),
-                Some(Err(_)) | None => return,
+    /// Ends the exchange without waiting. If the request was sent completely, a short body is read in the background,
+    /// so that an HTTP/1.1 connection can be reused and an HTTP/2 stream needs no reset.
+    pub fn discard(mut self, deadlines: &Deadlines) {
+        let is_sent = match &mut self {
+            Self::Http1(body) => body.release_request(),
+            Self::Http2(body) => body.release_request(),
+            Self::Throttled(throttled) => {
+                return mem::replace(&mut throttled.0, Self::Empty).discard(deadlines);
             }
+            Self::Empty | Self::Full(_) | Self::Upgraded(_) => false,
+        };
+        let mut read = 0;
+        let mut drain = move |cx: &mut Context<'_>| {
+            while read <= MAX_DRAINED
+                && let Some(Ok(frame)) = ready!(Pin::new(&mut self).poll_frame(cx))
+            {
+                read += frame.data_ref().map_or(0, Bytes::len);
+            }
+            Poll::Ready(())
+        };
+        if is_sent && drain(&mut Context::from_waker(Waker::noop())).is_pending() {
+            tokio::task::spawn_local(deadlines.timeout(DRAIN_TIME, poll_fn(drain)));
         }
     }
 }
@@ -84,7 +101,7 @@ impl<B: UploadBody> Body for ResponseBody<B> {
         match &mut *self {
             Self::Empty | Self::Upgraded(_) => Poll::Ready(None),
             Self::Full(data) => {
-                let data = std::mem::take(data);
+                let data = mem::take(data);
                 *self = Self::Empty;
                 Poll::Ready((!data.is_empty()).then(|| Ok(Frame::data(data))))
             }

@@ -6,8 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::error::{FailureReason, Phase, UpstreamError};
-use super::retries::{MAX_TRIES, Retries};
+use super::error::{FailureReason, UpstreamError};
 use crate::clock;
 use crate::net::deadlines::{Deadlines, Tick};
 use crate::snapshot::clusters::{Cluster, Endpoint};
@@ -23,6 +22,11 @@ pub trait Preference {
     /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only if there are no
     /// others.
     fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize>;
+
+    /// Whether the request depends on state in its endpoint.
+    fn is_sticky(&self) -> bool {
+        true
+    }
 }
 
 pub struct Choice<'a> {
@@ -48,11 +52,27 @@ pub struct Dial<'a> {
 /// Endpoints that were tried for a request.
 #[derive(Default)]
 pub struct Attempts {
-    /// Positions in the cluster. The first `count` are valid.
-    places: [usize; MAX_TRIES],
-    pub count: usize,
-    /// The last endpoint was unreachable.
-    last_is_unreachable: bool,
+    /// Position in the cluster.
+    last: Option<usize>,
+    /// Positions before `last`.
+    earlier: Vec<usize>,
+    pub next: NextEndpoint,
+    /// Attempts since the last of the `rule_retries`.
+    pub tries: usize,
+    /// Retries by the `retry` of an HTTPRoute.
+    pub rule_retries: u32,
+}
+
+/// Where the last attempt allows the next one to go.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NextEndpoint {
+    /// Only its connection was stale, so a session keeps its endpoint. Otherwise like `Any`.
+    Same,
+    /// An endpoint that was tried, if no other one is healthy.
+    Any,
+    /// An endpoint that was not tried.
+    #[default]
+    Other,
 }
 
 impl<'a> Choice<'a> {
@@ -130,22 +150,24 @@ impl Attempts {
         } else {
             self.replace_unhealthy(preferred, cluster, session)
         };
-        if let Some(place) = self.places.get_mut(self.count) {
-            *place = at;
+        if let Some(last) = self.last.replace(at) {
+            self.earlier.push(last);
         }
-        self.count += 1;
+        self.tries += 1;
         Some(Choice { endpoint: cluster.endpoints.get(at)?, cluster, at, trial, stats: None })
     }
 
     fn next_round_robin(&self, cluster: &Cluster) -> Option<usize> {
         let turn = cluster.pick()?;
-        Some(if self.contains(turn) { self.untried(cluster).unwrap_or(turn) } else { turn })
+        if self.last.is_none() {
+            return Some(turn);
+        }
+        (turn..cluster.endpoints.len()).chain(0..turn).find(|at| !self.contains(*at)).or(Some(turn))
     }
 
-    /// A stale connection is no reason to move a session to another endpoint.
     fn next_preferred(&self, session: &dyn Preference, cluster: &Cluster) -> Option<usize> {
-        if let (1, [first, ..], false) = (self.count, self.places, self.last_is_unreachable) {
-            return Some(first);
+        if self.next == NextEndpoint::Same && self.earlier.is_empty() && session.is_sticky() {
+            return self.last;
         }
         session.choose(cluster, &|at| self.contains(at))
     }
@@ -161,8 +183,9 @@ impl Attempts {
         if let Some(trial) = cluster.health(preferred).and_then(|health| health.claim(Moment::now())) {
             return (preferred, trial);
         }
-        let is_good =
-            |at: &usize| !self.contains(*at) && cluster.health(*at).is_some_and(|health| health.is_healthy());
+        let is_healthy = |at: usize| cluster.health(at).is_some_and(|health| health.is_healthy());
+        let may_repeat = self.next != NextEndpoint::Other && !self.untried(cluster).any(is_healthy);
+        let is_good = |at: &usize| is_healthy(*at) && (may_repeat || !self.contains(*at));
         let good = || (0..cluster.endpoints.len()).filter(is_good);
         let other = match (good().count(), session) {
             (0, _) => None,
@@ -173,24 +196,21 @@ impl Attempts {
         other.map_or((preferred, Trial::WITHOUT_CHOICE), |other| (other, Trial::HEALTHY))
     }
 
-    /// Allows another attempt. An unreachable endpoint is not tried again immediately, but a stale connection does
-    /// not mean that its endpoint is unreachable.
-    pub fn may_retry(&mut self, cluster: &Cluster, retries: Retries, error: &UpstreamError) -> bool {
-        self.last_is_unreachable = matches!(error.reason.phase(), Phase::Connect | Phase::Tls);
-        self.count < retries.limit(cluster) && (!self.last_is_unreachable || self.untried(cluster).is_some())
+    pub fn has_untried(&self, cluster: &Cluster) -> bool {
+        self.untried(cluster).next().is_some()
     }
 
-    /// Allows a retry at another endpoint after a retryable status, even with session affinity.
-    pub fn may_retry_response(&mut self, cluster: &Cluster, retries: Retries) -> bool {
-        self.last_is_unreachable = true;
-        self.count < retries.limit(cluster) && self.untried(cluster).is_some()
+    /// Whether an endpoint that was not tried is healthy or due for a retry.
+    pub fn has_usable_untried(&self, cluster: &Cluster) -> bool {
+        let now = Moment::now();
+        self.untried(cluster).any(|at| cluster.health(at).is_some_and(|health| health.is_usable(now)))
     }
 
-    fn untried(&self, cluster: &Cluster) -> Option<usize> {
-        (0..cluster.endpoints.len()).find(|at| !self.contains(*at))
+    fn untried(&self, cluster: &Cluster) -> impl Iterator<Item = usize> {
+        (0..cluster.endpoints.len()).filter(|at| !self.contains(*at))
     }
 
     fn contains(&self, at: usize) -> bool {
-        self.places.iter().take(self.count).any(|tried| *tried == at)
+        self.last == Some(at) || self.earlier.contains(&at)
     }
 }

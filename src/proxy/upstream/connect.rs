@@ -11,6 +11,7 @@ use super::resolver::Resolver;
 use super::stream::BackendStream;
 use super::tcp::connect_address;
 use super::tunnel::Tunnels;
+use crate::net::connect::limit_unsent;
 use crate::net::deadlines::Deadlines;
 use crate::snapshot::clusters::Endpoint;
 use crate::snapshot::policies;
@@ -57,6 +58,9 @@ impl Connector {
         }
         let (tcp, address) =
             self.connect_tcp(&key.endpoint).await.map_err(|error| error.retry(Retry::Safe))?;
+        if key.protocol == PoolProtocol::Http2 {
+            limit_unsent(&tcp);
+        }
         let Some(identity) = &key.tls else { return Ok(BackendStream::Tcp(tcp)) };
         let alpn = match key.protocol {
             PoolProtocol::Http1 => Alpn::Http1,

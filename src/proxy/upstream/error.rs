@@ -17,6 +17,8 @@ use crate::tls::client::ClientTlsError;
 pub struct UpstreamError {
     pub reason: FailureReason,
     pub retry: Retry,
+    /// A connection that had been used before has ended, which is no sign of a failing endpoint.
+    pub is_stale: bool,
     #[source]
     source: Option<Box<dyn Error + Send + Sync>>,
 }
@@ -24,7 +26,7 @@ pub struct UpstreamError {
 impl UpstreamError {
     /// An error after which the request must not be sent again.
     pub fn new(reason: FailureReason) -> Self {
-        Self { reason, retry: Retry::Never, source: None }
+        Self { reason, retry: Retry::Never, is_stale: false, source: None }
     }
 
     pub fn caused_by(mut self, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
@@ -68,6 +70,19 @@ impl UpstreamError {
         self.retry = retry;
         self
     }
+
+    /// Marks the end of a connection as stale, if the connection was reused.
+    pub fn on_connection(mut self, is_reused: bool) -> Self {
+        let cause = self.source.as_deref().and_then(|source| source.downcast_ref::<h2::Error>());
+        let has_ended = matches!(self.reason, FailureReason::Closed | FailureReason::SendFailed)
+            || cause.is_some_and(|cause| cause.is_go_away() || cause.is_io());
+        self.is_stale = is_reused && has_ended && self.retry != Retry::Never;
+        self
+    }
+}
+
+pub fn connect_timeout() -> UpstreamError {
+    UpstreamError::new(FailureReason::ConnectTimeout).retry(Retry::Safe)
 }
 
 impl From<FailureReason> for UpstreamError {
@@ -96,16 +111,10 @@ impl From<ClientTlsError> for UpstreamError {
     }
 }
 
-/// `unsent` is the request body if nothing was read from it.
-pub struct SendFailure<B> {
-    pub error: UpstreamError,
-    pub unsent: Option<B>,
-}
-
 /// Whether the request can be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
-    /// No backend has received the request.
+    /// No backend has received the request, or the backend has declared it unprocessed.
     Safe,
     /// The backend closed a reused connection before it sent a response. It probably did not process the request, but
     /// this is not certain, so only idempotent methods are retried (RFC 9110, section 9.2.2).

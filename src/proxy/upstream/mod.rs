@@ -2,7 +2,7 @@
 //! safe.
 //!
 //! Each worker has one [`Upstream`]. Invariant: a request that a backend may have processed is sent again only if its
-//! method is idempotent or `retry-non-idempotent` is set.
+//! method is idempotent or the [retry policy](retries) is configured to do so.
 
 pub mod admission;
 pub mod body;
@@ -13,9 +13,12 @@ pub mod error;
 mod head;
 mod http1;
 mod http2;
+mod multiplexed;
+mod pieces;
 pub mod pool;
 mod pools;
 mod relayed;
+mod replay;
 pub mod resolver;
 pub mod retries;
 mod spare;
@@ -33,6 +36,8 @@ pub mod upload_body;
 use std::cell::RefCell;
 use std::mem;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
+use std::ptr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,18 +45,22 @@ use std::time::Duration;
 use http::request::Parts;
 use http::uri::Scheme;
 use http::{Method, Request, Response, header};
+use http_body::Body;
 
 use self::body::ResponseBody;
 use self::bound::{Binding, BoundConnections};
 use self::choice::{Attempts, Choice, Preference};
 use self::connect::Connector;
-use self::error::{FailureReason, Retry, SendFailure, UpstreamError};
+use self::error::{FailureReason, Retry, UpstreamError, connect_timeout};
 use self::head::OutgoingHead;
 use self::http1::connection::{IdleCheck, UpstreamConnection};
+use self::multiplexed::connection::SharedConnection;
+use self::multiplexed::windows::UploadSize;
 use self::pool::{PoolKey, PoolLimits, PoolProtocol, TlsIdentity};
 use self::pools::Pools;
+use self::replay::{AttemptBody, Replay};
 use self::resolver::ApiServerAddresses;
-use self::retries::Retries;
+use self::retries::{Failure, Retries};
 use self::stream::BackendStream;
 use self::timer::Timeouts;
 use self::upload_body::UploadBody;
@@ -95,7 +104,8 @@ struct Attempt<'a> {
     key: &'a PoolKey,
     choice: &'a Choice<'a>,
     policy: &'a RoutePolicy,
-    is_retry: bool,
+    /// For an idle HTTP/1.1 connection. `None` requires a new one.
+    check: Option<IdleCheck>,
 }
 
 /// Connections of a worker to all backends.
@@ -160,7 +170,7 @@ impl Upstream {
     pub async fn forward<B: UploadBody>(
         &self,
         backend: SelectedBackend<'_>,
-        retries: Retries,
+        retries: &Retries<'_>,
         admit: &Admit<'_>,
         client_fields: &ClientFields,
         bound: Option<&BoundConnections>,
@@ -168,7 +178,7 @@ impl Upstream {
         interim: Option<&Interim>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
         // Passed by reference, because each `async fn` on the way would store a value twice.
-        let (parts, mut body) = mem::take(request).into_parts();
+        let (parts, body) = mem::take(request).into_parts();
         if parts.method == Method::CONNECT {
             return Err(FailureReason::Method.into());
         }
@@ -179,7 +189,8 @@ impl Upstream {
         let preference = binding.as_ref().map_or(preference, |binding| binding.preference());
         let mut tried = Attempts::default();
         let started = self.deadlines.now();
-        let is_late = || !retries.timeout.is_zero() && self.deadlines.now().since(started) >= retries.timeout;
+        let mut check = Some(idle_check(&parts.method, &body));
+        let body = Replay::new(body);
         loop {
             let Some(mut choice) = tried.next(cluster, preference) else {
                 return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
@@ -188,37 +199,49 @@ impl Upstream {
             let endpoint = choice.endpoint;
             let transport = admit(endpoint)?;
             let key = self.key(endpoint, transport, policy, head);
-            let again = if retries.statuses == 0 { None } else { body.replay() };
             let of_login = binding.as_ref().and_then(|binding| binding.pools(&key, || self.bound_pools()));
             let pools = of_login.as_deref().unwrap_or(&self.pools);
-            let attempt = Attempt { pools, key: &key, choice: &choice, policy, is_retry: tried.count > 1 };
-            let error = match self.attempt(&attempt, head, &mut body).await {
-                Ok(mut response) => {
-                    choice.answered();
-                    if let Some(binding) = &binding {
-                        binding.answered(&response);
+            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check };
+            let delay = {
+                let outcome = match (retries.rule.and_then(|rule| rule.backend_timeout), key.protocol) {
+                    (None, PoolProtocol::Http1) => self.send_http1(&attempt, head, body.start()).await,
+                    // Boxed, as is connecting, to keep the future of the common case small.
+                    (timeout, _) => {
+                        pin_in_place(|| self.send_within(timeout, &attempt, head, body.start())).await
                     }
-                    match again {
-                        Some(whole)
-                            if retries.refuse(response.status(), &parts.method)
-                                && tried.may_retry_response(cluster, retries)
-                                && !is_late() =>
-                        {
-                            tracing::debug!(%endpoint, status = %response.status(), "trying another endpoint");
-                            response.body_mut().drain().await;
-                            body = whole;
-                            continue;
+                };
+                let failure = match &outcome {
+                    Ok(response) => {
+                        choice.answered();
+                        if let Some(binding) = &binding {
+                            binding.answered(response);
                         }
-                        _ => return Ok(response),
+                        if !retries.lists(response.status()) {
+                            return outcome;
+                        }
+                        Failure::Status(response.status())
                     }
+                    Err(error) => Failure::Error(error),
+                };
+                let elapsed = self.deadlines.now().since(started);
+                let Some(delay) = retries.plan(failure, &parts.method, cluster, &mut tried, elapsed) else {
+                    return outcome;
+                };
+                if !body.is_possible() {
+                    tracing::debug!(%endpoint, %failure, "cannot retry: the request body is too large to keep");
+                    return outcome;
                 }
-                Err(error) => error,
+                tracing::debug!(%endpoint, %failure, "retrying request");
+                // If one idle connection is stale, others probably are too.
+                check = outcome.is_ok().then_some(IdleCheck::Thorough);
+                if let Ok(response) = outcome {
+                    response.into_body().discard(&self.deadlines);
+                }
+                delay
             };
-            let may_retry = tried.may_retry(cluster, retries, &error) && !is_late();
-            if !retries.allow(&error, &parts.method) || !may_retry {
-                return Err(error);
+            if !delay.is_zero() {
+                Box::pin(tokio::time::sleep(delay)).await;
             }
-            tracing::debug!(%endpoint, %error, "retrying request");
         }
     }
 
@@ -261,70 +284,72 @@ impl Upstream {
         pools
     }
 
-    /// Sends the request once. If the error allows a retry, `body` is unchanged.
-    async fn attempt<B: UploadBody>(
+    async fn send_within<B: UploadBody>(
         &self,
+        timeout: Option<Duration>,
         attempt: &Attempt<'_>,
         head: OutgoingHead<'_>,
-        body: &mut B,
+        body: AttemptBody<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let sent = match attempt.key.protocol {
-            PoolProtocol::Http1 | PoolProtocol::Opaque => self.send_http1(attempt, head, body).await,
-            // Boxed, as is connecting, to keep the future of the common case small.
-            PoolProtocol::Http2 => pin_in_place(|| self.send_http2(attempt, head, body)).await,
-        };
-        match sent {
-            Ok(response) => Ok(response),
-            Err(SendFailure { error, unsent: Some(whole) }) => {
-                *body = whole;
-                Err(error)
+        let sent = pin!(async {
+            match attempt.key.protocol {
+                PoolProtocol::Http1 | PoolProtocol::Opaque => self.send_http1(attempt, head, body).await,
+                PoolProtocol::Http2 => self.send_http2(attempt, head, body).await,
             }
-            Err(SendFailure { error, unsent: None }) => Err(error.retry(Retry::Never)),
-        }
+        });
+        let Some(timeout) = timeout else { return sent.await };
+        self.deadlines.timeout(timeout, sent).await.unwrap_or_else(|_| Err(FailureReason::ReadTimeout.into()))
     }
 
     async fn send_http1<B: UploadBody>(
         &self,
         attempt: &Attempt<'_>,
         head: OutgoingHead<'_>,
-        body: &mut B,
-    ) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
-        let &Attempt { pools, key, choice, policy, is_retry } = attempt;
+        body: AttemptBody<B>,
+    ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+        let &Attempt { pools, key, choice, policy, check } = attempt;
         let stack = pools.http1.stack(key);
-        // If one idle connection is stale, others probably are too. Retries therefore use a new one.
-        let idle = if is_retry { None } else { stack.take(check(&head.parts.method, body)) };
-        let idle = idle.filter(|idle| self.connector.may_use(&key.endpoint, || idle.peer()));
+        let idle = check.and_then(|check| stack.take(check)).filter(|idle| {
+            // A new connection would lack the login of a bound one.
+            let is_congested = idle.stream.is_congested() && ptr::eq(pools, &self.pools);
+            !is_congested && self.connector.may_use(&key.endpoint, || idle.peer())
+        });
         let connection = match idle {
             Some(connection) => connection,
-            None => match Box::pin(self.connect(key, choice, policy)).await {
-                Ok(connection) => connection,
-                Err(error) => return Err(SendFailure { error, unsent: Some(mem::take(body)) }),
-            },
+            None => Box::pin(self.connect(key, choice, policy)).await?,
         };
-        let replay = body.replay();
-        let sent = mem::take(body);
-        let response = http1::send(connection, stack, head, sent, timeouts(policy), &self.deadlines).await;
-        response.map_err(|failure| SendFailure { unsent: failure.unsent.or(replay), ..failure })
+        http1::send(connection, stack, head, body, timeouts(policy), &self.deadlines).await
     }
 
     async fn send_http2<B: UploadBody>(
         &self,
         attempt: &Attempt<'_>,
         head: OutgoingHead<'_>,
-        body: &mut B,
-    ) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
+        body: AttemptBody<B>,
+    ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
         let &Attempt { pools, key, choice, policy, .. } = attempt;
-        let dial = || choice.dial(&self.deadlines, policy.connect_timeout);
-        let lease = pools.http2.lease(key, &self.connector, dial);
-        let lease = self.deadlines.timeout(policy.connect_timeout, lease).await;
-        let lease = match lease.unwrap_or_else(|_| Err(connect_timeout())) {
-            Ok(lease) => lease,
-            Err(error) => return Err(SendFailure { error, unsent: Some(mem::take(body)) }),
+        let upload = match body.size_hint().exact() {
+            _ if body.is_end_stream() => UploadSize::None,
+            Some(length) => UploadSize::Exact(length),
+            None => UploadSize::Unknown,
         };
+        let may_use = |open: &SharedConnection| self.connector.may_use(&key.endpoint, || open.peer());
+        let connect = async || {
+            let dial = choice.dial(&self.deadlines, policy.connect_timeout);
+            dial.conclude(self.connect_http2(key).await)
+        };
+        let lease = pools.http2.lease(key, upload, policy.connect_timeout, may_use, connect).await?;
         let scheme = if key.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-        let replay = body.replay();
-        let response = http2::send(lease, head, scheme, mem::take(body), timeouts(policy)).await;
-        response.map_err(|failure| SendFailure { unsent: failure.unsent.or(replay), ..failure })
+        http2::send(lease, head, scheme, body, timeouts(policy)).await
+    }
+
+    async fn connect_http2(&self, key: &PoolKey) -> Result<Rc<SharedConnection>, UpstreamError> {
+        let stream = self.connector.connect(key).await?;
+        let peer = stream.peer();
+        let connection =
+            SharedConnection::establish(stream, peer, http2::STREAM_WINDOW, &self.deadlines).await;
+        connection
+            .map_err(|error| UpstreamError::new(FailureReason::Http2).caused_by(error).retry(Retry::Safe))
     }
 
     async fn connect(
@@ -381,8 +406,8 @@ impl Upstream {
 }
 
 /// The thorough check costs a system call.
-fn check(method: &Method, body: &impl UploadBody) -> IdleCheck {
-    if method.is_idempotent() && body.replay().is_some() { IdleCheck::Cheap } else { IdleCheck::Thorough }
+fn idle_check(method: &Method, body: &impl Body) -> IdleCheck {
+    if method.is_idempotent() && body.is_end_stream() { IdleCheck::Cheap } else { IdleCheck::Thorough }
 }
 
 /// Returns the name for SNI and certificate verification: the host of the request.
@@ -394,8 +419,4 @@ fn server_name(parts: &Parts) -> Box<str> {
 
 fn timeouts(policy: &RoutePolicy) -> Timeouts {
     Timeouts { send: policy.send_timeout, read: policy.read_timeout }
-}
-
-fn connect_timeout() -> UpstreamError {
-    UpstreamError::new(FailureReason::ConnectTimeout).retry(Retry::Safe)
 }

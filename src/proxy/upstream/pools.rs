@@ -1,12 +1,12 @@
 //! Reusable connections to backends in both versions of HTTP.
 
-use super::http2::Http2Pool;
-use super::pool::{Pool, PoolLimits};
+use super::multiplexed::MultiplexedPool;
+use super::pool::{Pool, PoolKey, PoolLimits};
 use crate::net::deadlines::Deadlines;
 
 pub struct Pools {
     pub http1: Pool,
-    pub http2: Http2Pool,
+    pub http2: MultiplexedPool<PoolKey>,
 }
 
 impl Pools {
@@ -21,7 +21,7 @@ impl Pools {
     }
 
     fn with(http1: Pool, deadlines: &Deadlines) -> Self {
-        Self { http2: Http2Pool::new(http1.limits().idle_timeout, deadlines.clone()), http1 }
+        Self { http2: MultiplexedPool::new(http1.limits().idle_timeout, deadlines.clone()), http1 }
     }
 
     /// Closes connections that were idle for too long.

@@ -22,7 +22,7 @@ impl Upstream {
         cluster: &Cluster,
         tls: Option<&BackendTls>,
         timeout: Duration,
-        retries: Retries,
+        retries: Retries<'_>,
         admit: &Admit<'_>,
     ) -> Result<BackendStream, UpstreamError> {
         let mut tried = Attempts::default();
@@ -41,7 +41,9 @@ impl Upstream {
                 Ok(stream) => return Ok(stream),
                 Err(error) => error,
             };
-            if !tried.may_retry(cluster, retries, &error) {
+            // A node proxy that refuses a stream or closes its connection can accept the tunnel on another one.
+            let may_repeat = error.reason == FailureReason::Http2;
+            if tried.tries >= retries.limit(cluster) || !(may_repeat || tried.has_untried(cluster)) {
                 return Err(error);
             }
             tracing::debug!(endpoint = %choice.endpoint, %error, "trying another endpoint");

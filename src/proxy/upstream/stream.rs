@@ -4,6 +4,7 @@ use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
@@ -29,6 +30,16 @@ impl BackendStream {
             Self::Tunnel(_) => return None,
         };
         tcp.peer_addr().ok().map(|address| address.ip())
+    }
+
+    /// Whether new data could have to wait for that of other tunnels.
+    pub fn is_congested(&self) -> bool {
+        matches!(self, Self::Tunnel(tunnel) if tunnel.is_congested())
+    }
+
+    /// Returns the rest of a `timeout` that has passed, without the time in which data waited for other tunnels.
+    pub fn time_left(&self, timeout: Duration) -> Duration {
+        if let Self::Tunnel(tunnel) = self { tunnel.time_left(timeout) } else { Duration::ZERO }
     }
 
     /// Sends a TCP reset when the connection is dropped.

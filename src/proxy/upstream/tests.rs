@@ -37,11 +37,10 @@ use crate::proxy::exchange::body_error::RequestBodyError;
 use crate::settings::Settings;
 use crate::snapshot::clusters::ClusterKey;
 
-/// Request body. It can be retried unless `once` is set, and is delayed until the signal in `awaited`.
+/// Request body. It is delayed until the signal in `awaited`.
 #[derive(Default)]
 pub struct Upload {
     pub data: Bytes,
-    pub once: bool,
     pub awaited: Option<oneshot::Receiver<()>>,
 }
 
@@ -67,12 +66,6 @@ impl http_body::Body for Upload {
 
     fn size_hint(&self) -> SizeHint {
         SizeHint::with_exact(self.data.len() as u64)
-    }
-}
-
-impl UploadBody for Upload {
-    fn replay(&self) -> Option<Self> {
-        (!self.once).then(|| Self { data: self.data.clone(), ..Self::default() })
     }
 }
 
@@ -145,7 +138,7 @@ impl Upstream {
 
     pub async fn forward_within<B: UploadBody>(
         &self,
-        retries: Retries,
+        retries: Retries<'_>,
         cluster: &Cluster,
         policy: &RoutePolicy,
         mut request: Request<B>,
@@ -153,7 +146,7 @@ impl Upstream {
         let backend = SelectedBackend { cluster, policy, preference: None, stats: None };
         self.forward(
             backend,
-            retries,
+            &retries,
             &|_| Ok(Transport::default()),
             &ClientFields::default(),
             None,

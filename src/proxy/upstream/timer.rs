@@ -1,6 +1,6 @@
 //! Timeouts of an exchange with a backend, for HTTP/1 and HTTP/2.
 
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use super::error::{FailureReason, UpstreamError};
@@ -52,8 +52,13 @@ impl ExchangeTimer {
         Ok(())
     }
 
-    /// Ready after the timeout.
-    pub fn poll(&mut self, wait: Wait, cx: &mut Context<'_>) -> Poll<UpstreamError> {
+    /// Ready after the timeout. `time_left` then returns the part of it that was spent waiting for other streams.
+    pub fn poll(
+        &mut self,
+        wait: Wait,
+        time_left: impl Fn(Duration) -> Duration,
+        cx: &mut Context<'_>,
+    ) -> Poll<UpstreamError> {
         let (limit, reason) = match wait {
             Wait::Client => {
                 self.wait = wait;
@@ -67,6 +72,12 @@ impl ExchangeTimer {
             self.wait = wait;
             self.deadline.reset(limit);
         }
-        self.deadline.poll_passed(cx).map(|()| reason.into())
+        loop {
+            ready!(self.deadline.poll_passed(cx));
+            match time_left(limit) {
+                Duration::ZERO => return Poll::Ready(reason.into()),
+                left => self.deadline.reset(left),
+            }
+        }
     }
 }

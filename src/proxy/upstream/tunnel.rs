@@ -1,34 +1,32 @@
 //! HBONE tunnels to workloads of an ambient mesh: HTTP/2 CONNECT to port 15008 of the pod, with the mTLS identity of
 //! the gateway.
 //!
-//! A worker has one connection per pod, or more if it needs more than [`MAX_STREAMS`] tunnels.
+//! The tunnels to a pod share [connections](super::multiplexed).
 
-use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use ahash::AHashMap;
 use bytes::{Buf, Bytes};
-use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
 use http::{Method, Request, StatusCode, Uri, Version};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::error::{FailureReason, UpstreamError};
+use super::multiplexed::MultiplexedPool;
+use super::multiplexed::connection::SharedConnection;
+use super::multiplexed::lease::Lease;
+use super::multiplexed::windows::UploadSize;
 use super::tcp::connect_address;
-use crate::net::deadlines::{Deadlines, Tick};
+use crate::net::connect::limit_unsent;
+use crate::net::deadlines::Deadlines;
 use crate::tls::hbone_client::Via;
 
 /// Port of the node proxies.
 const HBONE_PORT: u16 = 15008;
-/// Tunnels per connection.
-const MAX_STREAMS: usize = 100;
 const STREAM_WINDOW: u32 = 512 * 1024;
-const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 /// Idle timeout of a connection without tunnels.
 const IDLE: Duration = Duration::from_secs(60);
 /// Maximum DATA frame size.
@@ -36,7 +34,7 @@ const CHUNK: usize = 16 * 1024;
 
 /// Tunnel connections of a worker.
 pub struct Tunnels {
-    connections: RefCell<AHashMap<Key, Vec<Rc<Connection>>>>,
+    connections: MultiplexedPool<Key>,
     deadlines: Deadlines,
 }
 
@@ -46,14 +44,6 @@ struct Key {
     via: Via,
 }
 
-struct Connection {
-    sender: SendRequest<Bytes>,
-    open: Cell<usize>,
-    last_used: Cell<Tick>,
-    /// The connection is closed.
-    closed: Cell<bool>,
-}
-
 /// Byte stream through a tunnel.
 pub struct BackendTunnel {
     send: SendStream<Bytes>,
@@ -61,111 +51,69 @@ pub struct BackendTunnel {
     /// Received, but not yet read.
     data: Bytes,
     finished: bool,
-    _slot: StreamSlot,
-}
-
-/// Stream slot on a connection. Released when dropped.
-struct StreamSlot {
-    connection: Rc<Connection>,
-    deadlines: Deadlines,
+    /// Bytes that were passed to h2.
+    written: u64,
+    lease: Lease,
 }
 
 impl Tunnels {
     pub fn new(deadlines: Deadlines) -> Self {
-        Self { connections: RefCell::default(), deadlines }
+        Self { connections: MultiplexedPool::new(IDLE, deadlines.clone()), deadlines }
     }
 
-    /// Opens a tunnel to `target`, an address and port of the pod.
+    /// Opens a tunnel to `target`, an address and port of the pod. The caller applies the connect timeout.
     pub async fn open(&self, target: SocketAddr, via: &Via) -> Result<BackendTunnel, UpstreamError> {
         let key = Key { proxy: SocketAddr::new(target.ip(), HBONE_PORT), via: via.clone() };
-        let connection = match self.find(&key) {
-            Some(connection) => connection,
-            None => self.connect(&key).await?,
+        let connect = async || {
+            let (tcp, address) = connect_address(key.proxy).await?;
+            limit_unsent(&tcp);
+            let tls = via.connect(tcp, address.ip()).await?;
+            SharedConnection::establish(tls, None, STREAM_WINDOW, &self.deadlines).await.map_err(failed)
         };
-        let slot = StreamSlot::take(connection, &self.deadlines);
-        let mut sender = slot.connection.sender.clone().ready().await.map_err(failed)?;
+        let lease =
+            self.connections.lease(&key, UploadSize::Unknown, Duration::MAX, |_| true, connect).await?;
+        BackendTunnel::open(lease, target).await
+    }
+
+    /// Closes idle connections and removes closed ones.
+    pub fn sweep(&self) {
+        self.connections.sweep();
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.connections.is_empty()
+    }
+}
+
+impl BackendTunnel {
+    async fn open(mut lease: Lease, target: SocketAddr) -> Result<Self, UpstreamError> {
         let authority = Uri::builder().authority(target.to_string()).build();
         let mut request = Request::new(());
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() =
             authority.map_err(|error| UpstreamError::new(FailureReason::Http2).caused_by(error))?;
         *request.version_mut() = Version::HTTP_2;
-        let (response, send) = sender.send_request(request, false).map_err(failed)?;
+        let (response, send) = lease.open(request).map_err(failed)?;
         let response = response.await.map_err(failed)?;
+        lease.connection.set_received();
         match response.status() {
             StatusCode::OK => {
                 let (receive, data) = (response.into_body(), Bytes::new());
-                Ok(BackendTunnel { send, receive, data, finished: false, _slot: slot })
+                Ok(Self { send, receive, data, finished: false, written: 0, lease })
             }
             StatusCode::SERVICE_UNAVAILABLE => Err(FailureReason::ConnectFailed.into()),
             _ => Err(FailureReason::TunnelRefused.into()),
         }
     }
 
-    /// Closes idle connections and removes closed ones.
-    pub fn sweep(&self) {
-        let now = self.deadlines.now();
-        self.connections.borrow_mut().retain(|_, connections| {
-            connections.retain(|connection| {
-                let used = connection.open.get() > 0 || now.since(connection.last_used.get()) < IDLE;
-                used && !connection.closed.get()
-            });
-            !connections.is_empty()
-        });
+    /// Whether new data could have to wait for that of other tunnels.
+    pub fn is_congested(&self) -> bool {
+        self.lease.connection.is_congested(UploadSize::Unknown)
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.connections.borrow().is_empty()
-    }
-
-    fn find(&self, key: &Key) -> Option<Rc<Connection>> {
-        let connections = self.connections.borrow();
-        let usable =
-            |connection: &&Rc<Connection>| !connection.closed.get() && connection.open.get() < MAX_STREAMS;
-        connections.get(key)?.iter().find(usable).cloned()
-    }
-
-    async fn connect(&self, key: &Key) -> Result<Rc<Connection>, UpstreamError> {
-        let (tcp, address) = connect_address(key.proxy).await?;
-        let tls = key.via.connect(tcp, address.ip()).await?;
-        let (sender, driver) = h2::client::Builder::new()
-            .enable_push(false)
-            .initial_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
-            .handshake(tls)
-            .await
-            .map_err(failed)?;
-        let connection = Rc::new(Connection {
-            sender,
-            open: Cell::new(0),
-            last_used: Cell::new(self.deadlines.now()),
-            closed: Cell::new(false),
-        });
-        let watched = Rc::downgrade(&connection);
-        tokio::task::spawn_local(async move {
-            if let Err(error) = driver.await {
-                tracing::debug!(%error, "connection to a node proxy ended");
-            }
-            if let Some(connection) = watched.upgrade() {
-                connection.closed.set(true);
-            }
-        });
-        self.connections.borrow_mut().entry(key.clone()).or_default().push(connection.clone());
-        Ok(connection)
-    }
-}
-
-impl StreamSlot {
-    fn take(connection: Rc<Connection>, deadlines: &Deadlines) -> Self {
-        connection.open.set(connection.open.get() + 1);
-        Self { connection, deadlines: deadlines.clone() }
-    }
-}
-
-impl Drop for StreamSlot {
-    fn drop(&mut self) {
-        self.connection.open.set(self.connection.open.get().saturating_sub(1));
-        self.connection.last_used.set(self.deadlines.now());
+    /// Returns the rest of `timeout`, without the time in which data waited for other tunnels.
+    pub fn time_left(&self, timeout: Duration) -> Duration {
+        self.lease.time_left(timeout)
     }
 }
 
@@ -188,6 +136,7 @@ impl AsyncRead for BackendTunnel {
                 Some(data) => self.data = data.map_err(broken)?,
                 None => return Poll::Ready(Ok(())),
             }
+            self.lease.connection.set_received();
         }
         let length = self.data.len().min(buffer.remaining());
         buffer.put_slice(self.data.get(..length).unwrap_or_default());
@@ -203,6 +152,7 @@ impl AsyncWrite for BackendTunnel {
         if data.is_empty() {
             return Poll::Ready(Ok(0));
         }
+        self.lease.offer(self.written + data.len() as u64);
         self.send.reserve_capacity(data.len().min(CHUNK));
         while self.send.capacity() == 0 {
             match ready!(self.send.poll_capacity(cx)) {
@@ -213,6 +163,7 @@ impl AsyncWrite for BackendTunnel {
         let length = self.send.capacity().min(data.len()).min(CHUNK);
         let part = Bytes::copy_from_slice(data.get(..length).unwrap_or_default());
         self.send.send_data(part, false).map_err(broken)?;
+        self.written += length as u64;
         Poll::Ready(Ok(length))
     }
 
@@ -235,5 +186,112 @@ impl Drop for BackendTunnel {
         if !self.finished {
             self.send.send_reset(h2::Reason::CANCEL);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::rc::Rc;
+
+    use http::Response;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::task::spawn_local;
+
+    use super::super::multiplexed::connection::MAX_STREAMS;
+    use super::*;
+    use crate::testing::{TEST_TIMEOUT, eventually_async, grpc};
+
+    const ECHO: u16 = 1;
+    /// Sends a whole window.
+    const DOWNLOAD: u16 = 2;
+    /// Does not read.
+    const STALLED: u16 = 3;
+    /// Makes the node proxy send GOAWAY, and stays open.
+    const DRAIN: u16 = 4;
+
+    /// A node proxy in memory. The port of a tunnel selects what the workload does.
+    struct NodeProxy {
+        pool: MultiplexedPool<()>,
+        connections: Cell<usize>,
+        downloads: Rc<Cell<usize>>,
+    }
+
+    impl NodeProxy {
+        fn new() -> Self {
+            let pool = MultiplexedPool::new(IDLE, Deadlines::new());
+            Self { pool, connections: Cell::new(0), downloads: Rc::default() }
+        }
+
+        async fn open(&self, port: u16) -> BackendTunnel {
+            let connect = async || {
+                let (own, peer) = tokio::io::duplex(1 << 20);
+                self.connections.set(self.connections.get() + 1);
+                spawn_local(serve(peer, self.downloads.clone()));
+                SharedConnection::establish(own, None, STREAM_WINDOW, &Deadlines::new()).await.map_err(failed)
+            };
+            let lease = self.pool.lease(&(), UploadSize::Unknown, IDLE, |_| true, connect).await.unwrap();
+            BackendTunnel::open(lease, ([127, 0, 0, 1], port).into()).await.unwrap()
+        }
+
+        async fn assert_echo(&self) {
+            let echo = async {
+                let mut tunnel = self.open(ECHO).await;
+                tunnel.write_u8(7).await.unwrap();
+                tunnel.read_u8().await.unwrap()
+            };
+            assert_eq!(tokio::time::timeout(TEST_TIMEOUT, echo).await, Ok(7));
+        }
+    }
+
+    async fn serve(stream: tokio::io::DuplexStream, downloads: Rc<Cell<usize>>) {
+        let mut connection = h2::server::handshake(stream).await.unwrap();
+        while let Some(Ok((mut request, mut respond))) = connection.accept().await {
+            let (port, downloads) = (request.uri().port_u16().unwrap(), downloads.clone());
+            if port == DRAIN {
+                connection.graceful_shutdown();
+            }
+            spawn_local(async move {
+                let mut send = respond.send_response(Response::new(()), false).unwrap();
+                if port == ECHO {
+                    let data = request.body_mut().data().await.unwrap().unwrap();
+                    return send.send_data(data, true).unwrap();
+                }
+                if port == DOWNLOAD {
+                    grpc::send(&mut send, vec![0; STREAM_WINDOW as usize].into()).await.unwrap();
+                    downloads.set(downloads.get() + 1);
+                }
+                std::future::pending::<()>().await;
+            });
+        }
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn unread_downloads_do_not_block_other_tunnels() {
+        let (proxy, mut unread) = (NodeProxy::new(), Vec::new());
+        for _ in 1..MAX_STREAMS {
+            unread.push(proxy.open(DOWNLOAD).await);
+        }
+        eventually_async("every window is full", || proxy.downloads.get() == unread.len()).await;
+        proxy.assert_echo().await;
+        assert_eq!(proxy.connections.get(), 1);
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn an_unread_upload_does_not_block_new_tunnels() {
+        let proxy = NodeProxy::new();
+        let (idle, mut stalled) = (proxy.open(STALLED).await, proxy.open(STALLED).await);
+        assert!(!idle.is_congested());
+        stalled.write_all(&[0; 65_535]).await.unwrap();
+        assert!(idle.is_congested());
+        proxy.assert_echo().await;
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn new_tunnels_avoid_a_connection_after_goaway() {
+        let proxy = NodeProxy::new();
+        let draining = proxy.open(DRAIN).await;
+        eventually_async("GOAWAY", || !draining.lease.connection.is_open()).await;
+        proxy.assert_echo().await;
     }
 }

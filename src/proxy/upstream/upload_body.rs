@@ -1,11 +1,11 @@
 //! Interface for request bodies.
 
 use bytes::Bytes;
+use http_body::Body;
 
 use crate::proxy::exchange::body_error::RequestBodyError;
 
 /// The default is an empty body.
-pub trait UploadBody: http_body::Body<Data = Bytes, Error = RequestBodyError> + Default + Unpin {
-    /// Returns a copy for a retry, if nothing was read from this body.
-    fn replay(&self) -> Option<Self>;
-}
+pub trait UploadBody: Body<Data = Bytes, Error = RequestBodyError> + Default + Unpin + 'static {}
+
+impl<B: Body<Data = Bytes, Error = RequestBodyError> + Default + Unpin + 'static> UploadBody for B {}

@@ -55,6 +55,43 @@ fn listed_statuses_and_connection_errors_are_retried() {
 }
 
 #[test]
+fn a_chunked_body_is_retried() {
+    let web = failing();
+    let gateway =
+        setup(&web).manifest(http_route("web", &format!("{{retry: {{codes: [503]}}, {TO_WEB}}}"))).start();
+    let request =
+        "POST /503/1 HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n";
+    assert_eq!(gateway.client().ask(request).status, 200);
+    assert_eq!(attempts(&web, "/503/1"), [b"ab"; 2]);
+}
+
+#[test]
+fn a_retry_goes_to_another_endpoint_while_other_requests_advance_the_round_robin() {
+    let stalled = Backend::answering("HTTP/1.1 503 X\r\nContent-Length: 9\r\n\r\n", After::KeepAlive);
+    let working = backend("working");
+    let rule = "{retry: {codes: [503], backoff: 10ms}, backendRefs: [{name: both, port: 80}]}";
+    let both = [stalled.address(), working.address()];
+    let gateway = setup(&working).service("both", &both).manifest(http_route("web", rule)).start();
+    std::thread::scope(|scope| {
+        for mut client in [(); 5].map(|()| gateway.client()) {
+            scope.spawn(move || (0..10).for_each(|_| assert_eq!(client.get("a.example", "/").status, 200)));
+        }
+    });
+    assert!(!stalled.requests().is_empty());
+}
+
+#[test]
+fn a_retry_prefers_the_same_endpoint_to_an_unreachable_one() {
+    let web = failing();
+    let rule = "{retry: {codes: [503], backoff: 1ms}, backendRefs: [{name: both, port: 80}]}";
+    let both = [portcullis::testing::backend::refusing_address(), web.address()];
+    let gateway = setup(&web).service("both", &both).manifest(http_route("web", rule)).start();
+    for number in 0..4 {
+        assert_eq!(post(&gateway, &format!("/503/1/{number}"), "order"), 200);
+    }
+}
+
+#[test]
 fn the_number_of_retries_is_limited() {
     let web = failing();
     let rule = format!("{{retry: {{codes: [500], attempts: 1000, backoff: 1ms}}, {TO_WEB}}}");

@@ -114,10 +114,6 @@ impl CopiedBody {
         }
     }
 
-    pub fn is_complete(&self) -> bool {
-        self.copy.borrow().end == Some(Ok(()))
-    }
-
     pub fn is_end_stream(&self) -> bool {
         let copy = self.copy.borrow();
         self.left == Some(0) || (copy.data.is_empty() && copy.end == Some(Ok(())))

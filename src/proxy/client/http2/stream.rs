@@ -182,12 +182,12 @@ async fn response_of<B>(
             // Fails only if the stream has ended, which `poll_reset` reports.
             let _ = response.send_head(early.status(), early.headers(), false);
         }
-        if let Poll::Ready(answer) = called {
-            return Poll::Ready(Some(answer));
-        }
         if awaited.take_if(|progress| progress.body_requested.get()).is_some() {
             // Like above.
             let _ = response.send_head(StatusCode::CONTINUE, &HeaderMap::new(), false);
+        }
+        if let Poll::Ready(answer) = called {
+            return Poll::Ready(Some(answer));
         }
         response.poll_reset(cx).map(|_| None)
     })

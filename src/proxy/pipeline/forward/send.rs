@@ -29,7 +29,7 @@ pub async fn send(
     backend: SelectedBackend<'_>,
     client_fields: &ClientFields,
     request: &mut Request<RequestBody>,
-    retries: Retries,
+    retries: &Retries<'_>,
     interim: Option<&Interim>,
 ) -> (ExchangeGuard, Result<Response<ResponseBody<RequestBody>>, UpstreamError>) {
     let pipeline = &connection.pipeline;
@@ -42,10 +42,17 @@ pub async fn send(
         let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, mtls, endpoint);
         // Only requests on a route have statistics.
         let bound = backend.stats.filter(|_| connection.subrequest.is_none()).map(|_| &connection.bound);
+        let timeout = retries.rule.and_then(|rule| rule.request_timeout);
+        let mut deadline = timeout.map(|timeout| pipeline.worker.deadlines.deadline(timeout));
         let mut forward =
             pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, bound, request, interim));
         poll_fn(|cx| match guard.poll_denied(cx) {
             Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
+            Poll::Pending
+                if deadline.as_mut().is_some_and(|deadline| deadline.poll_passed(cx).is_ready()) =>
+            {
+                Poll::Ready(Err(FailureReason::ReadTimeout.into()))
+            }
             Poll::Pending => forward.as_mut().poll(cx),
         })
         .await

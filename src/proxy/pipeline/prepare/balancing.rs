@@ -55,4 +55,8 @@ impl Preference for ByLoad {
         *self.request.borrow_mut() = load;
         Some(chosen)
     }
+
+    fn is_sticky(&self) -> bool {
+        false
+    }
 }

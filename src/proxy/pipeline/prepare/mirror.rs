@@ -13,7 +13,6 @@ use crate::proxy::pipeline::connection::ClientConnection;
 use crate::proxy::pipeline::fields::{OutgoingFields, filled};
 use crate::proxy::pipeline::receive::request::ClientRequest;
 use crate::proxy::pipeline::subrequest::{self, Outgoing, Receiver};
-use crate::proxy::upstream::retries::Retries;
 use crate::snapshot::hosts::{Route, RoutePolicy};
 use crate::snapshot::mirror::{Mirror, Mirrors, ServiceMirror};
 use crate::snapshot::subrequests::Purpose;
@@ -80,6 +79,7 @@ impl Copies {
         head: &mut Request<RequestBody>,
         about_client: &Rc<ClientFields>,
     ) {
+        let retries = connection.pipeline.settings().retries.for_unprocessed();
         for MirrorCopy { receiver, request, gets_body } in self.0 {
             let Some(open) = OpenMirror::new(&connection.pipeline.mirrors) else { return };
             let mut copy = request.unwrap_or_else(|| {
@@ -98,7 +98,7 @@ impl Copies {
             }
             spawn_local(async move {
                 let _open = open;
-                match receiver.exchange(copy, Retries { tries: 1, ..Retries::default() }).await {
+                match receiver.exchange(copy, retries).await {
                     Ok((_, body)) => body.await,
                     Err(error) => tracing::debug!(%error, "cannot mirror a request"),
                 }

@@ -15,19 +15,12 @@ use crate::proxy::exchange::record::Record;
 use crate::proxy::upstream::body::ResponseBody;
 use crate::proxy::upstream::error::{FailureReason, UpstreamError};
 use crate::proxy::upstream::upgraded::Upgraded;
-use crate::proxy::upstream::upload_body::UploadBody;
 use crate::snapshot::endpoint_load::OpenRequest;
 use crate::telemetry::host_events::HostError;
 use crate::telemetry::reasons::Cause;
 
 /// Reason in the access log.
 const CLIENT_CLOSED: &str = "client_closed";
-
-impl UploadBody for RequestBody {
-    fn replay(&self) -> Option<Self> {
-        matches!(self, Self::Empty).then_some(Self::Empty)
-    }
-}
 
 /// Response body that updates the access log record.
 pub enum RecordedBody {

@@ -77,7 +77,7 @@ impl ErrorPage {
         status: StatusCode,
         is_from_backend: bool,
         connection: &ClientConnection,
-        retries: Retries,
+        retries: Retries<'_>,
         record: &mut Record,
     ) -> Option<Response<ResponseBody<RequestBody>>> {
         let key = self.pages.default_backend.clone()?;
@@ -102,7 +102,7 @@ impl ErrorPage {
             RoutePolicy { protocol: BackendProtocol::Http1, backend_mtls: false, ..(*route.policy).clone() };
         let backend = SelectedBackend { cluster: &cluster, policy: &policy, preference: None, stats: None };
         let (guard, page) =
-            send(connection, backend, &fields.about_client, &mut request, retries, None).await;
+            send(connection, backend, &fields.about_client, &mut request, &retries, None).await;
         let failed = |error: &UpstreamError| tracing::debug!(client = %connection.peer, backend = %key, %error, "no error page");
         let page = page.inspect_err(failed).ok()?;
         record.guard = Some(guard);

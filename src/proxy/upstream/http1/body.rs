@@ -10,7 +10,6 @@ use http_body::{Frame, SizeHint};
 use super::exchange::Http1Exchange;
 use crate::proxy::exchange::chunked::{ChunkDecoder, Decoded};
 use crate::proxy::upstream::error::{FailureReason, UpstreamError};
-use crate::proxy::upstream::timer::Wait;
 use crate::proxy::upstream::trailers::strip_trailers;
 use crate::proxy::upstream::upload_body::UploadBody;
 
@@ -64,6 +63,11 @@ impl<B: UploadBody> Http1ResponseBody<B> {
         }
     }
 
+    /// Drops the request body if it was sent completely, and returns whether it was.
+    pub fn release_request(&mut self) -> bool {
+        self.exchange.as_mut().is_some_and(|exchange| exchange.upload.release())
+    }
+
     /// With a known length, this is `true` directly after the last data.
     pub fn is_end_stream(&self) -> bool {
         self.exchange.is_none() && self.read_ahead.is_none()
@@ -103,7 +107,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
                     let error = UpstreamError::new(FailureReason::BodyTruncated).caused_by(error);
                     return Poll::Ready(Some(Err(error)));
                 }
-                Poll::Pending => return exchange.timer.poll(Wait::Read, cx).map(|late| Some(Err(late))),
+                Poll::Pending => return exchange.poll_late(cx).map(|late| Some(Err(late))),
             }
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 
 use super::connection::UpstreamConnection;
-use super::response::{HeadReader, ResponseHead};
+use super::response::{HeadReader, ResponseFraming, ResponseHead};
 use super::upload::{Http1Upload, UploadState};
 use crate::net::deadlines::Deadline;
 use crate::proxy::exchange::interim::Interim;
@@ -54,9 +54,8 @@ impl<B: UploadBody> Http1Exchange<B> {
                     break;
                 };
                 if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
-                    if self.upload.is_paused() {
-                        // The final response came without `100 Continue`, so the body is not sent.
-                        self.upload.stop();
+                    if pending.expectation.is_some() {
+                        self.end_expectation(&head, cx)?;
                     }
                     return Poll::Ready(Ok(head));
                 }
@@ -84,13 +83,35 @@ impl<B: UploadBody> Http1Exchange<B> {
             self.upload.resume();
             self.drive_upload(cx)?;
         }
+        self.poll_late(cx).map(Err)
+    }
+
+    /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
+    /// Continue` to the client, which is possible only before the response head.
+    #[cold]
+    fn end_expectation(&mut self, head: &ResponseHead, cx: &mut Context<'_>) -> Result<(), UpstreamError> {
+        let is_complete = match head.framing {
+            ResponseFraming::Empty => true,
+            ResponseFraming::Length(length) => length <= self.connection.input.len() as u64,
+            ResponseFraming::Chunked | ResponseFraming::Close => false,
+        };
+        if is_complete || (self.upload.is_paused() && !head.status.is_success()) {
+            self.upload.stop();
+            return Ok(());
+        }
+        self.upload.resume();
+        self.drive_upload(cx)
+    }
+
+    /// Ready after a timeout without progress in either direction.
+    pub fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamError> {
         let wait = match self.upload.state() {
             // Without `100 Continue` the body is sent after a short time.
             UploadState::Client | UploadState::Continue => Wait::Client,
             UploadState::Backend => Wait::Send,
             UploadState::Done | UploadState::Failed => Wait::Read,
         };
-        self.timer.poll(wait, cx).map(Err)
+        self.timer.poll(wait, |timeout| self.connection.stream.time_left(timeout), cx)
     }
 
     /// Sends the rest of the request. After a connection error the exchange continues if anything was sent, because a

@@ -26,9 +26,10 @@ use self::exchange::{Http1Exchange, PendingHead};
 use self::response::{HeadReader, ResponseFraming, ResponseHead};
 use self::upload::{Http1Upload, UploadState};
 use super::body::ResponseBody;
-use super::error::{FailureReason, SendFailure, UpstreamError};
+use super::error::{FailureReason, UpstreamError};
 use super::head::OutgoingHead;
 use super::pool::Stack;
+use super::replay::AttemptBody;
 use super::timer::{CONTINUE_TIMEOUT, ExchangeTimer, Timeouts};
 use super::upgraded::Upgraded;
 use super::upload_body::UploadBody;
@@ -45,10 +46,10 @@ pub async fn send<B: UploadBody>(
     mut connection: Box<UpstreamConnection>,
     stack: Rc<Stack>,
     request: OutgoingHead<'_>,
-    body: B,
+    body: AttemptBody<B>,
     timeouts: Timeouts,
     deadlines: &Deadlines,
-) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
+) -> Result<Response<ResponseBody<B>>, UpstreamError> {
     let framing = request::RequestFraming::of(&body);
     connection.output.reset();
     let expect = request::encode(request, framing, &mut connection.output.head);
@@ -68,11 +69,10 @@ pub async fn send<B: UploadBody>(
     };
     let mut head = match poll_fn(|cx| exchange.poll_head(&mut pending, cx)).await {
         Ok(head) => head,
-        Err(error) => return Err(SendFailure { error, unsent: exchange.upload.into_unsent() }),
+        Err(error) => return Err(error.on_connection(exchange.connection.reused)),
     };
     if head.status == StatusCode::SWITCHING_PROTOCOLS {
-        return upgrade(exchange, head, request.parts, timeouts.read)
-            .map_err(|error| SendFailure { error, unsent: None });
+        return upgrade(exchange, head, request.parts, timeouts.read);
     }
     if request.persistence != Persistence::KeepAlive {
         head.keep_alive = None;

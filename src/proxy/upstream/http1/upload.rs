@@ -6,26 +6,25 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http::HeaderMap;
-use http_body::Frame;
+use http_body::{Body, Frame};
 
 use super::output::Output;
 use super::request::RequestFraming;
 use crate::proxy::exchange::field_line::write_field;
 use crate::proxy::upstream::error::{FailureReason, Retry, UpstreamError};
+use crate::proxy::upstream::replay::AttemptBody;
 use crate::proxy::upstream::stream::BackendStream;
 use crate::proxy::upstream::trailers::may_trail;
 use crate::proxy::upstream::upload_body::UploadBody;
 
 pub struct Http1Upload<B> {
-    body: B,
+    body: AttemptBody<B>,
     framing: RequestFraming,
     state: UploadState,
     /// The head was delayed once to wait for the body.
     delayed: bool,
     /// The body waits for `100 Continue`.
     paused: bool,
-    /// No data was read from the body.
-    untouched: bool,
     /// The connection has served a request before, so the backend can close it at any time.
     reused: bool,
 }
@@ -46,16 +45,8 @@ pub enum UploadState {
 
 impl<B: UploadBody> Http1Upload<B> {
     /// `expect` delays the body until [`resume`](Self::resume).
-    pub fn new(body: B, framing: RequestFraming, expect: bool, reused: bool) -> Self {
-        Self {
-            body,
-            framing,
-            state: UploadState::Backend,
-            delayed: false,
-            paused: expect,
-            untouched: true,
-            reused,
-        }
+    pub fn new(body: AttemptBody<B>, framing: RequestFraming, expect: bool, reused: bool) -> Self {
+        Self { body, framing, state: UploadState::Backend, delayed: false, paused: expect, reused }
     }
 
     pub fn is_paused(&self) -> bool {
@@ -72,9 +63,13 @@ impl<B: UploadBody> Http1Upload<B> {
         self.state = UploadState::Failed;
     }
 
-    /// Returns the body if no data was read from it.
-    pub fn into_unsent(self) -> Option<B> {
-        self.untouched.then_some(self.body)
+    /// Drops the body if it was sent completely, and returns whether it was.
+    pub fn release(&mut self) -> bool {
+        let is_sent = self.state == UploadState::Done;
+        if is_sent {
+            self.body = AttemptBody::default();
+        }
+        is_sent
     }
 
     pub fn state(&self) -> UploadState {
@@ -116,7 +111,6 @@ impl<B: UploadBody> Http1Upload<B> {
                 && output.takes_data()
                 && match Pin::new(&mut self.body).poll_frame(cx) {
                     Poll::Ready(frame) => {
-                        self.untouched = false;
                         self.take(frame.transpose()?, output)?;
                         false
                     }

@@ -2,7 +2,7 @@
 
 use std::task::{Context, Poll, ready};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use h2::RecvStream;
 use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
@@ -10,19 +10,18 @@ use http_body::{Frame, SizeHint};
 
 use super::exchange::{Http2Exchange, explain};
 use crate::proxy::upstream::error::{Retry, UpstreamError};
+use crate::proxy::upstream::pieces::Pieces;
 use crate::proxy::upstream::trailers::strip_trailers;
 use crate::proxy::upstream::upload_body::UploadBody;
-
-/// While the client does not read, smaller DATA frames are merged, because h2 needs extra memory for each.
-const SMALL_PIECE: usize = 4096;
 
 pub struct Http2ResponseBody<B> {
     exchange: Http2Exchange<B>,
     receive: RecvStream,
     /// Remaining bytes, if the backend sent a Content-Length. The h2 crate enforces it.
     left: Option<u64>,
-    /// Merged data that the client has not read. Its flow-control window is released when it is read.
-    pub(super) gathered: BytesMut,
+    /// Data that the client has not read, taken from h2, which needs extra memory for each small frame. Its
+    /// flow-control window is released when it is read.
+    pub(super) gathered: Pieces,
     data_ended: bool,
     /// Error that occurred while the client did not read.
     failure: Option<UpstreamError>,
@@ -31,14 +30,13 @@ pub struct Http2ResponseBody<B> {
 impl<B: UploadBody> Http2ResponseBody<B> {
     pub fn new(exchange: Http2Exchange<B>, receive: RecvStream, headers: &HeaderMap) -> Self {
         let left = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        Self { exchange, receive, left, gathered: BytesMut::new(), data_ended: false, failure: None }
+        Self { exchange, receive, left, gathered: Pieces::default(), data_ended: false, failure: None }
     }
 
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
-        let exchange = &mut self.exchange;
         let wait = match self.failure.take() {
             Some(failure) => return Poll::Ready(Some(Err(failure))),
-            None => exchange.upload.poll(&mut exchange.timer, cx)?,
+            None => self.exchange.poll_upload(cx)?,
         };
         if let Poll::Ready(frame) = self.poll_next(cx) {
             self.exchange.progress();
@@ -50,11 +48,15 @@ impl<B: UploadBody> Http2ResponseBody<B> {
 
     /// Sends the rest of the request body while the client does not read the response.
     pub fn drive_upload(&mut self, cx: &mut Context<'_>) {
-        let exchange = &mut self.exchange;
-        if let Err(failure) = exchange.upload.poll(&mut exchange.timer, cx) {
+        if let Err(failure) = self.exchange.poll_upload(cx) {
             self.failure = Some(failure);
         }
         self.gather(cx);
+    }
+
+    /// Drops the request body if no more of it will be sent, and returns whether that is so.
+    pub fn release_request(&mut self) -> bool {
+        self.exchange.upload.release()
     }
 
     pub fn is_end_stream(&self) -> bool {
@@ -70,8 +72,7 @@ impl<B: UploadBody> Http2ResponseBody<B> {
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
-        if !self.gathered.is_empty() {
-            let data = self.gathered.split().freeze();
+        if let Some(data) = self.gathered.pop() {
             return Poll::Ready(Some(self.deliver(data)));
         }
         if !self.data_ended {
@@ -99,12 +100,7 @@ impl<B: UploadBody> Http2ResponseBody<B> {
     fn gather(&mut self, cx: &mut Context<'_>) {
         while !self.data_ended && self.failure.is_none() {
             match self.receive.poll_data(cx) {
-                Poll::Ready(Some(Ok(data))) => {
-                    self.gathered.extend_from_slice(&data);
-                    if data.len() >= SMALL_PIECE {
-                        return;
-                    }
-                }
+                Poll::Ready(Some(Ok(data))) => self.gathered.push(&data),
                 Poll::Ready(Some(Err(error))) => {
                     self.failure = Some(explain(error).retry(Retry::Never));
                 }

@@ -8,11 +8,11 @@ use h2::RecvStream;
 use h2::client::ResponseFuture;
 use http::{Response, StatusCode};
 
-use super::lease::Lease;
 use super::upload::Http2Upload;
 use crate::net::deadlines::Deadline;
 use crate::proxy::exchange::interim::Interim;
 use crate::proxy::upstream::error::{FailureReason, Retry, UpstreamError};
+use crate::proxy::upstream::multiplexed::lease::Lease;
 use crate::proxy::upstream::timer::{ExchangeTimer, Wait};
 use crate::proxy::upstream::upload_body::UploadBody;
 
@@ -50,34 +50,55 @@ impl<B: UploadBody> Http2Exchange<B> {
                 sink.add(parts.status, parts.headers);
             }
         }
+        // Before the upload, which could read too much of the body to send a refused request again.
+        if let Poll::Ready(head) = Pin::new(&mut *pending.response).poll(cx) {
+            self.progress();
+            let head = head.map_err(|error| match explain(error) {
+                error if pending.interim > 0 => error.retry(Retry::Never),
+                error => error,
+            })?;
+            if pending.expectation.is_some() {
+                self.end_expectation(&head, cx)?;
+            }
+            return Poll::Ready(Ok(head));
+        }
         if self.upload.is_paused()
             && let Some(expectation) = &mut pending.expectation
             && expectation.poll_passed(cx).is_ready()
         {
             self.upload.resume();
         }
-        let wait = self.upload.poll(&mut self.timer, cx)?;
-        if let Poll::Ready(head) = Pin::new(&mut *pending.response).poll(cx) {
-            self.progress();
-            if self.upload.is_paused() {
-                // The final response came without `100 Continue`, so the body is not sent.
-                self.upload.stop();
-            }
-            let began = pending.interim > 0;
-            return Poll::Ready(head.map_err(|error| match explain(error) {
-                error if began => error.retry(Retry::Never),
-                error => error,
-            }));
-        }
+        let wait = self.poll_upload(cx)?;
         self.poll_late(wait, cx).map(Err)
+    }
+
+    /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
+    /// Continue` to the client, which is possible only before the response head.
+    fn end_expectation(
+        &mut self,
+        head: &Response<RecvStream>,
+        cx: &mut Context<'_>,
+    ) -> Result<(), UpstreamError> {
+        if head.body().is_end_stream() || (self.upload.is_paused() && !head.status().is_success()) {
+            self.upload.stop();
+            self.lease.cancel_upload();
+            return Ok(());
+        }
+        self.upload.resume();
+        self.poll_upload(cx).map(drop)
+    }
+
+    /// Sends as much of the request body as possible, and returns what the exchange waits for.
+    pub fn poll_upload(&mut self, cx: &mut Context<'_>) -> Result<Wait, UpstreamError> {
+        self.upload.poll(&mut self.timer, &self.lease, cx)
     }
 
     /// Ready after a timeout without progress in either direction.
     pub fn poll_late(&mut self, wait: Wait, cx: &mut Context<'_>) -> Poll<UpstreamError> {
-        let late = ready!(self.timer.poll(wait, cx));
+        let late = ready!(self.timer.poll(wait, |timeout| self.lease.time_left(timeout), cx));
         // A backend that only stops reading a request body can still serve other streams.
         if wait == Wait::Read {
-            self.lease.set_unresponsive();
+            self.lease.connection.set_unresponsive();
         }
         Poll::Ready(late)
     }
@@ -85,7 +106,7 @@ impl<B: UploadBody> Http2Exchange<B> {
     /// Records that the backend sent data.
     pub fn progress(&mut self) {
         self.timer.moved = true;
-        self.lease.set_received();
+        self.lease.connection.set_received();
     }
 }
 

@@ -9,43 +9,39 @@ use http::uri::Scheme;
 
 use super::body::Http2ResponseBody;
 use super::exchange::{Http2Exchange, PendingHead, explain};
-use super::lease::Lease;
 use super::request::request_for;
 use super::upload::Http2Upload;
 use crate::proxy::upstream::body::ResponseBody;
-use crate::proxy::upstream::error::{FailureReason, Retry, SendFailure};
+use crate::proxy::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::proxy::upstream::head::OutgoingHead;
+use crate::proxy::upstream::multiplexed::lease::Lease;
+use crate::proxy::upstream::replay::AttemptBody;
 use crate::proxy::upstream::timer::{CONTINUE_TIMEOUT, ExchangeTimer, Timeouts};
 use crate::proxy::upstream::upload_body::UploadBody;
 
 pub async fn send<B: UploadBody>(
-    lease: Lease,
+    mut lease: Lease,
     head: OutgoingHead<'_>,
     scheme: Scheme,
-    body: B,
+    body: AttemptBody<B>,
     timeouts: Timeouts,
-) -> Result<Response<ResponseBody<B>>, SendFailure<B>> {
-    let Some(request) = request_for(head, scheme, &body) else {
-        return Err(SendFailure { error: FailureReason::ClientHost.into(), unsent: Some(body) });
-    };
-    let expect = request.headers().contains_key(EXPECT);
-    let (mut response, stream) = match lease.open(request, body.is_end_stream()) {
-        Ok(opened) => opened,
-        Err(error) => {
-            return Err(SendFailure { error: explain(error).retry(Retry::Safe), unsent: Some(body) });
-        }
-    };
+) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+    let request = request_for(head, scheme, &body).ok_or(FailureReason::ClientHost)?;
+    let (expect, is_reused) = (request.headers().contains_key(EXPECT), lease.is_reused);
+    let (mut response, stream) =
+        lease.open(request).map_err(|error| explain(error).retry(Retry::Safe).on_connection(is_reused))?;
+    let deadlines = lease.connection.deadlines();
     let mut pending = PendingHead {
         response: &mut response,
         interim: 0,
         sink: head.interim,
-        expectation: expect.then(|| lease.deadline(CONTINUE_TIMEOUT)),
+        expectation: expect.then(|| deadlines.deadline(CONTINUE_TIMEOUT)),
     };
-    let timer = ExchangeTimer::new(lease.deadline(timeouts.read), timeouts);
+    let timer = ExchangeTimer::new(deadlines.deadline(timeouts.read), timeouts);
     let mut exchange = Http2Exchange { upload: Http2Upload::new(stream, body, expect), timer, lease };
     match poll_fn(|cx| exchange.poll_head(&mut pending, cx)).await {
         Ok(response) => Ok(respond(exchange, response)),
-        Err(error) => Err(SendFailure { error, unsent: exchange.upload.into_unsent() }),
+        Err(error) => Err(error.on_connection(is_reused)),
     }
 }
 

@@ -1,9 +1,12 @@
+mod independence;
 mod streams;
 
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::error::Error;
 use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -18,9 +21,10 @@ use tokio::net::TcpStream;
 use tokio::sync::Barrier;
 use tokio::task::spawn_local;
 
+use super::super::error::FailureReason;
+use super::super::multiplexed::connection::MAX_STREAMS;
 use super::super::tests::{Upload, backend, cluster, collect, gateway, policy, read_head, request, upstream};
-use super::connection::MAX_STREAMS;
-use super::*;
+use crate::net::deadlines::Deadlines;
 use crate::snapshot::hosts::BackendProtocol;
 use crate::tls::client::tests::{Server, server, shop};
 
@@ -121,13 +125,9 @@ async fn opens_another_connection_if_one_is_full() {
     let requests = (0..MAX_STREAMS + 1).map(|_| upstream.forward_plainly(&cluster, &policy, post("")));
     assert!(join_all(requests).await.iter().all(Result::is_ok));
     assert_eq!(connections.get(), 2);
-    let hosts = upstream.pools.http2.hosts.borrow();
-    let connections = hosts.values().flat_map(|host| host.connections.borrow().clone());
-    let now = upstream.deadlines.now();
-    assert!(
-        connections.into_iter().all(|connection| connection.idle(now).is_some()),
-        "all stream slots were released"
-    );
+    upstream.deadlines.advance(620);
+    upstream.sweep();
+    assert!(upstream.is_empty(), "all stream slots were released");
 }
 
 #[tokio::test(flavor = "local")]

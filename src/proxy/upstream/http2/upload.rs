@@ -7,25 +7,27 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use h2::SendStream;
 use http::HeaderMap;
-use http_body::Frame;
+use http_body::{Body, Frame};
 
 use crate::proxy::upstream::error::UpstreamError;
+use crate::proxy::upstream::multiplexed::connection::SEND_BUFFER;
+use crate::proxy::upstream::multiplexed::lease::Lease;
+use crate::proxy::upstream::replay::AttemptBody;
 use crate::proxy::upstream::timer::{ExchangeTimer, Wait};
 use crate::proxy::upstream::trailers::strip_trailers;
 use crate::proxy::upstream::upload_body::UploadBody;
 
-/// Bytes that h2 buffers per request.
-pub const SEND_BUFFER: usize = 64 * 1024;
 /// A last part up to this size is sent without reserving window first, so that it leaves together with the request
 /// head.
 const LAST_PIECE: usize = 16 * 1024;
 
 pub struct Http2Upload<B> {
     stream: SendStream<Bytes>,
-    body: B,
+    body: AttemptBody<B>,
     /// Read from the body, but not yet sent.
     data: Bytes,
-    untouched: bool,
+    /// Bytes that were read from the body.
+    read: u64,
     /// The body waits for `100 Continue`.
     paused: bool,
     /// All was sent, or the backend accepts no more data. In that case the response has the reason.
@@ -34,9 +36,9 @@ pub struct Http2Upload<B> {
 
 impl<B: UploadBody> Http2Upload<B> {
     /// `expect` delays the body until [`resume`](Self::resume).
-    pub fn new(stream: SendStream<Bytes>, body: B, expect: bool) -> Self {
+    pub fn new(stream: SendStream<Bytes>, body: AttemptBody<B>, expect: bool) -> Self {
         let finished = body.is_end_stream();
-        Self { stream, body, data: Bytes::new(), untouched: true, paused: expect, finished }
+        Self { stream, body, data: Bytes::new(), read: 0, paused: expect, finished }
     }
 
     pub fn is_paused(&self) -> bool {
@@ -55,7 +57,12 @@ impl<B: UploadBody> Http2Upload<B> {
     }
 
     /// Sends as much as possible, and returns what the exchange waits for. Fails only if reading the body fails.
-    pub fn poll(&mut self, timer: &mut ExchangeTimer, cx: &mut Context<'_>) -> Result<Wait, UpstreamError> {
+    pub fn poll(
+        &mut self,
+        timer: &mut ExchangeTimer,
+        lease: &Lease,
+        cx: &mut Context<'_>,
+    ) -> Result<Wait, UpstreamError> {
         if self.paused {
             return Ok(Wait::Client);
         }
@@ -64,12 +71,13 @@ impl<B: UploadBody> Http2Upload<B> {
                 let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
                     return Ok(Wait::Client);
                 };
-                self.untouched = false;
                 let frame = frame.transpose().map_err(|error| {
                     self.finished = true;
                     UpstreamError::from(error)
                 })?;
                 self.take(frame);
+                self.read += self.data.len() as u64;
+                lease.offer(self.read);
             } else if self.poll_send(cx).is_pending() {
                 return Ok(Wait::Send);
             }
@@ -78,9 +86,12 @@ impl<B: UploadBody> Http2Upload<B> {
         Ok(Wait::Read)
     }
 
-    /// Returns the body if no data was read from it.
-    pub fn into_unsent(self) -> Option<B> {
-        self.untouched.then_some(self.body)
+    /// Drops the body if no more of it will be sent, and returns whether that is so.
+    pub fn release(&mut self) -> bool {
+        if self.finished {
+            self.body = AttemptBody::default();
+        }
+        self.finished
     }
 
     fn take(&mut self, frame: Option<Frame<Bytes>>) {

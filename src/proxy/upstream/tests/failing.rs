@@ -161,7 +161,7 @@ async fn a_session_returns_to_its_endpoint() {
         let retries = Retries { tries: 2, non_idempotent: false, ..Retries::default() };
         let (admit, client_fields) = (|_: &Endpoint| Ok(Transport::default()), ClientFields::default());
         upstream
-            .forward(backend, retries, &admit, &client_fields, None, &mut request(Method::GET, ""), None)
+            .forward(backend, &retries, &admit, &client_fields, None, &mut request(Method::GET, ""), None)
             .await
             .unwrap();
         assert_eq!(session.cookie(&cluster, &affinity.cookie, "/"), None, "the client keeps its cookie");

@@ -97,7 +97,7 @@ async fn an_unsent_post_is_retried_on_another_connection() {
     let (go, awaited) = oneshot::channel();
     get(&upstream, &cluster).await.unwrap();
     let mut post = request(Method::POST, "body");
-    *post.body_mut() = Upload { once: true, awaited: Some(awaited), ..mem::take(post.body_mut()) };
+    *post.body_mut() = Upload { awaited: Some(awaited), ..mem::take(post.body_mut()) };
     let mut forward = pin!(upstream.forward_plainly(&cluster, &policy, post));
     assert!(poll_fn(|cx| Poll::Ready(forward.as_mut().poll(cx).is_pending())).await);
     close.notify_one();

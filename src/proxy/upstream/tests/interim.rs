@@ -191,8 +191,7 @@ async fn retries_if_the_connection_closes_before_100_continue() {
                 }
             }
         });
-        let mut request = expecting(method.clone());
-        request.body_mut().once = true;
+        let request = expecting(method.clone());
         let (cluster, policy) = (cluster(&[address.await]), policy(BackendProtocol::Http1));
         let answer = upstream().forward_plainly(&cluster, &policy, request).await;
         assert_eq!((answer.is_ok(), heads.get()), (sent == 2, sent), "{method}");
@@ -210,7 +209,7 @@ async fn forwards_interim_responses() {
             (|_: &Endpoint| Ok(Transport::default()), ClientFields::default(), Interim::default());
         let mut request = request(Method::GET, "");
         let answer = upstream
-            .forward(backend, retries, &admit, &client_fields, None, &mut request, Some(&interim))
+            .forward(backend, &retries, &admit, &client_fields, None, &mut request, Some(&interim))
             .await;
         assert_eq!(answer.unwrap().status(), StatusCode::OK);
         let (hints, processing) = (interim.take().unwrap(), interim.take().unwrap());

@@ -67,7 +67,7 @@ async fn a_session_retries_its_endpoint_on_a_new_connection() {
             SelectedBackend { cluster: &cluster, policy: &policy, preference: Some(&session), stats: None };
         let (admit, client_fields) = (|_: &Endpoint| Ok(Transport::default()), ClientFields::default());
         let mut get = request(Method::GET, "");
-        upstream.forward(backend, retries, &admit, &client_fields, None, &mut get, None).await.unwrap();
+        upstream.forward(backend, &retries, &admit, &client_fields, None, &mut get, None).await.unwrap();
         let mut seen = [one.1.get(), two.1.get()];
         seen.sort_unstable();
         assert_eq!(seen, [0, expected]);

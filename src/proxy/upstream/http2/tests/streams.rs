@@ -7,7 +7,7 @@ use h2::server::SendResponse;
 use tokio::sync::{Notify, mpsc};
 
 use super::super::super::{PoolLimits, Upstream};
-use super::super::connection::STREAM_WINDOW;
+use super::super::STREAM_WINDOW;
 use super::*;
 use crate::proxy::upstream::body::ResponseBody;
 use crate::snapshot::hosts::RoutePolicy;
@@ -16,7 +16,7 @@ use crate::testing::grpc::send as send_all;
 use crate::tls::client::ClientTls;
 
 /// Handles each stream of an HTTP/2 connection with `handle`.
-async fn each_stream<F: Future<Output = ()> + 'static>(
+pub async fn each_stream<F: Future<Output = ()> + 'static>(
     stream: TcpStream,
     settings: h2::server::Builder,
     handle: impl Fn(Request<h2::RecvStream>, SendResponse<Bytes>) -> F,
@@ -48,7 +48,10 @@ async fn dropping_a_response_resets_its_stream() {
     let address = backend(move |number, stream| {
         count.set(number);
         let ends = ends.clone();
-        let settings = h2::server::Builder::new().max_concurrent_streams(3).clone();
+        let settings = h2::server::Builder::new()
+            .max_concurrent_streams(3)
+            .initial_connection_window_size(1 << 20)
+            .clone();
         each_stream(stream, settings, move |request, respond| begin_and_wait(request, respond, ends.clone()))
     });
     let (upstream, cluster, policy) = (upstream(), cluster(&[address.await]), policy(BackendProtocol::H2c));
@@ -186,6 +189,7 @@ async fn merges_small_frames_while_the_client_does_not_read() {
     let address = backend(move |_, stream| {
         each_stream(stream, h2::server::Builder::new(), |_, mut respond| async move {
             let mut answer = respond.send_response(Response::new(()), false).unwrap();
+            send_all(&mut answer, vec![b'x'; 10_000].into()).await.unwrap();
             for _ in 0..1000 {
                 send_all(&mut answer, "0123456789".into()).await.unwrap();
             }
@@ -198,13 +202,14 @@ async fn merges_small_frames_while_the_client_does_not_read() {
     poll_fn(|cx| {
         body.drive_upload(cx);
         match body.gathered.len() {
-            10_000 => Poll::Ready(()),
+            20_000 => Poll::Ready(()),
             _ => Poll::Pending,
         }
     })
     .await;
-    let whole = poll_fn(|cx| body.poll_frame(cx)).await.unwrap().unwrap().into_data().unwrap();
-    assert_eq!(whole, "0123456789".repeat(1000));
+    for expected in ["x".repeat(10_000), "0123456789".repeat(1000)] {
+        assert_eq!(poll_fn(|cx| body.poll_frame(cx)).await.unwrap().unwrap().into_data().unwrap(), expected);
+    }
 }
 
 #[tokio::test(flavor = "local")]
@@ -282,6 +287,24 @@ async fn retries_requests_that_goaway_excludes() {
     let answer =
         upstream().forward_plainly(&cluster(&[address.await]), &policy, post("again")).await.unwrap();
     assert_eq!(collect(answer).await.unwrap().0, "again");
+}
+
+#[tokio::test(flavor = "local")]
+async fn does_not_retry_a_post_that_goaway_includes() {
+    let address = backend(|number, mut stream| async move {
+        if number > 1 {
+            return serve(stream, grpc).await;
+        }
+        stream.write_all(&NO_SETTINGS).await.unwrap();
+        until_headers(&mut stream).await;
+        // GOAWAY with last stream 1 and INTERNAL_ERROR.
+        stream.write_all(&[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 2]).await.unwrap();
+        stream.shutdown().await.unwrap();
+        let _ = stream.read_to_end(&mut Vec::new()).await;
+    });
+    let policy = policy(BackendProtocol::H2c);
+    let answer = upstream().forward_plainly(&cluster(&[address.await]), &policy, post("once")).await;
+    assert_eq!(answer.err().map(|error| error.reason), Some(FailureReason::Http2));
 }
 
 #[tokio::test(flavor = "local")]

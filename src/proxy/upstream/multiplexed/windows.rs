@@ -1,0 +1,187 @@
+//! The flow-control windows that the peer grants, which the h2 crate does not expose.
+//!
+//! Most servers return connection window only when the application reads. One unread upload can then stop all others.
+
+use std::time::Duration;
+
+use ahash::AHashMap;
+
+use super::frames::FlowEvent;
+use crate::net::deadlines::Tick;
+
+/// RFC 9113, section 6.9.2.
+const DEFAULT_WINDOW: i64 = 65_535;
+/// Connection window that a new upload of unknown length requires, in bytes.
+const UNKNOWN_LENGTH: u64 = 16 << 10;
+
+/// How much a new stream will send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UploadSize {
+    None,
+    Exact(u64),
+    Unknown,
+}
+
+pub struct SendWindows {
+    connection: i64,
+    /// Window of a new stream.
+    initial: i64,
+    /// By stream ID.
+    uploads: AHashMap<u32, Upload>,
+    /// When DATA of any stream was last sent.
+    last_sent: Tick,
+    /// An upload has ended since then, so the peer may be about to return its part of the connection window.
+    is_released: bool,
+}
+
+struct Upload {
+    /// Bytes that are known to exist, with those that were sent.
+    offered: u64,
+    sent: u64,
+    /// Bytes that were sent, less the increments of the stream window.
+    held: i64,
+    last_sent: Tick,
+}
+
+impl Upload {
+    /// Bytes that the window of the stream allows to be sent now.
+    fn sendable(&self, initial: i64) -> u64 {
+        let window = u64::try_from(initial.saturating_sub(self.held)).unwrap_or(0);
+        self.offered.saturating_sub(self.sent).min(window)
+    }
+}
+
+impl Default for SendWindows {
+    fn default() -> Self {
+        Self {
+            connection: DEFAULT_WINDOW,
+            initial: DEFAULT_WINDOW,
+            uploads: AHashMap::new(),
+            last_sent: Tick::default(),
+            is_released: false,
+        }
+    }
+}
+
+impl SendWindows {
+    pub fn sent(&mut self, event: FlowEvent, now: Tick) {
+        let FlowEvent::Data { stream, length } = event else { return };
+        self.connection -= i64::from(length);
+        (self.last_sent, self.is_released) = (now, false);
+        if let Some(upload) = self.uploads.get_mut(&stream) {
+            upload.sent += u64::from(length);
+            upload.held += i64::from(length);
+            upload.last_sent = now;
+        }
+    }
+
+    pub fn received(&mut self, event: FlowEvent) {
+        match event {
+            FlowEvent::WindowUpdate { stream: 0, increment } => {
+                self.connection = self.connection.saturating_add(increment.into());
+            }
+            FlowEvent::WindowUpdate { stream, increment } => {
+                if let Some(upload) = self.uploads.get_mut(&stream) {
+                    upload.held = upload.held.saturating_sub(increment.into());
+                }
+            }
+            FlowEvent::InitialWindow(size) => self.initial = size.into(),
+            FlowEvent::Data { .. } => {}
+        }
+    }
+
+    pub fn open(&mut self, stream: u32, offered: u64, now: Tick) {
+        self.uploads.insert(stream, Upload { offered, sent: 0, held: 0, last_sent: now });
+    }
+
+    /// Records that the upload has at least `total` bytes.
+    pub fn offer(&mut self, stream: u32, total: u64) {
+        if let Some(upload) = self.uploads.get_mut(&stream) {
+            upload.offered = upload.offered.max(total);
+        }
+    }
+
+    pub fn close(&mut self, stream: u32) {
+        self.is_released |= self.uploads.remove(&stream).is_some_and(|upload| upload.held > 0);
+    }
+
+    /// Whether the connection window is sufficient for another upload and the open ones, even if the peer reads none.
+    pub fn has_room(&self, size: UploadSize) -> bool {
+        let length = match size {
+            UploadSize::None => return true,
+            UploadSize::Exact(length) => length,
+            UploadSize::Unknown => UNKNOWN_LENGTH,
+        };
+        let Ok(window @ 1..) = u64::try_from(self.connection) else { return false };
+        let needed: u64 = self.uploads.values().map(|upload| upload.sendable(self.initial)).sum();
+        self.uploads.is_empty() || needed + length.min(self.initial.unsigned_abs()) <= window
+    }
+
+    /// Returns the rest of `timeout` for a stream, without the time in which its data waited for other streams.
+    pub fn time_left(&self, stream: u32, timeout: Duration, now: Tick) -> Duration {
+        let Some(upload) = self.uploads.get(&stream) else { return Duration::ZERO };
+        if upload.sendable(self.initial) == 0 {
+            return timeout.saturating_sub(now.since(upload.last_sent));
+        }
+        // The upload that holds most of the connection window times out first, which frees it for the others.
+        let is_blocked = self.is_released || self.uploads.values().any(|other| other.held > upload.held);
+        timeout.saturating_mul(if is_blocked { 2 } else { 1 }).saturating_sub(now.since(self.last_sent))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::deadlines::Deadlines;
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    fn at(seconds: u64) -> Tick {
+        let deadlines = Deadlines::new();
+        deadlines.advance(seconds * 10);
+        deadlines.now()
+    }
+
+    #[test]
+    fn uploads_share_a_connection_as_far_as_its_window_covers_them() {
+        let mut windows = SendWindows::default();
+        assert!(windows.has_room(UploadSize::Exact(1 << 30)));
+        windows.open(1, 60_000, at(0));
+        for sent in [0, 30_000, 30_000] {
+            windows.sent(FlowEvent::Data { stream: 1, length: sent }, at(0));
+            assert!(windows.has_room(UploadSize::Exact(5535)) && windows.has_room(UploadSize::None));
+            assert!(!windows.has_room(UploadSize::Exact(5536)) && !windows.has_room(UploadSize::Unknown));
+        }
+        // No upload needs more than its own window.
+        windows.offer(1, 1 << 30);
+        windows.received(FlowEvent::WindowUpdate { stream: 0, increment: 65_535 });
+        assert!(windows.has_room(UploadSize::Exact(1 << 30)));
+        windows.received(FlowEvent::InitialWindow(65_536));
+        assert!(!windows.has_room(UploadSize::Exact(1 << 30)));
+    }
+
+    #[test]
+    fn only_uploads_with_an_open_window_wait_for_their_turn() {
+        let mut windows = SendWindows::default();
+        windows.received(FlowEvent::WindowUpdate { stream: 0, increment: 1 << 20 });
+        for (stream, offered, length) in [(1, 1 << 20, 65_535), (3, 100, 100), (5, 100, 10)] {
+            windows.open(stream, offered, at(0));
+            windows.sent(FlowEvent::Data { stream, length }, at(0));
+        }
+        windows.sent(FlowEvent::Data { stream: 7, length: 1 }, at(590));
+        let waits = [1, 3, 5].map(|stream| !windows.time_left(stream, MINUTE, at(600)).is_zero());
+        assert_eq!(waits, [false, false, true]);
+    }
+
+    #[test]
+    fn the_upload_that_holds_the_connection_window_times_out_first() {
+        let mut windows = SendWindows::default();
+        for (stream, length) in [(1, 535), (3, 65_000)] {
+            windows.open(stream, 1 << 20, at(0));
+            windows.sent(FlowEvent::Data { stream, length }, at(0));
+        }
+        assert_eq!([1, 3].map(|stream| windows.time_left(stream, MINUTE, at(60))), [MINUTE, Duration::ZERO]);
+        windows.close(3);
+        assert_eq!([60, 120].map(|now| windows.time_left(1, MINUTE, at(now))), [MINUTE, Duration::ZERO]);
+    }
+}

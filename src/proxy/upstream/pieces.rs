@@ -1,0 +1,66 @@
+//! Queue of body data whose memory stays in proportion to its length.
+
+use std::collections::VecDeque;
+use std::mem;
+
+use bytes::{Bytes, BytesMut};
+
+/// Smaller pieces are copied: each would need a handle, and could keep a read buffer of 120 KiB allocated.
+const SMALL: usize = 8 << 10;
+
+#[derive(Clone, Default)]
+pub struct Pieces {
+    large: VecDeque<Bytes>,
+    /// Data after `large`.
+    small: BytesMut,
+    length: usize,
+}
+
+impl Pieces {
+    /// In bytes.
+    pub fn len(&self) -> usize {
+        self.length
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.length == 0
+    }
+
+    pub fn push(&mut self, data: &Bytes) {
+        self.length += data.len();
+        if data.len() < SMALL {
+            return self.small.extend_from_slice(data);
+        }
+        if !self.small.is_empty() {
+            self.large.push_back(mem::take(&mut self.small).freeze());
+        }
+        self.large.push_back(data.clone());
+    }
+
+    pub fn pop(&mut self) -> Option<Bytes> {
+        if self.is_empty() {
+            return None;
+        }
+        let piece = self.large.pop_front().unwrap_or_else(|| mem::take(&mut self.small).freeze());
+        self.length -= piece.len();
+        Some(piece)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_pieces_are_merged_and_large_ones_shared() {
+        let (buffer, large) = (Bytes::from(vec![b'a'; 100_000]), Bytes::from(vec![b'b'; SMALL]));
+        let mut pieces = Pieces::default();
+        for piece in [buffer.slice(..1), buffer.slice(..2), large.clone(), Bytes::new(), buffer.slice(..1)] {
+            pieces.push(&piece);
+        }
+        assert!(buffer.is_unique() && !large.is_unique());
+        assert_eq!(pieces.len(), SMALL + 4);
+        let popped: Vec<_> = std::iter::from_fn(|| pieces.pop()).collect();
+        assert_eq!(popped, [&b"aaa"[..], &large, b"a"]);
+    }
+}

@@ -1,0 +1,227 @@
+//! Requests that are sent again: with their body, without delay, and to another endpoint.
+
+use std::collections::HashSet;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+
+use bytes::Bytes;
+use h2::server::Builder;
+use http::{HeaderMap, Response};
+use portcullis::testing::backend::{After, Backend, refusing_address};
+use portcullis::testing::http2::{post, receive};
+use portcullis::testing::{TEST_TIMEOUT, eventually};
+
+use crate::gateway::{Gateway, Setup};
+use crate::http2_backends::backend;
+use crate::http3::client::{DATA, Http3, block, frame, head, soon};
+use crate::manifests::Ingress;
+
+const GRPC: (&str, &str) = ("backend-protocol", "GRPC");
+const ON_503: (&str, &str) = ("proxy-next-upstream", "error timeout http_503");
+const MAX_KEPT: usize = 64 << 10;
+const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n";
+
+fn gateway(addresses: &[SocketAddr], annotations: &[(&str, &str)]) -> Gateway {
+    let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
+    let ingress = annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value));
+    Setup::new().service("web", addresses).ingress(&ingress).start()
+}
+
+/// Text in which missing, repeated or reordered parts are detected.
+fn text(length: usize) -> String {
+    (0..).flat_map(|number: u32| format!("{number} ").into_bytes()).take(length).map(char::from).collect()
+}
+
+fn with_body(method: &str, path: &str, body: &str) -> String {
+    format!("{method} {path} HTTP/1.1\r\nHost: a.example\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
+
+/// Refuses the first request for each path after its body, or for `/stream` after its first data. Otherwise returns
+/// the body while it arrives, followed by the trailer `x-sum`.
+fn refusing_once() -> SocketAddr {
+    let seen = Arc::new(Mutex::new(HashSet::new()));
+    let (address, _) = backend(&Builder::new(), move |request, mut respond| {
+        let (path, mut body) = (request.uri().path().to_owned(), request.into_body());
+        let is_first = seen.lock().unwrap().insert(path.clone());
+        async move {
+            let mut echo = (!is_first).then(|| respond.send_response(Response::new(()), false).unwrap());
+            while let Some(Ok(data)) = body.data().await {
+                body.flow_control().release_capacity(data.len()).unwrap();
+                match &mut echo {
+                    Some(echo) => echo.send_data(data, false).unwrap(),
+                    None if path == "/stream" => break,
+                    None => {}
+                }
+            }
+            let Some(mut echo) = echo else { return respond.send_reset(h2::Reason::REFUSED_STREAM) };
+            let trailers = body.trailers().await.unwrap().unwrap_or_default();
+            let sum = trailers.get("x-sum").map(|sum| Bytes::copy_from_slice(sum.as_bytes()));
+            echo.send_data(sum.unwrap_or_default(), true).unwrap();
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_refused_request_is_sent_again_with_a_body_of_up_to_64_kib() {
+    let gateway = Gateway::in_front_of(refusing_once(), &[GRPC], &["use-http3: true"]);
+    for length in [1, 20_000, MAX_KEPT, MAX_KEPT + 1] {
+        let (body, path) = (text(length), |client| format!("/{client}/{length}"));
+        let (first, rest) = body.split_at(1);
+        let chunks = [first, rest].into_iter().filter(|it| !it.is_empty());
+        let chunks: String = chunks.map(|it| format!("{:x}\r\n{it}\r\n", it.len())).collect();
+        let chunked = format!(
+            "POST {} HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}0\r\nX-Sum: sum\r\n\r\n",
+            path("chunked")
+        );
+        let trailers = HeaderMap::from_iter([("x-sum".parse().unwrap(), "sum".parse().unwrap())]);
+        let http3 = [
+            head("POST", "a.example", &path("h3"), &[]),
+            frame(DATA, body.as_bytes()),
+            block(&[("x-sum", "sum")]),
+        ];
+        let mut http2 = gateway.http2("a.example").await;
+        let responses = [
+            ("length", gateway.client().ask(with_body("POST", &path("length"), &body)), ""),
+            ("chunked", gateway.client().ask(chunked), "sum"),
+            (
+                "h2",
+                http2.ask(post("a.example", &path("h2")), body.clone(), Some(trailers)).await.unwrap(),
+                "sum",
+            ),
+            (
+                "h3",
+                Http3::connect(gateway.https, "a.example").await.ask(&http3.concat()).await.unwrap(),
+                "sum",
+            ),
+        ];
+        for (client, response, sum) in responses {
+            assert_eq!(response.status, if length > MAX_KEPT { 502 } else { 200 }, "{client} {length}");
+            assert!(length > MAX_KEPT || response.text() == body.clone() + sum, "{client} {length}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_refused_stream_continues_with_the_rest_of_its_body() {
+    let gateway = Gateway::in_front_of(refusing_once(), &[GRPC], &[]);
+    let mut client = gateway.http2("a.example").await;
+    let (mut response, mut upload) = client.begin(post("a.example", "/stream"), false).await.unwrap();
+    upload.send_data("first".into(), false).unwrap();
+    let mut echo = soon(&mut response).await.unwrap().into_body();
+    assert_eq!(soon(echo.data()).await.unwrap().unwrap(), "first");
+    let (rest, mut received) = (text(3 * MAX_KEPT), Vec::new());
+    upload.send_data(rest.clone().into(), true).unwrap();
+    while let Some(data) = soon(echo.data()).await.transpose().unwrap() {
+        echo.flow_control().release_capacity(data.len()).unwrap();
+        received.extend(data);
+    }
+    assert!(received == rest.as_bytes());
+}
+
+#[tokio::test]
+async fn a_mirror_gets_one_copy_of_a_request_that_is_sent_twice() {
+    let mirror = Backend::echo();
+    let target = format!("http://{}/copy", mirror.address());
+    let gateway = Gateway::in_front_of(refusing_once(), &[GRPC, ("mirror-target", &target)], &[]);
+    let mut client = gateway.http2("a.example").await;
+    let (response, mut upload) = client.begin(post("a.example", "/"), false).await.unwrap();
+    upload.send_data("order".into(), true).unwrap();
+    assert_eq!(receive(response).await.unwrap().text(), "order");
+    assert_eq!(mirror.only_request().body, b"order");
+}
+
+#[test]
+fn a_body_is_sent_again_after_a_failure_only_if_the_method_or_the_route_allows_it() {
+    let unavailable = Backend::answering(UNAVAILABLE, After::KeepAlive);
+    let (closing, echo) = (Backend::on_request(|_, _| After::Close), Backend::echo());
+    for (failing, status) in
+        [(unavailable.address(), 503), (closing.address(), 502), (refusing_address(), 200)]
+    {
+        for (causes, of_post) in [("error http_503", status), ("error http_503 non_idempotent", 200)] {
+            let gateway = gateway(&[failing, echo.address()], &[("proxy-next-upstream", causes)]);
+            for (method, length, worst) in
+                [("PUT", MAX_KEPT, 200), ("PUT", MAX_KEPT + 1, status), ("POST", 10, of_post)]
+            {
+                // Round robin starts at least one of them at the failing endpoint.
+                let body = text(length);
+                let responses = [(); 2].map(|()| gateway.client().ask(with_body(method, "/", &body)));
+                let found = responses.iter().map(|it| it.status).max();
+                assert_eq!(found, Some(worst), "{status} {causes} {method} {length}");
+                assert!(responses.iter().all(|it| it.status != 200 || it.text() == body));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_put_is_sent_again_after_a_stale_connection() {
+    let is_stale = AtomicBool::new(true);
+    let backend = Backend::on_request(move |request, wire| {
+        if request.method == "PUT" && is_stale.swap(false, Ordering::Relaxed) {
+            return After::Close;
+        }
+        let _ = wire.send("HTTP/1.1 204 No Content\r\n\r\n");
+        After::KeepAlive
+    });
+    let gateway = Gateway::before(&backend);
+    let mut client = gateway.client();
+    assert_eq!(client.get("a.example", "/").status, 204);
+    assert_eq!(client.ask(with_body("PUT", "/", "item")).status, 204);
+    let bodies: Vec<_> = backend.requests().into_iter().map(|request| request.body).collect();
+    assert_eq!(bodies, [&b""[..], b"item", b"item"]);
+}
+
+/// The read timeout is longer than a test waits.
+#[test]
+fn a_retry_does_not_wait_for_the_body_of_the_failed_response() {
+    let stalled = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 100\r\n\r\nbusy";
+    let (stalled, echo) = (Backend::answering(stalled, After::KeepAlive), Backend::echo());
+    let gateway = gateway(&[stalled.address(), echo.address()], &[ON_503, ("proxy-read-timeout", "3600")]);
+    (0..2).for_each(|_| assert_eq!(gateway.client().get("a.example", "/").status, 200));
+    assert!(!stalled.requests().is_empty());
+    eventually("the end of the stalled connections", || stalled.open_connections() == 0);
+}
+
+#[test]
+fn the_connection_of_a_failed_response_is_reused_if_its_body_follows() {
+    let (go, wait) = mpsc::channel();
+    let wait = Mutex::new(wait);
+    let late = Backend::on_request(move |_, wire| {
+        let _ = wire.send("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 4\r\n\r\n");
+        let _ = wait.lock().unwrap().recv_timeout(TEST_TIMEOUT);
+        let _ = wire.send("busy");
+        After::KeepAlive
+    });
+    let (echo, mut released) = (Backend::echo(), 0);
+    let gateway = gateway(&[late.address(), echo.address()], &[ON_503]);
+    eventually("a second request on one connection", || {
+        assert_eq!(gateway.client().get("a.example", "/").status, 200);
+        while released < late.requests().len() {
+            go.send(()).unwrap();
+            released += 1;
+        }
+        late.connections() < released
+    });
+}
+
+#[test]
+fn a_retry_goes_to_an_endpoint_that_has_not_failed() {
+    for balancing in [
+        ("load-balance", "round_robin"),
+        ("load-balance", "least_conn"),
+        ("load-balance", "ewma"),
+        ("upstream-hash-by", "$request_uri"),
+        ("affinity", "cookie"),
+    ] {
+        let (closing, echo) = (Backend::on_request(|_, _| After::Close), Backend::echo());
+        let unavailable = Backend::answering(UNAVAILABLE, After::KeepAlive);
+        let gateway = gateway(&[&closing, &unavailable, &echo].map(Backend::address), &[ON_503, balancing]);
+        // Three attempts are sufficient only if none is repeated.
+        for number in 0..30 {
+            assert_eq!(gateway.client().get("a.example", &format!("/{number}")).status, 200, "{balancing:?}");
+        }
+        assert!(closing.requests().len() + unavailable.requests().len() > 0, "{balancing:?}");
+    }
+}
