@@ -15,17 +15,22 @@ use super::frame::{self, ErrorCode, Violation};
 use super::handles::{RequestStream, ResponseStream};
 use super::receive::{Receiver, SHUTDOWN_PING};
 use super::request::{HeadFault, RequestHead};
+use super::sending::MAX_QUEUED;
 use super::settings::{self, Config};
 use super::state::Http2State;
 use crate::net::deadlines::Deadlines;
 use crate::net::scratch::with_scratch;
+use crate::net::send_queue::{SendQueue, poll_emptied, reading_time};
+use crate::net::stall::Stall;
 
 /// Bytes that are read before the streams run.
 const READ: usize = 64 * 1024;
 /// If the client has not read this much output, the server stops reading. Larger than what streams may buffer.
 const UNREAD: usize = 128 * 1024;
-/// Bytes that a client may send after GOAWAY: the size of its flow-control window.
-const LAST_BYTES: usize = 1024 * 1024;
+/// After the last response: the shortest pause in which a client must close the connection, and how many pauses it
+/// can make.
+const LINGER: Duration = Duration::from_secs(5);
+const LINGER_PAUSES: u32 = 6;
 
 /// New stream with its request.
 pub struct Request<B = RequestStream, R = ResponseStream> {
@@ -46,12 +51,14 @@ pub enum End {
 }
 
 /// Server side of a connection. Dropping it aborts all streams.
-pub struct Http2Connection<S> {
+pub struct Http2Connection<S: SendQueue> {
     stream: S,
     state: Rc<RefCell<Http2State>>,
     receiver: Receiver,
     /// `stream` may buffer data that was not sent yet.
     unflushed: bool,
+    /// Bytes in the queue of `stream`, as of the last measurement.
+    unsent: u64,
     shutdown: Shutdown,
 }
 
@@ -64,15 +71,17 @@ enum Shutdown {
     Final,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Http2Connection<S> {
+impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
     pub fn new(stream: S, config: &Config, deadlines: &Deadlines) -> Self {
-        let mut state = Http2State::new(config.stream_window, config.connection_window, deadlines);
+        let mut state = Http2State::new(config, deadlines);
         settings::announce(config, &mut state);
+        stream.shorten();
         Self {
             stream,
             state: Rc::new(RefCell::new(state)),
             receiver: Receiver::new(config.limits),
             unflushed: false,
+            unsent: 0,
             shutdown: Shutdown::None,
         }
     }
@@ -97,14 +106,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Http2Connection<S> {
                 end = Poll::Ready(End::Finished);
             }
         }
-        let mut state = self.state.borrow_mut();
-        state.end_poll();
         if end.is_ready() {
-            state.abort_all(ErrorCode::CANCEL);
+            self.abort_streams();
+        } else {
+            self.schedule(cx);
+        }
+        self.state.borrow_mut().end_poll();
+        end
+    }
+
+    /// Lets the streams fill what the queues of the connection have passed on.
+    fn schedule(&mut self, cx: &Context<'_>) {
+        let mut state = self.state.borrow_mut();
+        if self.unsent > 0 || state.delivery.needs_measurement() || state.scheduler.has_deliveries() {
+            self.unsent = self.stream.unsent();
+            state.measure(self.unsent);
+        }
+        // Only a write that blocks makes the socket report when it has room again, so one frame is always allowed.
+        let room = MAX_QUEUED.saturating_sub(self.unsent as usize).max(frame::MAX_PAYLOAD);
+        state.scheduler.capacity = if self.unflushed { 0 } else { room };
+        if state.next_round() {
+            cx.waker().wake_by_ref();
         } else if !state.has_streams() {
             state.output.release();
         }
-        end
     }
 
     fn poll_receive(
@@ -145,9 +170,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Http2Connection<S> {
         let mut state = self.state.borrow_mut();
         if state.output.len() > 0 {
             self.unflushed = true;
-            let written = state.output.poll_write(cx, &mut self.stream);
-            state.give_turns();
-            ready!(written)?;
+            ready!(state.output.poll_write(cx, &mut self.stream))?;
         }
         if self.unflushed {
             ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
@@ -201,7 +224,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Http2Connection<S> {
     /// Sends a GOAWAY and aborts all streams.
     pub fn close(&mut self, code: ErrorCode) {
         self.goaway(self.receiver.newest, code);
-        self.state.borrow_mut().abort_all(ErrorCode::CANCEL);
+        self.abort_streams();
     }
 
     fn goaway(&mut self, last: u32, code: ErrorCode) {
@@ -210,13 +233,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Http2Connection<S> {
     }
 
     /// Sends the remaining output, then discards input until the client closes the connection. Without this, late
-    /// frames would cause a TCP reset, and the client could lose responses or the GOAWAY. `silence` limits the time
-    /// without input, and `total_timeout` the total time.
-    pub async fn linger(&mut self, deadlines: &Deadlines, silence: Duration, total_timeout: Duration) {
-        let mut quiet = deadlines.deadline(silence);
-        let mut total_timeout = deadlines.deadline(total_timeout);
-        let mut shut_down = false;
-        let mut left = LAST_BYTES;
+    /// frames would cause a TCP reset, and the client could lose responses or the GOAWAY. Ends early if the client does
+    /// not read for `pause_limit`.
+    pub async fn linger(&mut self, deadlines: &Deadlines, pause_limit: Duration) {
+        let (sent, mut left) = {
+            let state = self.state.borrow();
+            (state.delivery.queued, state.receive_window.size() as usize)
+        };
+        let pause = reading_time(sent).min(pause_limit).max(LINGER);
+        let (mut stall, mut shut_down, mut delivered) = (Stall::new(pause_limit), false, None);
         poll_fn(|cx| {
             if !shut_down && let Poll::Ready(done) = self.poll_shutdown(cx) {
                 if done.is_err() {
@@ -224,24 +249,38 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Http2Connection<S> {
                 }
                 shut_down = true;
             }
-            loop {
-                let mut room = [const { MaybeUninit::uninit() }; 4096];
-                let mut room = ReadBuf::uninit(&mut room);
-                let read = Pin::new(&mut self.stream).poll_read(cx, &mut room);
-                let length = room.filled().len();
-                match read {
-                    Poll::Ready(Ok(())) if (1..=left).contains(&length) => left -= length,
-                    Poll::Ready(_) => return Poll::Ready(()),
-                    Poll::Pending => break,
+            let before = left;
+            if self.poll_discard(cx, &mut left).is_ready() {
+                return Poll::Ready(());
+            }
+            if delivered.is_none() {
+                let queued = self.state.borrow().output.len() as u64 + self.stream.unacknowledged();
+                if !ready!(poll_emptied(cx, &self.stream, queued, &mut stall, deadlines)) {
+                    return Poll::Ready(());
                 }
-                quiet.reset(silence);
             }
-            match quiet.poll_passed(cx) {
-                Poll::Pending => total_timeout.poll_passed(cx),
-                passed => passed,
+            let (quiet, total) = delivered.get_or_insert_with(|| {
+                (deadlines.deadline(pause), deadlines.deadline(pause.saturating_mul(LINGER_PAUSES)))
+            });
+            if left < before {
+                quiet.reset(pause);
             }
+            if quiet.poll_passed(cx).is_ready() { Poll::Ready(()) } else { total.poll_passed(cx) }
         })
         .await;
+    }
+
+    /// Ready when the client has closed the connection, or has sent more than `left` bytes.
+    fn poll_discard(&mut self, cx: &mut Context<'_>, left: &mut usize) -> Poll<()> {
+        loop {
+            let mut room = [const { MaybeUninit::uninit() }; 4096];
+            let mut room = ReadBuf::uninit(&mut room);
+            let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut room));
+            match room.filled().len() {
+                length @ 1.. if read.is_ok() && length <= *left => *left -= length,
+                _ => return Poll::Ready(()),
+            }
+        }
     }
 
     fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -250,8 +289,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Http2Connection<S> {
     }
 }
 
-impl<S> Drop for Http2Connection<S> {
+impl<S: SendQueue> Http2Connection<S> {
+    fn abort_streams(&mut self) {
+        let mut state = self.state.borrow_mut();
+        if state.has_streams() && !state.delivery.has_ended {
+            state.delivery.has_ended = true;
+            state.measure(self.stream.unsent());
+            state.abort_all(ErrorCode::CANCEL);
+        }
+    }
+}
+
+impl<S: SendQueue> Drop for Http2Connection<S> {
     fn drop(&mut self) {
-        self.state.borrow_mut().abort_all(ErrorCode::CANCEL);
+        self.abort_streams();
     }
 }

@@ -53,6 +53,10 @@ impl SendWindow {
 /// Receive window of a stream or a connection.
 pub struct ReceiveWindow {
     size: u32,
+    /// Released bytes at which a WINDOW_UPDATE is due.
+    step: u32,
+    /// Part of `size` that was borrowed from the spare window of the connection.
+    borrowed: u32,
     /// Bytes that were received but not released.
     held: usize,
     /// Released bytes for which no WINDOW_UPDATE was sent.
@@ -60,8 +64,26 @@ pub struct ReceiveWindow {
 }
 
 impl ReceiveWindow {
-    pub fn new(size: u32) -> Self {
-        Self { size, held: 0, released: 0 }
+    pub fn new(size: u32, step: u32) -> Self {
+        Self { size, step, borrowed: 0, held: 0, released: 0 }
+    }
+
+    pub fn size(&self) -> u32 {
+        self.size
+    }
+
+    pub fn borrowed(&self) -> u32 {
+        self.borrowed
+    }
+
+    /// Grows towards `largest` at the expense of `spare`. Returns the growth.
+    pub fn grow(&mut self, largest: u32, spare: &mut u32) -> u32 {
+        let growth = largest.saturating_sub(self.size).min(*spare);
+        *spare -= growth;
+        self.borrowed += growth;
+        self.size += growth;
+        self.step += growth / 2;
+        growth
     }
 
     pub fn held(&self) -> usize {
@@ -85,7 +107,7 @@ impl ReceiveWindow {
         let length = length.min(self.held);
         self.held -= length;
         self.released += length;
-        if self.released < self.size as usize / 2 {
+        if self.released < self.step as usize {
             return None;
         }
         u32::try_from(std::mem::take(&mut self.released)).ok()

@@ -91,6 +91,22 @@ impl ResponseStream {
         self.state.borrow_mut().poll_send(self.key, cx, data, last)
     }
 
+    /// A position in bytes that grows while the client takes the data that this stream waits for. It lags by one call.
+    pub fn progress(&mut self) -> u64 {
+        self.state.borrow_mut().progress(self.key)
+    }
+
+    /// Bytes that were sent on the stream, but may not have left the gateway.
+    pub fn undelivered(&self) -> u64 {
+        self.state.borrow().undelivered(self.key)
+    }
+
+    /// Ready when nothing is undelivered, or the connection has ended. An idle connection notices that only after a
+    /// call of [`Self::progress`].
+    pub fn poll_delivered(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.state.borrow_mut().poll_delivered(self.key, cx)
+    }
+
     /// Sends trailers, which end the response.
     pub fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset> {
         self.state.borrow_mut().send_trailers(self.key, trailers)

@@ -6,14 +6,17 @@
 
 mod budget;
 mod connection;
+mod delivery;
 mod flow;
 mod frame;
 mod handles;
 pub(crate) mod hpack;
 mod inbox;
 mod output;
+pub(crate) mod priority;
 mod receive;
 mod request;
+mod sending;
 mod settings;
 mod state;
 mod stream;
@@ -26,4 +29,4 @@ pub use frame::{ErrorCode, Reset, Violation};
 pub use handles::{RequestStream, ResponseStream};
 pub(crate) use request::{FieldCollector, Kind as BlockKind};
 pub use request::{HeadFault, RequestHead};
-pub use settings::{Config, ReceiveLimits};
+pub use settings::{Config, ReceiveLimits, Windows};

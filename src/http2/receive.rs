@@ -2,6 +2,7 @@
 
 use super::frame::{self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, Violation};
 use super::hpack::Decoder;
+use super::priority::{self, Updates};
 use super::request::{FieldCollector, HeadFault, Kind, RequestHead};
 use super::settings::{self, ReceiveLimits};
 use super::state::Http2State;
@@ -33,6 +34,8 @@ pub struct Receiver {
     pub refusing: bool,
     /// The client has replied to the PING after the first GOAWAY.
     pub shutdown_acknowledged: bool,
+    /// For streams that are not open yet.
+    priorities: Updates,
 }
 
 struct Block {
@@ -63,6 +66,7 @@ impl Receiver {
             requests: 0,
             refusing: false,
             shutdown_acknowledged: false,
+            priorities: Updates::default(),
         }
     }
 
@@ -173,7 +177,8 @@ impl Receiver {
         }
         match head.kind {
             frame::DATA => self.data(head, payload, state)?,
-            frame::PRIORITY => priority(head, payload, state)?,
+            frame::PRIORITY => check_priority(head, payload, state)?,
+            frame::PRIORITY_UPDATE => self.update_priority(head, payload, state)?,
             frame::RST_STREAM => self.reset(head, payload, state)?,
             frame::SETTINGS => settings::apply(head, payload, state)?,
             frame::PUSH_PROMISE => return Err(Violation::protocol("PUSH_PROMISE from a client")),
@@ -203,7 +208,7 @@ impl Receiver {
             let (priority, rest) = fragment
                 .split_at_checked(5)
                 .ok_or(Violation::size("HEADERS frame too short for its priority"))?;
-            depends_on = dependency(priority);
+            depends_on = stream_id(priority);
             fragment = rest;
         }
         let ends_stream = head.has(frame::END_STREAM);
@@ -274,7 +279,8 @@ impl Receiver {
         if ends_stream && length.is_some_and(|length| length > 0) {
             head = Err(HeadFault::Malformed);
         }
-        let key = state.open(id, length, ends_stream);
+        let requested = head.as_ref().map(|head| head.priority).unwrap_or_default();
+        let key = state.open(id, length, ends_stream, self.priorities.take(id.into()).unwrap_or(requested));
         Ok(Some(Opened { key, head, is_complete: ends_stream }))
     }
 
@@ -342,6 +348,28 @@ impl Receiver {
         Ok(())
     }
 
+    fn update_priority(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<(), Violation> {
+        if head.stream != 0 {
+            return Err(Violation::protocol("PRIORITY_UPDATE with a stream ID"));
+        }
+        let id = stream_id(payload).ok_or(Violation::size("invalid length of PRIORITY_UPDATE"))?;
+        if id.is_multiple_of(2) {
+            return Err(Violation::protocol("PRIORITY_UPDATE for a stream that is no request"));
+        }
+        let priority = priority::parse(payload.get(4..).unwrap_or_default(), priority::EMPTY);
+        if id > self.newest {
+            self.priorities.insert(id.into(), priority);
+        } else if let Some((_, stream)) = state.find(id) {
+            stream.place.priority = priority;
+        }
+        Ok(())
+    }
+
     fn ping(&mut self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
         if head.stream != 0 {
             return Err(Violation::protocol("PING with a stream ID"));
@@ -370,7 +398,7 @@ impl Receiver {
                 return Err(Violation::protocol("WINDOW_UPDATE with increment 0"));
             }
             state.send_window.change(i64::from(growth))?;
-            state.give_turns();
+            state.delivery.add_credit(growth);
             return Ok(());
         }
         self.check_known(head.stream)?;
@@ -414,22 +442,22 @@ fn unpadded(head: FrameHeader, payload: &[u8]) -> Result<&[u8], Violation> {
     unpadded.ok_or(Violation::protocol("padding longer than the payload"))
 }
 
-/// Priorities are only validated and otherwise ignored (RFC 9113, section 5.3.2).
-fn priority(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+/// The priorities of RFC 7540 are only validated and otherwise ignored (RFC 9113, section 5.3.2).
+fn check_priority(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
     if head.stream == 0 {
         return Err(Violation::protocol("PRIORITY without a stream ID"));
     }
     if payload.len() != 5 {
         state.reset_for_error(head.stream, ErrorCode::FRAME_SIZE_ERROR);
-    } else if dependency(payload) == Some(head.stream) {
+    } else if stream_id(payload) == Some(head.stream) {
         state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
     }
     Ok(())
 }
 
-/// Returns the stream on which a priority depends.
-fn dependency(priority: &[u8]) -> Option<u32> {
-    number(priority.get(..4)?).map(|stream| stream & (u32::MAX >> 1))
+/// Returns the stream ID with which `payload` starts.
+fn stream_id(payload: &[u8]) -> Option<u32> {
+    number(payload.get(..4)?).map(|stream| stream & (u32::MAX >> 1))
 }
 
 fn number(payload: &[u8]) -> Option<u32> {

@@ -5,6 +5,8 @@ use http::header::{CONTENT_LENGTH, HOST, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 use super::hpack::Field;
+use super::priority;
+use crate::net::turns::Priority;
 
 /// Initial capacity for header fields: enough for a typical request and the fields that a proxy adds.
 const FIELDS: usize = 24;
@@ -20,6 +22,7 @@ pub struct RequestHead {
     pub second_host: Option<HeaderValue>,
     /// From Content-Length.
     pub length: Option<u64>,
+    pub priority: Priority,
 }
 
 impl RequestHead {
@@ -51,6 +54,7 @@ pub struct FieldCollector {
     headers: HeaderMap,
     second_host: Option<HeaderValue>,
     length: Option<u64>,
+    priority: Option<Priority>,
     /// Remaining size.
     room: usize,
     fault: Option<HeadFault>,
@@ -77,6 +81,7 @@ impl FieldCollector {
             headers: HeaderMap::with_capacity(if kind == Kind::Request { FIELDS } else { 0 }),
             second_host: None,
             length: None,
+            priority: None,
             room,
             fault: None,
         }
@@ -129,6 +134,9 @@ impl FieldCollector {
         if name == HOST && self.authority {
             return self.second_host.replace(value).is_none().then_some(());
         }
+        if name.as_str() == "priority" {
+            self.priority = Some(priority::parse(value.as_bytes(), self.priority.unwrap_or(priority::EMPTY)));
+        }
         // The size limit also limits the number of fields, so this does not fail.
         self.headers.try_append(name, value).ok().map(drop)
     }
@@ -162,6 +170,7 @@ impl FieldCollector {
             headers: self.headers,
             second_host: self.second_host,
             length: self.length,
+            priority: self.priority.unwrap_or_default(),
         })
     }
 }

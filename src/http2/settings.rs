@@ -10,6 +10,8 @@ const INITIAL_WINDOW_SIZE: u16 = 4;
 const MAX_FRAME_SIZE: u16 = 5;
 const MAX_HEADER_LIST_SIZE: u16 = 6;
 const ENABLE_CONNECT_PROTOCOL: u16 = 8;
+/// RFC 9218, section 2.1.
+const NO_RFC7540_PRIORITIES: u16 = 9;
 
 /// Initial window of a connection.
 const DEFAULT_WINDOW: u32 = 65_535;
@@ -17,11 +19,30 @@ const DEFAULT_WINDOW: u32 = 65_535;
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     pub limits: ReceiveLimits,
-    /// Flow-control windows in bytes, per stream and per connection.
-    pub stream_window: u32,
-    pub connection_window: u32,
     /// Announces support for `:protocol` (RFC 8441).
     pub extended_connect: bool,
+    pub windows: Windows,
+}
+
+/// Flow-control windows for request bodies, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Windows {
+    /// What each stream has, whatever the others hold.
+    pub initial: u32,
+    /// What the window of a stream grows to once its data is read.
+    pub largest: u32,
+    /// Total growth of all streams.
+    pub spare: u32,
+}
+
+impl Config {
+    /// Covers the windows of all streams, so that those which are not read block no other. The rest is for credit
+    /// that is not yet returned.
+    pub fn connection_window(&self) -> u32 {
+        let Windows { initial, largest, spare } = self.windows;
+        let streams = initial.saturating_mul(self.limits.streams).saturating_add(spare);
+        streams.saturating_add(largest).clamp(DEFAULT_WINDOW, u32::MAX >> 1)
+    }
 }
 
 /// Limits for a client.
@@ -37,8 +58,9 @@ pub struct ReceiveLimits {
 pub fn announce(config: &Config, state: &mut Http2State) {
     let settings = [
         (MAX_CONCURRENT_STREAMS, config.limits.streams),
-        (INITIAL_WINDOW_SIZE, config.stream_window),
+        (INITIAL_WINDOW_SIZE, config.windows.initial),
         (MAX_HEADER_LIST_SIZE, config.limits.header_bytes),
+        (NO_RFC7540_PRIORITIES, 1),
     ];
     let mut payload = Vec::new();
     let extended_connect = config.extended_connect.then_some((ENABLE_CONNECT_PROTOCOL, 1));
@@ -47,7 +69,7 @@ pub fn announce(config: &Config, state: &mut Http2State) {
         payload.extend(value.to_be_bytes());
     }
     state.output.frame(frame::SETTINGS, 0, 0, &payload);
-    if let Some(growth @ 1..) = config.connection_window.checked_sub(DEFAULT_WINDOW) {
+    if let Some(growth @ 1..) = config.connection_window().checked_sub(DEFAULT_WINDOW) {
         state.output.frame(frame::WINDOW_UPDATE, 0, 0, &growth.to_be_bytes());
     }
 }
@@ -84,6 +106,9 @@ pub fn apply(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Resul
             INITIAL_WINDOW_SIZE => state.change_window(value)?,
             MAX_FRAME_SIZE if !(1 << 14..1 << 24).contains(&value) => {
                 return Err(Violation::protocol("SETTINGS_MAX_FRAME_SIZE is out of range"));
+            }
+            NO_RFC7540_PRIORITIES if value > 1 => {
+                return Err(Violation::protocol("SETTINGS_NO_RFC7540_PRIORITIES must be 0 or 1"));
             }
             // The server does not use the others.
             _ => {}

@@ -9,15 +9,17 @@ use http::{HeaderMap, StatusCode};
 use slab::Slab;
 
 use super::budget::Budget;
+use super::delivery::Delivery;
 use super::flow::{ReceiveWindow, SendWindow};
 use super::frame::{self, ErrorCode, Reset, Violation};
 use super::hpack::Encoder;
 use super::output::Output;
+use super::sending::Scheduler;
+use super::settings::{Config, Windows};
 use super::stream::{Stream, watch};
 use crate::net::deadlines::Deadlines;
+use crate::net::turns::Priority;
 
-/// Streams cannot send DATA while more than this is buffered.
-const OUTPUT: usize = 64 * 1024;
 /// Maximum number of streams per connection that the server refuses or resets because of client errors
 /// (CVE-2025-8671).
 const ERRORS: u32 = 1000;
@@ -30,17 +32,15 @@ pub struct Http2State {
     pub encoder: Encoder,
     pub send_window: SendWindow,
     pub receive_window: ReceiveWindow,
-    /// Receive window of new streams.
-    pub stream_window: u32,
-    streams: Slab<Stream>,
+    /// `spare` is the part that no stream has borrowed.
+    windows: Windows,
+    pub scheduler: Scheduler,
+    pub delivery: Delivery,
+    pub streams: Slab<Stream>,
     /// Stream IDs with their keys in `streams`, in ascending order.
     order: Vec<(u32, usize)>,
     /// Streams that are open on at least one side.
     active: usize,
-    /// Streams that wait to send DATA, in order.
-    waiting: VecDeque<usize>,
-    /// Streams that were allowed to send DATA, but have not sent it yet.
-    turns: usize,
     errors: u32,
     resets: VecDeque<u32>,
     /// Waker of the connection. `woken` is set if it does not need to be woken.
@@ -49,19 +49,19 @@ pub struct Http2State {
 }
 
 impl Http2State {
-    pub fn new(stream_window: u32, connection_window: u32, deadlines: &Deadlines) -> Self {
+    pub fn new(config: &Config, deadlines: &Deadlines) -> Self {
         Self {
             output: Output::default(),
             budget: Budget::new(deadlines),
             encoder: Encoder::default(),
             send_window: SendWindow::default(),
-            receive_window: ReceiveWindow::new(connection_window),
-            stream_window,
+            receive_window: ReceiveWindow::new(config.connection_window(), config.windows.largest),
+            windows: config.windows,
+            scheduler: Scheduler::default(),
+            delivery: Delivery::default(),
             streams: Slab::new(),
             order: Vec::new(),
             active: 0,
-            waiting: VecDeque::new(),
-            turns: 0,
             errors: 0,
             resets: VecDeque::new(),
             task: None,
@@ -69,7 +69,7 @@ impl Http2State {
         }
     }
 
-    /// Called when the connection is polled. It sends everything that is written until [`Self::rest`].
+    /// Called when the connection is polled. It sends everything that is written until [`Self::end_poll`].
     pub fn watch(&mut self, cx: &Context<'_>) {
         watch(&mut self.task, cx);
         self.woken = true;
@@ -80,7 +80,7 @@ impl Http2State {
         self.woken = false;
     }
 
-    fn wake(&mut self) {
+    pub fn wake(&mut self) {
         if !std::mem::replace(&mut self.woken, true)
             && let Some(task) = &self.task
         {
@@ -98,10 +98,18 @@ impl Http2State {
     }
 
     /// `id` must be higher than all previous ones.
-    pub fn open(&mut self, id: u32, left: Option<u64>, received: bool) -> usize {
+    pub fn open(&mut self, id: u32, left: Option<u64>, received: bool, priority: Priority) -> usize {
         self.active += 1;
-        let window = ReceiveWindow::new(self.stream_window);
-        let key = self.streams.insert(Stream::new(id, left, received, window, self.send_window.for_stream()));
+        let window = ReceiveWindow::new(self.windows.initial, self.windows.initial / 2);
+        let place = self.scheduler.turns.place(id.into(), priority);
+        let key = self.streams.insert(Stream::new(
+            id,
+            left,
+            received,
+            window,
+            self.send_window.for_stream(),
+            place,
+        ));
         self.order.push((id, key));
         key
     }
@@ -132,7 +140,7 @@ impl Http2State {
         }
     }
 
-    fn end_sent(&mut self, key: usize) {
+    pub fn end_sent(&mut self, key: usize) {
         if let Some(stream) = self.streams.get_mut(key) {
             stream.sent = true;
             self.active -= usize::from(stream.received);
@@ -199,21 +207,6 @@ impl Http2State {
         Ok(())
     }
 
-    /// Allows waiting streams to send DATA, as far as the buffer and the window have room.
-    pub fn give_turns(&mut self) {
-        while self.output.len() + self.turns * frame::MAX_PAYLOAD < OUTPUT
-            && self.send_window.room() > 0
-            && let Some(key) = self.waiting.pop_front()
-        {
-            if let Some(stream) = self.streams.get_mut(key).filter(|stream| stream.waits) {
-                stream.waits = false;
-                stream.has_turn = true;
-                self.turns += 1;
-                stream.wake();
-            }
-        }
-    }
-
     pub fn send_head(
         &mut self,
         key: usize,
@@ -242,53 +235,13 @@ impl Http2State {
     }
 
     /// Returns the ID of a stream that can send.
-    fn writable(&self, key: usize) -> Result<u32, Reset> {
+    pub fn writable(&self, key: usize) -> Result<u32, Reset> {
         let stream = self.streams.get(key).ok_or(Reset(ErrorCode::INTERNAL_ERROR))?;
         match stream.reset {
             Some(code) => Err(Reset(code)),
             None if stream.sent => Err(Reset(ErrorCode::INTERNAL_ERROR)),
             None => Ok(stream.id),
         }
-    }
-
-    /// Sends at most one frame. Returns its length.
-    pub fn poll_send(
-        &mut self,
-        key: usize,
-        cx: &Context<'_>,
-        data: &mut Bytes,
-        last: bool,
-    ) -> Poll<Result<usize, Reset>> {
-        let id = self.writable(key)?;
-        let Some(stream) = self.streams.get_mut(key) else { return Poll::Pending };
-        let has_turn = std::mem::take(&mut stream.has_turn);
-        self.turns -= usize::from(has_turn);
-        let is_free = self.waiting.is_empty() && self.turns == 0 && self.output.len() < OUTPUT;
-        let room = stream.send_window.room();
-        let length = data.len().min(frame::MAX_PAYLOAD).min(room);
-        let length = if has_turn || is_free { length.min(self.send_window.room()) } else { 0 };
-        if length == 0 && !data.is_empty() {
-            stream.watch(cx);
-            // Wait for the window of the connection only if the stream's own window is open.
-            if room > 0 && !stream.waits {
-                stream.waits = true;
-                self.waiting.push_back(key);
-            } else if has_turn {
-                self.give_turns();
-            }
-            return Poll::Pending;
-        }
-        stream.send_window.take(length);
-        self.send_window.take(length);
-        let piece = data.split_to(length);
-        let ends = last && data.is_empty();
-        self.output.data(if ends { frame::END_STREAM } else { 0 }, id, piece);
-        self.budget.add_sent();
-        if ends {
-            self.end_sent(key);
-        }
-        self.wake();
-        Poll::Ready(Ok(length))
     }
 
     pub fn poll_reset(&mut self, key: usize, cx: &Context<'_>) -> Poll<ErrorCode> {
@@ -344,7 +297,10 @@ impl Http2State {
     pub fn release(&mut self, key: usize, length: usize) {
         if let Some(stream) = self.streams.get_mut(key) {
             let update = stream.receive_window.release(length);
-            if let Some(update) = update.filter(|_| !stream.received && stream.reset.is_none()) {
+            if let Some(mut update) = update.filter(|_| stream.takes_data()) {
+                if stream.discard.is_none() {
+                    update += stream.receive_window.grow(self.windows.largest, &mut self.windows.spare);
+                }
                 self.output.frame(frame::WINDOW_UPDATE, 0, stream.id, &update.to_be_bytes());
                 self.wake();
             }
@@ -384,12 +340,12 @@ impl Http2State {
             self.write_reset(id, code);
         }
         let stream = self.streams.remove(key);
-        self.turns -= usize::from(stream.has_turn);
+        self.scheduler.remove(key);
+        self.windows.spare += stream.receive_window.borrowed();
         if let Ok(place) = self.order.binary_search_by_key(&stream.id, |(id, _)| *id) {
             self.order.remove(place);
         }
         self.release_connection(stream.receive_window.held());
-        self.give_turns();
         // The connection may wait for the end of all streams.
         if self.streams.is_empty() {
             self.wake();

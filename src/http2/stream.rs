@@ -7,6 +7,7 @@ use http::HeaderMap;
 use super::flow::{ReceiveWindow, SendWindow};
 use super::frame::ErrorCode;
 use super::inbox::Inbox;
+use crate::net::turns::Place;
 
 /// Has up to two handles, which the same task polls.
 pub struct Stream {
@@ -24,9 +25,13 @@ pub struct Stream {
     /// Bytes that may still be discarded, if the request body is no longer read.
     pub discard: Option<usize>,
     pub handles: u8,
-    /// Waits to send DATA.
+    pub place: Place,
+    /// Waits for its turn to send DATA.
     pub waits: bool,
-    pub has_turn: bool,
+    /// Bytes that it may send in the current round.
+    pub allowance: usize,
+    /// End of its last DATA among that of all streams.
+    pub position: u64,
     task: Option<Waker>,
 }
 
@@ -37,6 +42,7 @@ impl Stream {
         received: bool,
         receive_window: ReceiveWindow,
         send_window: SendWindow,
+        place: Place,
     ) -> Self {
         Self {
             id,
@@ -50,8 +56,10 @@ impl Stream {
             reset: None,
             discard: None,
             handles: if received { 1 } else { 2 },
+            place,
             waits: false,
-            has_turn: false,
+            allowance: 0,
+            position: 0,
             task: None,
         }
     }

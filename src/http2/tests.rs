@@ -16,12 +16,13 @@ use crate::net::deadlines::Deadlines;
 use crate::testing::frames::{block, frame, get};
 
 mod budget;
+mod priorities;
+mod windows;
 
 const CONFIG: Config = Config {
     limits: ReceiveLimits { streams: 100, header_bytes: 10_000 },
     extended_connect: false,
-    stream_window: 100_000,
-    connection_window: 150_000,
+    windows: Windows { initial: 100_000, largest: 300_000, spare: 250_000 },
 };
 
 struct Server {
@@ -231,41 +232,6 @@ fn rejects_bodies_with_a_wrong_length() {
     }
 }
 
-/// A client cannot exceed its windows. They are released when data is read or discarded.
-#[test]
-fn applies_receive_windows() {
-    let piece = frame(DATA, 0, 1, &[b'x'; 10_000]);
-    let mut server = Server::new(&[]);
-    let mut request = server.request(1, &post(), 0);
-    let _ = server.send(piece.repeat(10));
-    assert_eq!(server.frames(), []);
-    assert_eq!(received(request.body.as_mut().unwrap()).len(), 100_000);
-    let update = |stream, growth: u32| Frame {
-        kind: WINDOW_UPDATE,
-        flags: 0,
-        stream,
-        payload: growth.to_be_bytes().to_vec(),
-    };
-    // Window updates are sent when half of the window is released.
-    assert_eq!(server.frames(), [update(1, 50_000), update(0, 80_000), update(1, 50_000)]);
-    let _ = server.send(piece.repeat(11));
-    assert_eq!(server.frames(), [reset(1, ErrorCode::FLOW_CONTROL_ERROR)]);
-    drop(request);
-    // The window of unread data is released with the stream.
-    assert_eq!(server.frames(), [update(0, 120_000)]);
-    let mut others: Vec<_> = [3, 5].map(|stream| server.request(stream, &post(), 0)).into();
-    for stream in [3, 5] {
-        let _ = server.send(frame(DATA, 0, stream, &[b'x'; 10_000]).repeat(7));
-    }
-    assert_eq!(server.frames(), []);
-    let overflow = server.send(frame(DATA, 0, 3, &[b'x'; 10_001]));
-    assert!(matches!(
-        overflow,
-        Poll::Ready(End::Violation(Violation { code: ErrorCode::FLOW_CONTROL_ERROR, .. }))
-    ));
-    assert!(others.iter_mut().all(|request| request.response.is_reset()));
-}
-
 #[test]
 fn discards_unread_bodies() {
     let mut server = Server::new(&[]);
@@ -299,13 +265,13 @@ fn streams_take_turns() {
     let _ = server.send(frame(WINDOW_UPDATE, 0, 0, &(1u32 << 20).to_be_bytes()));
     let mut requests = [1, 3, 5].map(|stream| server.request(stream, &get("a.example", "/"), END_STREAM));
     let mut bodies = [(); 3].map(|()| Bytes::from(vec![b'x'; 200_000]));
-    let mut order = Vec::new();
     while bodies.iter().any(|body| !body.is_empty()) {
         for (request, body) in requests.iter_mut().zip(&mut bodies) {
             while !body.is_empty() && request.response.poll_send(&mut context(), body, true).is_ready() {}
         }
-        order.extend(server.frames().iter().map(|frame| frame.stream));
+        assert!(server.poll().is_pending());
     }
+    let order: Vec<_> = server.frames().iter().map(|frame| frame.stream).collect();
     // The first stream fills the buffer; then all streams take turns.
     let counts = [1, 3, 5].map(|stream| order[..21].iter().filter(|other| **other == stream).count());
     assert!(counts.iter().all(|count| *count >= 5), "{order:?}");

@@ -11,6 +11,7 @@ use super::error::{ErrorCode, Violation};
 use super::frame::{self, GOAWAY, SETTINGS};
 use super::quota::Quota;
 use super::request::IncomingRequest;
+use crate::http2::priority::Updates;
 use crate::net::deadlines::Deadlines;
 use crate::net::quic::{self, RecvStream, SendStream};
 
@@ -39,6 +40,8 @@ pub struct Http3Connection {
     client_streams: Vec<(RecvStream, UniReader)>,
     client_stream_types: Seen,
     next_request_id: u64,
+    /// For requests that were not accepted yet.
+    priorities: Updates,
     /// Number of requests since the final GOAWAY.
     rejected: Option<u64>,
 }
@@ -60,6 +63,7 @@ impl Http3Connection {
             client_streams: Vec::new(),
             client_stream_types: Seen::default(),
             next_request_id: 0,
+            priorities: Updates::default(),
             rejected: None,
         };
         let settings =
@@ -77,6 +81,9 @@ impl Http3Connection {
         }
         while let Some((stream, response)) = self.quic.accept_bi() {
             self.next_request_id = response.id() + 4;
+            if let Some(priority) = self.priorities.take(response.id()) {
+                self.quic.set_priority(response.id(), priority);
+            }
             let mut request = IncomingRequest::new(stream, response, self.quota.clone());
             match &mut self.rejected {
                 None => serve(request),
@@ -106,6 +113,13 @@ impl Http3Connection {
                     reader.read(input, &mut self.client_stream_types, &self.quota)?
                 }
                 Poll::Ready(Ok(None) | Err(_)) => self.client_streams.swap_remove(index).1.finish()?,
+            }
+        }
+        for (stream, priority) in self.quota.priority_updates.take() {
+            if stream < self.next_request_id {
+                self.quic.set_priority(stream, priority);
+            } else {
+                self.priorities.insert(stream, priority);
             }
         }
         Ok(())

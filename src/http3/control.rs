@@ -1,5 +1,5 @@
-//! Validates the unidirectional streams of a client (RFC 9114, section 6.2). Nothing on them changes the behavior of
-//! a server that neither pushes nor has a dynamic QPACK table.
+//! Reads the unidirectional streams of a client (RFC 9114, section 6.2). Only priorities change the behavior of a
+//! server that neither pushes nor has a dynamic QPACK table.
 
 use std::mem;
 
@@ -7,7 +7,9 @@ use bytes::Bytes;
 
 use super::error::{ErrorCode, Violation};
 use super::frame::{self, CANCEL_PUSH, FrameReader, GOAWAY, IntegerReader, MAX_PUSH_ID, Piece, SETTINGS};
+use super::frame::{PRIORITY_UPDATE, PUSH_PRIORITY_UPDATE};
 use super::quota::Quota;
+use crate::http2::priority;
 
 pub const CONTROL_STREAM: u64 = 0;
 const PUSH_STREAM: u64 = 1;
@@ -16,6 +18,9 @@ const DECODER_STREAM: u64 = 3;
 
 /// The only valid encoder instruction (RFC 9204, section 4.3.1).
 const SET_CAPACITY_0: u8 = 0x20;
+
+/// Bytes of a PRIORITY_UPDATE frame that are read.
+const MAX_PRIORITY_UPDATE: usize = 128;
 
 /// Set of identifiers below 64; larger ones are never found.
 #[derive(Default)]
@@ -107,6 +112,8 @@ pub struct ControlReader {
     settings: Seen,
     max_push_id: u64,
     goaway: Option<u64>,
+    /// Start of the current PRIORITY_UPDATE frame.
+    update: Vec<u8>,
 }
 
 impl ControlReader {
@@ -116,7 +123,9 @@ impl ControlReader {
                 Piece::Start { kind, .. } => self.start(kind)?,
                 Piece::Payload { kind, bytes, is_last } => {
                     quota.charge(bytes.len())?;
-                    if frame::is_known(kind) {
+                    if kind == PRIORITY_UPDATE {
+                        self.update_priority(&bytes, is_last, quota)?;
+                    } else if frame::is_known(kind) {
                         self.payload(kind, bytes, is_last)?;
                     }
                 }
@@ -128,9 +137,11 @@ impl ControlReader {
     fn start(&mut self, kind: u64) -> Result<(), Violation> {
         self.integers = 0;
         match (mem::replace(&mut self.has_started, true), kind) {
-            (false, SETTINGS) | (true, GOAWAY | MAX_PUSH_ID) => Ok(()),
+            (false, SETTINGS) | (true, GOAWAY | MAX_PUSH_ID | PRIORITY_UPDATE) => Ok(()),
             (false, _) => Err(ErrorCode::MissingSettings.because("the first frame is not SETTINGS")),
-            (true, CANCEL_PUSH) => Err(ErrorCode::IdError.because("CANCEL_PUSH without a push")),
+            (true, CANCEL_PUSH | PUSH_PRIORITY_UPDATE) => {
+                Err(ErrorCode::IdError.because("frame for a push that was not promised"))
+            }
             _ if frame::is_known(kind) => {
                 Err(ErrorCode::FrameUnexpected.because("unexpected frame on the control stream"))
             }
@@ -151,6 +162,21 @@ impl ControlReader {
         if is_last && (!is_complete || self.integer.has_started()) {
             return Err(ErrorCode::FrameError.because("the length of a frame does not match its content"));
         }
+        Ok(())
+    }
+
+    fn update_priority(&mut self, bytes: &[u8], is_last: bool, quota: &Quota) -> Result<(), Violation> {
+        self.update.extend(bytes.iter().take(MAX_PRIORITY_UPDATE - self.update.len()));
+        if !is_last {
+            return Ok(());
+        }
+        let mut payload = Bytes::from(mem::take(&mut self.update));
+        let stream = IntegerReader::default().read(&mut payload);
+        let stream = stream.ok_or(ErrorCode::FrameError.because("PRIORITY_UPDATE without a stream ID"))?;
+        if !stream.is_multiple_of(4) {
+            return Err(ErrorCode::IdError.because("PRIORITY_UPDATE for a stream that is no request"));
+        }
+        quota.priority_updates.borrow_mut().push((stream, priority::parse(&payload, priority::EMPTY)));
         Ok(())
     }
 

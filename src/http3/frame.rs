@@ -9,10 +9,13 @@ pub const CANCEL_PUSH: u64 = 3;
 pub const SETTINGS: u64 = 4;
 pub const GOAWAY: u64 = 7;
 pub const MAX_PUSH_ID: u64 = 0xd;
+/// RFC 9218, section 7.2.
+pub const PRIORITY_UPDATE: u64 = 0xf0700;
+pub const PUSH_PRIORITY_UPDATE: u64 = 0xf0701;
 
-/// Whether RFC 9114 defines or forbids the frame type. Other frames are ignored.
+/// Whether RFC 9114 or RFC 9218 defines or forbids the frame type. Other frames are ignored.
 pub fn is_known(kind: u64) -> bool {
-    matches!(kind, 0..=9 | MAX_PUSH_ID)
+    matches!(kind, 0..=9 | MAX_PUSH_ID | PRIORITY_UPDATE | PUSH_PRIORITY_UPDATE)
 }
 
 #[derive(Default)]

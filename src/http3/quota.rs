@@ -6,6 +6,7 @@ use super::error::{ErrorCode, Violation};
 use super::qpack::RecentFields;
 use crate::http2::Budget;
 use crate::net::deadlines::Deadlines;
+use crate::net::turns::Priority;
 
 /// Incomplete header blocks may together be as large as this many of the maximum size. Unlike in HTTP/2, all streams
 /// can send one at the same time.
@@ -21,13 +22,15 @@ pub struct Quota {
     pub recent_fields: RefCell<RecentFields>,
     /// Set by a request stream, for the task of the connection.
     pub violation: Cell<Option<Violation>>,
+    /// From the control stream, by stream ID, for the task of the connection.
+    pub priority_updates: RefCell<Vec<(u64, Priority)>>,
 }
 
 impl Quota {
     pub fn new(header_bytes: usize, deadlines: &Deadlines) -> Self {
         let budget = RefCell::new(Budget::new(deadlines));
-        let (buffered, recent_fields, violation) = Default::default();
-        Self { header_bytes, budget, buffered, recent_fields, violation }
+        let (buffered, recent_fields, violation, priority_updates) = Default::default();
+        Self { header_bytes, budget, buffered, recent_fields, violation, priority_updates }
     }
 
     pub fn check(&self) -> Result<(), Violation> {

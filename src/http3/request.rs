@@ -53,7 +53,13 @@ impl IncomingRequest {
     /// Must be called after [`Self::poll_head`] has succeeded.
     #[inline]
     pub fn into_request(self) -> Request<RequestStream, ResponseStream> {
-        let Self { reader, mut response, head, first, has_body } = self;
+        let Self { mut reader, mut response, head, first, has_body } = self;
+        if let Some(Ok(head)) = &head {
+            response.set_priority(head.priority);
+        }
+        if has_body && !reader.stream.is_finished() {
+            reader.stream.reserve_window();
+        }
         let body = has_body.then(|| RequestStream {
             reader: Box::new(reader),
             first,

@@ -15,6 +15,7 @@ use super::error::ErrorCode;
 use super::frame::{self, DATA, HEADERS};
 use super::qpack;
 use crate::net::quic::{Aborted, SendStream};
+use crate::net::turns::Priority;
 
 /// Data up to this length is copied. QUIC keeps it until it is acknowledged, and with it the whole buffer of which
 /// it is a slice.
@@ -53,6 +54,20 @@ impl ResponseStream {
 
     pub(super) fn upload_error(&mut self) -> UploadError {
         self.upload_error.get_or_insert_default().clone()
+    }
+
+    pub(super) fn set_priority(&mut self, priority: Priority) {
+        self.stream.set_priority(priority);
+    }
+
+    /// A position in bytes that grows while the client takes the data that this stream waits for.
+    pub fn progress(&mut self) -> u64 {
+        self.stream.progress()
+    }
+
+    /// Bytes that were sent, but that QUIC has not taken.
+    pub fn buffered(&self) -> usize {
+        self.blocked.len() + self.collected.len()
     }
 
     fn failure(&self) -> Option<ErrorCode> {

@@ -5,6 +5,7 @@
 //! accept immediately are copied. Large transfers between two plain sockets stay in the kernel.
 
 use std::io;
+use std::net::Shutdown;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -14,7 +15,9 @@ use tokio::net::TcpStream;
 
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::scratch::with_scratch;
+use crate::net::send_queue::{SendQueue, UNTRACKED, poll_emptied};
 use crate::net::splice::{self, Spliced};
+use crate::net::stall::Stall;
 
 /// Below this many bytes per read, copying is cheaper than splicing.
 const BULK: usize = 16 << 10;
@@ -22,6 +25,16 @@ const BULK: usize = 16 << 10;
 pub trait RelayStream: AsyncRead + AsyncWrite + Unpin {
     /// The socket, if the stream adds neither a protocol nor a buffer to it.
     fn plain(&self) -> Option<&TcpStream>;
+
+    /// The socket whose send queue must be empty before the relay ends.
+    fn socket(&self) -> Option<&TcpStream> {
+        self.plain()
+    }
+
+    /// Changes while the peer takes queued data, which can take long before it has room for a write.
+    fn queue_state(&mut self) -> u64 {
+        self.socket().map_or(0, SendQueue::unsent)
+    }
 }
 
 pub struct Relay<A, B> {
@@ -31,6 +44,10 @@ pub struct Relay<A, B> {
     b_to_a: Direction,
     idle: Duration,
     silence: Deadline,
+    /// State of the send queues when the relay was last silent.
+    queues: (u64, u64),
+    closing: Stall,
+    deadlines: Deadlines,
 }
 
 impl<A: RelayStream, B: RelayStream> Relay<A, B> {
@@ -41,24 +58,52 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
         deadlines: &Deadlines,
         idle: Duration,
     ) -> Self {
-        let silence = deadlines.deadline(idle);
-        Self { a, b, a_to_b: Direction::new(first), b_to_a: Direction::new(second), idle, silence }
+        Self {
+            a,
+            b,
+            a_to_b: Direction::new(first),
+            b_to_a: Direction::new(second),
+            idle,
+            silence: deadlines.deadline(idle),
+            queues: (0, 0),
+            closing: Stall::new(idle),
+            deadlines: deadlines.clone(),
+        }
     }
 
-    /// Ready when both directions have closed, or with `TimedOut` after `idle` without traffic. The relay must then
-    /// be dropped.
+    /// Ready when both directions have closed and their data is sent, or with `TimedOut` after `idle` without traffic.
+    /// The relay must then be dropped.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let before = self.passed();
         let a_to_b = self.a_to_b.poll(cx, &mut self.a, &mut self.b, self.b_to_a.state)?;
         let b_to_a = self.b_to_a.poll(cx, &mut self.b, &mut self.a, self.a_to_b.state)?;
         if a_to_b.is_ready() && b_to_a.is_ready() {
-            return Poll::Ready(Ok(()));
+            return self.poll_sent(cx).map(Ok);
         }
         if self.passed() != before {
             self.silence.reset(self.idle);
         }
         ready!(self.silence.poll_passed(cx));
+        let queues = (self.a.queue_state(), self.b.queue_state());
+        if std::mem::replace(&mut self.queues, queues) != queues {
+            self.silence.reset(self.idle);
+            ready!(self.silence.poll_passed(cx));
+        }
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+    }
+
+    /// Only a peer that closed its own direction first can still be reading.
+    fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let (to_b, to_a) = self.passed();
+        let large = [(self.a.socket(), to_a), (self.b.socket(), to_b)].map(|(socket, passed)| {
+            socket.filter(|_| passed > UNTRACKED).map(|socket| (socket, socket.unsent()))
+        });
+        let Some((socket, unsent)) = large.into_iter().flatten().find(|(_, unsent)| *unsent > 0) else {
+            return Poll::Ready(());
+        };
+        // The last direction has left its FIN to the end of the socket. Fails if the connection is lost.
+        let _ = socket2::SockRef::from(socket).shutdown(Shutdown::Write);
+        poll_emptied(cx, socket, unsent, &mut self.closing, &self.deadlines).map(drop)
     }
 
     /// Bytes written to `b` and to `a`.

@@ -93,8 +93,11 @@ pub fn chunked_body(bytes: &[u8]) {
 /// Frames of a client after the preface. The server responds to each request with its headers and body.
 pub fn http2_frames(bytes: &[u8]) {
     let limits = http2::ReceiveLimits { streams: 10, header_bytes: 4096 };
-    let config =
-        http2::Config { limits, stream_window: 4096, connection_window: 100_000, extended_connect: true };
+    let config = http2::Config {
+        limits,
+        windows: http2::Windows { initial: 4096, largest: 8192, spare: 10_000 },
+        extended_connect: true,
+    };
     let (mut client, server) = tokio::io::duplex(1 << 20);
     let cx = &mut Context::from_waker(Waker::noop());
     let settings = frame(SETTINGS, 0, 0, b"");

@@ -30,16 +30,22 @@ pub struct TlsStream<S = TcpStream> {
     pub(super) session: ServerConnection,
     /// Nothing was read yet, so the client may be waiting for its session tickets.
     is_new: bool,
+    /// Bytes of records that the socket did not take.
+    buffered: usize,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
     pub(super) fn new(socket: S, mut session: ServerConnection) -> Box<Self> {
         session.set_buffer_limit(Some(MAX_UNSENT));
-        Box::new(Self { socket, session, is_new: true })
+        Box::new(Self { socket, session, is_new: true, buffered: 0 })
     }
 
     pub fn socket(&self) -> &S {
         &self.socket
+    }
+
+    pub fn buffered(&self) -> usize {
+        self.buffered
     }
 
     /// Ends the session with the next flush.
@@ -108,13 +114,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
 
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
-            match self.session.write_tls(&mut SocketWriter { socket: &mut self.socket, cx }) {
-                Ok(0) => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
-                Ok(_) => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Poll::Pending,
-                Err(error) => return Poll::Ready(Err(error)),
-            }
+            let failed = match self.session.write_tls(&mut SocketWriter { socket: &mut self.socket, cx }) {
+                Ok(0) => Poll::Ready(Err(ErrorKind::WriteZero.into())),
+                Ok(_) => continue,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+                Err(error) => Poll::Ready(Err(error)),
+            };
+            // rustls reports the length only here. All received records are already processed.
+            self.buffered = self.session.process_new_packets().map_or(0, |state| state.tls_bytes_to_write());
+            return failed;
         }
+        self.buffered = 0;
         Poll::Ready(Ok(()))
     }
 }

@@ -116,9 +116,8 @@ fn slow_clients_get_complete_responses() {
     http2.find(|frame| frame.kind == frames::GOAWAY && last_stream(frame) == 1).unwrap();
     open.send(()).unwrap();
     open.send(()).unwrap();
-    eventually("both responses on their way", || {
-        ["/http1 ", "/http2 "].iter().all(|path| gateway.log().contains(path))
-    });
+    http2.find(|frame| frame.kind == frames::HEADERS).unwrap();
+    http1.wire.fill().unwrap();
     for _ in 0..10 {
         assert!(http2.send(WINDOW_UPDATE, 0, 0, 1u32.to_be_bytes()));
         http1.send("GET /next HTTP/1.1\r\nHost: a.example\r\n\r\n");

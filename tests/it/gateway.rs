@@ -201,22 +201,29 @@ impl Gateway {
 
     /// Starts another generation and waits until it has replaced the old one.
     pub fn restart(&self) {
+        self.hand_over();
+        eventually("the old generation to end", || self.serving().is_some_and(|(_, all)| all == 1));
+    }
+
+    /// Starts another generation and waits until it serves. Older ones may still drain.
+    pub fn hand_over(&self) {
         let mut before = None;
         eventually("a generation", || {
-            before = self.serving();
+            before = self.serving().map(|(number, _)| number);
             before.is_some()
         });
         self.hang_up();
-        eventually("another generation", || self.serving().is_some_and(|now| Some(now) > before));
+        eventually("another generation", || self.serving().is_some_and(|(now, _)| Some(now) > before));
     }
 
-    /// Returns the number of the only generation.
-    fn serving(&self) -> Option<u64> {
+    /// Returns the number of the generation that serves, and how many there are.
+    fn serving(&self) -> Option<(u64, usize)> {
         let mut client = Client { wire: Wire::plain(TcpStream::connect(self.admin).ok()?) };
         client.send("GET /api/v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n");
         let status: Value = serde_json::from_slice(&client.next_response()?.body).ok()?;
-        let [only] = &status["generations"].as_array()?[..] else { return None };
-        only["generation"].as_u64().filter(|_| only["state"] == "serving")
+        let all = status["generations"].as_array()?;
+        let serving = all.iter().rfind(|generation| generation["state"] == "serving")?;
+        Some((serving["generation"].as_u64()?, all.len()))
     }
 
     pub fn wait(&mut self) -> ExitStatus {

@@ -4,6 +4,7 @@ pub mod client;
 mod conformance;
 mod limits;
 mod packets;
+mod priorities;
 mod rules;
 
 use std::net::{SocketAddr, UdpSocket};

@@ -71,6 +71,7 @@ mod rewrites;
 mod rotation;
 mod routing;
 mod site;
+mod slow_clients;
 mod snippets;
 mod starting;
 mod subrequests;

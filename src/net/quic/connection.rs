@@ -11,12 +11,15 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quinn_proto::{ConnectionError, ConnectionHandle, Dir, PathStats, Transmit};
+use quinn_proto::{ConnectionError, ConnectionHandle, Dir, PathStats, StreamId, Transmit, VarInt};
 use tokio::time::{Sleep, sleep};
 
+use super::endpoint::TransportLimits;
 use super::router::Router;
 use super::state::QuicState;
 use super::stream::{RecvStream, SendStream};
+use super::window::ReceiveWindow;
+use crate::net::turns::Priority;
 
 /// System calls after which other tasks get a turn.
 const SENDS_PER_TURN: usize = 4;
@@ -34,8 +37,14 @@ pub struct QuicConnection {
 }
 
 impl QuicConnection {
-    pub(super) fn new(router: &Rc<Router>, handle: ConnectionHandle, quic: quinn_proto::Connection) -> Self {
-        let state = Rc::new(RefCell::new(QuicState::new(quic)));
+    pub(super) fn new(
+        router: &Rc<Router>,
+        handle: ConnectionHandle,
+        quic: quinn_proto::Connection,
+        limits: &TransportLimits,
+    ) -> Self {
+        let window = ReceiveWindow::new(limits, router.window_growth.clone());
+        let state = Rc::new(RefCell::new(QuicState::new(quic, window)));
         router.connections.borrow_mut().insert(handle, state.clone());
         Self { state, router: router.clone(), handle, timer: Box::pin(sleep(Duration::MAX)), blocked: None }
     }
@@ -141,6 +150,31 @@ impl QuicConnection {
     /// Streams whose end the client has not acknowledged.
     pub fn sending_streams(&self) -> usize {
         self.state.borrow_mut().quic.streams().send_streams()
+    }
+
+    /// Changes the priority of a stream that was accepted.
+    pub fn set_priority(&self, stream: u64, priority: Priority) {
+        let (state, Ok(id)) = (&mut *self.state.borrow_mut(), VarInt::from_u64(stream)) else { return };
+        if state.quic.send_stream(id.into()).stopped().is_ok() {
+            // Streams whose handle was dropped may be among them.
+            if state.priorities.len() as u64 > 2 * state.quic.max_concurrent_streams(Dir::Bi) {
+                state.priorities.retain(|id, _| state.quic.send_stream(*id).stopped().is_ok());
+            }
+            state.priorities.insert(StreamId::from(id), priority);
+        }
+    }
+
+    /// Bytes written on all streams.
+    pub fn written(&self) -> u64 {
+        self.state.borrow().written
+    }
+
+    /// Changes while the client receives data, or its application reads what it has received.
+    pub fn progress(&self) -> u64 {
+        let stats = self.state.borrow().quic.stats();
+        // In steps that acknowledgments and PING frames alone do not reach.
+        let sent = stats.udp_tx.bytes.saturating_sub(stats.path.lost_bytes) >> 14;
+        sent + stats.frame_rx.max_data + stats.frame_rx.max_stream_data
     }
 
     pub fn path(&self) -> PathStats {

@@ -62,6 +62,7 @@ pub struct TransportLimits {
     pub bidirectional_streams: u32,
     pub unidirectional_streams: u32,
     pub stream_window: u32,
+    /// Grows with [`RecvStream::reserve_window`](super::RecvStream::reserve_window).
     pub connection_window: u32,
     pub idle_timeout: Duration,
 }
@@ -97,8 +98,8 @@ impl QuicEndpoint {
         let discovers_mtu = !socket.may_fragment();
         let quic =
             quinn_proto::Endpoint::new(endpoint.into(), Some(config.clone().into()), discovers_mtu, None);
-        let (connections, buffer) = Default::default();
-        let router = Rc::new(Router { socket, quic: RefCell::new(quic), connections, buffer });
+        let (connections, buffer, window_growth) = Default::default();
+        let router = Rc::new(Router { socket, quic: RefCell::new(quic), connections, buffer, window_growth });
         Ok(Self { router, config, ids, batch: DatagramBatch::new() })
     }
 
@@ -200,7 +201,7 @@ impl Attempt<'_> {
             quic.accept(self.incoming, Instant::now(), buffer, Some(config.into())).map_err(Box::new)
         });
         match accepted {
-            Ok((handle, quic)) => Ok(QuicConnection::new(router, handle, quic)),
+            Ok((handle, quic)) => Ok(QuicConnection::new(router, handle, quic, limits)),
             Err(error) => {
                 error.response.iter().for_each(|transmit| router.reply(transmit));
                 Err(error.cause)

@@ -13,6 +13,7 @@ mod socket;
 mod state;
 pub mod steering;
 mod stream;
+mod window;
 
 pub use connection::QuicConnection;
 pub use endpoint::{Attempt, EndpointSocket, GroupSecret, QuicEndpoint, TransportLimits};

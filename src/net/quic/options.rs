@@ -17,18 +17,6 @@ pub fn disable_receive_offload(socket: &UdpSocket) -> io::Result<()> {
     set::<c_int>(socket, libc::SOL_UDP, libc::UDP_GRO, &0)
 }
 
-/// Datagrams that the kernel has dropped since the socket was opened. The number wraps.
-pub fn dropped(socket: &UdpSocket) -> Option<u32> {
-    let mut values = [0u32; libc::SK_MEMINFO_DROPS as usize + 1];
-    let mut length = size_of_val(&values) as socklen_t;
-    let (socket, pointer) = (socket.as_raw_fd(), values.as_mut_ptr().cast());
-    // SAFETY: The kernel writes at most `length` bytes to `values`, for which all bit patterns are valid.
-    #[allow(unsafe_code)]
-    let result =
-        unsafe { libc::getsockopt(socket, libc::SOL_SOCKET, libc::SO_MEMINFO, pointer, &mut length) };
-    values.last().copied().filter(|_| result == 0)
-}
-
 fn set<T>(socket: &UdpSocket, level: c_int, name: c_int, value: &T) -> io::Result<()> {
     let (pointer, length) = (std::ptr::from_ref(value).cast(), size_of::<T>() as socklen_t);
     // SAFETY: `value` is valid for `length` bytes. The kernel only reads it, and keeps no pointer.

@@ -8,6 +8,7 @@ use quinn_proto::{ConnectionHandle, EndpointEvent, Transmit};
 
 use super::socket::Socket;
 use super::state::QuicState;
+use super::window::TotalGrowth;
 
 pub struct Router {
     pub socket: Socket,
@@ -15,6 +16,7 @@ pub struct Router {
     pub connections: RefCell<AHashMap<ConnectionHandle, Rc<RefCell<QuicState>>>>,
     /// For outgoing datagrams, so that connections need no buffer of their own.
     pub buffer: RefCell<Vec<u8>>,
+    pub window_growth: TotalGrowth,
 }
 
 impl Router {

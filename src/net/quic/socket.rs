@@ -10,6 +10,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use super::options;
+use crate::net::udp;
 
 /// Longer datagrams are truncated. Clients learn a limit of 1,472 bytes in the handshake.
 const MAX_DATAGRAM: usize = 2048;
@@ -56,7 +57,7 @@ impl Socket {
             // It merges datagrams by address before they are steered, including those of different connections.
             options::disable_receive_offload(&socket)?;
         }
-        let dropped = Cell::new(options::dropped(&socket).unwrap_or_default());
+        let dropped = Cell::new(udp::dropped(&socket).unwrap_or_default());
         // SAFETY: `socket` owns its descriptor, and is never replaced.
         #[allow(unsafe_code)]
         let io = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
@@ -73,7 +74,7 @@ impl Socket {
 
     /// Datagrams that the kernel has dropped since the last call.
     pub fn take_dropped(&self) -> u32 {
-        options::dropped(self.io.get_ref()).map_or(0, |total| total.wrapping_sub(self.dropped.replace(total)))
+        udp::dropped(self.io.get_ref()).map_or(0, |total| total.wrapping_sub(self.dropped.replace(total)))
     }
 
     pub async fn receive(&self, batch: &mut DatagramBatch) -> io::Result<()> {

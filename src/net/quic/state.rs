@@ -3,14 +3,16 @@
 use std::task::Waker;
 use std::time::Instant;
 
-use ahash::AHashMap;
+use ahash::{AHashMap, AHashSet};
 use quinn_proto::{ConnectionError, Dir, Event, StreamEvent, StreamId};
 
 use super::bundling::Bundling;
+use super::window::ReceiveWindow;
+use crate::net::turns::{Place, Priority, Turns};
 
 /// Bounds of the data that is buffered until the client acknowledges it. Between them the buffer follows the
 /// congestion window, like that of a TCP socket.
-const MIN_SEND_BUFFER: u64 = 256 << 10;
+pub const MIN_SEND_BUFFER: u64 = 256 << 10;
 const MAX_SEND_BUFFER: u64 = 4 << 20;
 
 pub struct QuicState {
@@ -19,8 +21,14 @@ pub struct QuicState {
     pub task: Option<Waker>,
     pub readers: AHashMap<StreamId, Waker>,
     pub writers: AHashMap<StreamId, Writer>,
-    /// Number of writes on all streams.
-    pub writes: u64,
+    /// Streams whose own window was open since their last sample of progress, so that they only waited for their turn.
+    pub writable: AHashSet<StreamId>,
+    pub turns: Turns,
+    /// Priorities that the client has changed.
+    pub priorities: AHashMap<StreamId, Priority>,
+    /// Bytes written on all streams.
+    pub written: u64,
+    pub receive_window: ReceiveWindow,
     /// Streams of this side, and streams of the client without a response so far.
     pub streams_without_response: usize,
     pub bundling: Bundling,
@@ -33,19 +41,22 @@ pub struct QuicState {
 
 pub struct Writer {
     pub waker: Waker,
-    /// [`QuicState::writes`] at the last write of the stream.
-    pub last_write: u64,
+    pub place: Place,
 }
 
 impl QuicState {
-    pub fn new(quic: quinn_proto::Connection) -> Self {
-        let (readers, writers) = Default::default();
+    pub fn new(quic: quinn_proto::Connection, receive_window: ReceiveWindow) -> Self {
+        let (readers, writers, writable, turns, priorities) = Default::default();
         Self {
             quic,
             task: None,
             readers,
             writers,
-            writes: 0,
+            writable,
+            turns,
+            priorities,
+            written: 0,
+            receive_window,
             streams_without_response: 0,
             bundling: Bundling::default(),
             has_uni_event: false,
@@ -84,7 +95,13 @@ impl QuicState {
                     self.has_uni_event |= id.dir() == Dir::Uni;
                     self.readers.remove(&id).into_iter().for_each(Waker::wake);
                 }
-                Event::Stream(StreamEvent::Writable { id }) => writers.extend(self.writers.remove(&id)),
+                Event::Stream(StreamEvent::Writable { id }) => {
+                    let Some(mut writer) = self.writers.remove(&id) else { continue };
+                    writer.place.priority =
+                        self.priorities.get(&id).copied().unwrap_or(writer.place.priority);
+                    self.writable.insert(id);
+                    writers.push(writer);
+                }
                 Event::Stream(StreamEvent::Stopped { id, error_code }) => {
                     self.has_uni_event |= id.dir() == Dir::Uni;
                     self.has_stops = true;
@@ -98,7 +115,9 @@ impl QuicState {
             }
         }
         // The first one may fill the send buffer again, so they take turns.
-        writers.sort_unstable_by_key(|writer| writer.last_write);
+        if writers.len() > 1 {
+            self.turns.order(&mut writers, |writer| writer.place);
+        }
         writers.into_iter().for_each(|writer| writer.waker.wake());
     }
 

@@ -7,9 +7,10 @@ use std::slice;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quinn_proto::{Dir, ReadError, StreamId, WriteError};
+use quinn_proto::{Dir, ReadError, StreamId, VarInt, WriteError};
 
-use super::state::{QuicState, Writer};
+use super::state::{MIN_SEND_BUFFER, QuicState, Writer};
+use crate::net::turns::{Place, Priority, SMALL};
 
 /// The data of several packets is merged up to this length, so that it can be forwarded in one system call.
 const MAX_READ: usize = 16 * 1024;
@@ -22,22 +23,36 @@ pub struct RecvStream {
     state: Rc<RefCell<QuicState>>,
     id: StreamId,
     is_finished: bool,
+    holds_window: bool,
 }
 
 pub struct SendStream {
     state: Rc<RefCell<QuicState>>,
     id: StreamId,
-    last_write: u64,
+    place: Place,
+    /// Bytes written on all streams when this one last wrote or waited for its turn.
+    position: u64,
 }
 
 impl RecvStream {
     pub(super) fn new(state: &Rc<RefCell<QuicState>>, id: StreamId) -> Self {
-        Self { state: state.clone(), id, is_finished: false }
+        Self { state: state.clone(), id, is_finished: false, holds_window: false }
     }
 
     /// Whether all data was read.
     pub fn is_finished(&self) -> bool {
         self.is_finished
+    }
+
+    /// Makes room in the window of the connection, so that this stream blocks no other while it is not read. Must be
+    /// called at most once.
+    pub fn reserve_window(&mut self) {
+        let mut state = self.state.borrow_mut();
+        self.holds_window = true;
+        if let Some(size) = state.receive_window.add_holder() {
+            state.quic.set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
+            state.send_now();
+        }
     }
 
     /// Returns `None` at the end of the stream.
@@ -91,18 +106,28 @@ impl RecvStream {
 
 impl Drop for RecvStream {
     fn drop(&mut self) {
-        self.state.borrow_mut().readers.remove(&self.id);
+        let mut state = self.state.borrow_mut();
+        state.readers.remove(&self.id);
+        if self.holds_window {
+            state.receive_window.remove_holder();
+        }
     }
 }
 
 impl SendStream {
     pub(super) fn new(state: &Rc<RefCell<QuicState>>, id: StreamId) -> Self {
         state.borrow_mut().streams_without_response += 1;
-        Self { state: state.clone(), id, last_write: 0 }
+        let place = state.borrow().turns.place(id.into(), Priority::default());
+        Self { state: state.clone(), id, place, position: 0 }
+    }
+
+    /// For the start of the stream. A change through the connection takes precedence.
+    pub fn set_priority(&mut self, priority: Priority) {
+        self.place.priority = priority;
     }
 
     fn has_response(&self) -> bool {
-        self.last_write > 0 && self.id.dir() == Dir::Bi
+        self.place.sent > 0 && self.id.dir() == Dir::Bi
     }
 
     pub fn id(&self) -> u64 {
@@ -112,11 +137,22 @@ impl SendStream {
     /// Removes as much from `data` as flow control allows, without a copy, and returns its length.
     pub fn poll_write(&mut self, cx: &Context<'_>, data: &mut Bytes) -> Poll<Result<usize, Aborted>> {
         let mut state = self.state.borrow_mut();
+        // QUIC sends small responses first, and all others in turns. It must not know their urgencies, because the
+        // data of a stream that never gets a turn would stay in the send buffer.
+        self.place.wanted = data.len();
+        if self.place.sent <= SMALL && !self.place.is_small() {
+            // Fails if the stream is closed, which the write reports.
+            let _ = state.quic.send_stream(self.id).set_priority(-1);
+        }
         match state.quic.send_stream(self.id).write_chunks(slice::from_mut(data)) {
             Ok(written) => {
                 let had_response = self.has_response();
-                state.writes += 1;
-                self.last_write = state.writes;
+                if let Some(priority) = state.priorities.get(&self.id) {
+                    self.place.priority = *priority;
+                }
+                state.turns.take(&mut self.place, written.bytes);
+                state.written += written.bytes as u64;
+                self.position = state.written;
                 state.streams_without_response -= usize::from(self.has_response() && !had_response);
                 state.send_now();
                 Poll::Ready(Ok(written.bytes))
@@ -129,6 +165,16 @@ impl SendStream {
         }
     }
 
+    /// A position in bytes that grows while the client takes the data that this stream waits for: that of all streams
+    /// if it waits for its turn, else what shares the send buffer with its own.
+    pub fn progress(&mut self) -> u64 {
+        let mut state = self.state.borrow_mut();
+        if state.writable.remove(&self.id) {
+            self.position = state.written;
+        }
+        state.written.min(self.position + MIN_SEND_BUFFER)
+    }
+
     /// Whether the client wants no more data.
     pub fn is_stopped(&self) -> bool {
         let mut state = self.state.borrow_mut();
@@ -139,7 +185,7 @@ impl SendStream {
         if self.is_stopped() {
             return Poll::Ready(Aborted);
         }
-        let writer = Writer { waker: cx.waker().clone(), last_write: self.last_write };
+        let writer = Writer { waker: cx.waker().clone(), place: self.place };
         self.state.borrow_mut().writers.insert(self.id, writer);
         Poll::Pending
     }
@@ -163,6 +209,9 @@ impl Drop for SendStream {
     fn drop(&mut self) {
         let mut state = self.state.borrow_mut();
         state.writers.remove(&self.id);
+        if !state.writable.is_empty() {
+            state.writable.remove(&self.id);
+        }
         state.streams_without_response -= usize::from(!self.has_response());
     }
 }

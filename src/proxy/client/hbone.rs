@@ -28,8 +28,9 @@ use self::tunnel::{Tunnel, TunnelError};
 use super::http1::head::HeadError;
 use super::http2::activity::Activity;
 use super::http2::connection::{StreamHandler, Timing, drive};
-use super::http2::limits::Http2Limits;
+use super::http2::limits::{Http2Limits, TUNNEL_WINDOWS};
 use super::http2::request::read_head;
+use super::service::ClientLimits;
 use super::stream::ClientStream;
 use super::tunnel_stream::TunnelStream;
 use crate::http2::{self, ErrorCode};
@@ -39,10 +40,6 @@ use crate::proxy::exchange::record::Record;
 use crate::proxy::exchange::worker_state::WorkerState;
 use crate::snapshot::mesh_services::AppProtocol;
 use crate::tls::mesh::MeshClient;
-
-/// Flow-control window of a connection: 16 times the one of a stream, so that a workload that does not read does not
-/// block the other tunnels.
-const CONNECTION_WINDOW: u32 = 4 * 1024 * 1024;
 
 /// How long protocol detection delays a client that waits for the server to speak first.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -117,10 +114,8 @@ impl<S: Services> Hbone<S> {
 
     /// Serves the connection until it closes. Tunnels stay open while the worker drains.
     pub async fn serve(self: Rc<Self>, stream: ClientStream, limits: Http2Limits, drain: DrainWatch) {
-        let settings = self.worker.settings();
-        let timing =
-            Timing { header_timeout: settings.client_header_timeout, keep_alive: settings.keep_alive };
-        let config = Http2Limits { extended_connect: false, ..limits }.config(CONNECTION_WINDOW);
+        let timing = Timing::from(ClientLimits::new(&self.worker.settings()));
+        let config = Http2Limits { extended_connect: false, ..limits }.config(TUNNEL_WINDOWS);
         drive(&self.worker, stream, &config, timing, &self, drain).await;
     }
 

@@ -7,6 +7,7 @@ pub mod connection;
 pub mod limits;
 pub(super) mod open_stream;
 pub mod request;
+mod response;
 pub(super) mod stream;
 mod websocket;
 pub(super) mod websocket_count;
@@ -16,36 +17,29 @@ use std::rc::Rc;
 use http::Version;
 
 use self::activity::Activity;
-use self::connection::{StreamHandler, Timing, drive};
-use self::limits::{Http2Limits, STREAM_WINDOW};
+use self::connection::{StreamHandler, Timing, Transport, drive};
+use self::limits::{Http2Limits, REQUEST_WINDOWS};
 use self::open_stream::ServedConnection;
 use self::websocket_count::WebSockets;
 use super::http1::head::HeadError;
 use super::service::Service;
-use super::stream::ClientStream;
 use crate::http2::Request;
 use crate::net::drain::DrainWatch;
 use crate::proxy::exchange::worker_state::WorkerState;
 
-/// Flow-control window of a connection. It is larger than that of a stream, so that one slow upload does not block
-/// the others.
-pub const CONNECTION_WINDOW: u32 = 4 * STREAM_WINDOW;
-
 pub async fn serve<S: Service + 'static>(
     worker: &Rc<WorkerState>,
-    stream: ClientStream,
+    stream: impl Transport,
     service: S,
     limits: Http2Limits,
     drain: DrainWatch,
 ) {
-    let client_limits = service.limits();
-    let timing =
-        Timing { header_timeout: client_limits.header_timeout, keep_alive: client_limits.keep_alive };
+    let timing = Timing::from(service.limits());
     let activity = Activity::new(drain.connection.clone());
     let websockets = WebSockets::new(limits.extended_connect, limits.streams);
     let requests =
         Requests(Rc::new(ServedConnection { worker: worker.clone(), service, activity, websockets }));
-    drive(worker, stream, &limits.config(CONNECTION_WINDOW), timing, &requests, drain).await;
+    drive(worker, stream, &limits.config(REQUEST_WINDOWS), timing, &requests, drain).await;
 }
 
 struct Requests<S>(Rc<ServedConnection<S>>);

@@ -17,8 +17,8 @@ use super::http2::abuse::Abuse;
 use super::http2::activity::Activity;
 use super::http2::limits::STREAM_WINDOW;
 use super::http2::open_stream::ServedConnection;
+use super::http2::stream;
 use super::http2::websocket_count::WebSockets;
-use super::http2::{CONNECTION_WINDOW, stream};
 use super::service::Service;
 use crate::http3::{End, ErrorCode, Http3Connection, IncomingRequest, Violation};
 use crate::net::drain::DrainWatch;
@@ -38,7 +38,7 @@ pub fn transport_limits(settings: &Settings) -> TransportLimits {
         bidirectional_streams: settings.http3_max_concurrent_streams,
         unidirectional_streams: UNIDIRECTIONAL_STREAMS,
         stream_window: STREAM_WINDOW,
-        connection_window: CONNECTION_WINDOW,
+        connection_window: 4 * STREAM_WINDOW,
         idle_timeout: settings.keep_alive.max(MIN_IDLE_TIMEOUT),
     }
 }

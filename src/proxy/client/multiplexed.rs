@@ -56,6 +56,16 @@ pub trait ResponseStream {
 
     fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset>;
 
+    /// A position in bytes that grows while the client takes the data that this stream waits for, also that of other
+    /// streams.
+    fn progress(&mut self) -> u64;
+
+    /// Bytes that were sent on the stream, but may not have left the gateway.
+    fn undelivered(&self) -> u64;
+
+    /// Ready when nothing is undelivered, or the rest is lost. [`Self::progress`] must be called from time to time.
+    fn poll_delivered(&mut self, cx: &mut Context<'_>) -> Poll<()>;
+
     fn abort(&mut self, reason: Abort);
 
     fn is_reset(&self) -> bool;
@@ -115,6 +125,20 @@ impl ResponseStream for http2::ResponseStream {
 
     fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset> {
         self.send_trailers(trailers).map_err(|_| Reset)
+    }
+
+    fn progress(&mut self) -> u64 {
+        self.progress()
+    }
+
+    #[inline]
+    fn undelivered(&self) -> u64 {
+        self.undelivered()
+    }
+
+    #[inline]
+    fn poll_delivered(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.poll_delivered(cx)
     }
 
     fn abort(&mut self, reason: Abort) {
@@ -179,6 +203,19 @@ impl ResponseStream for http3::ResponseStream {
 
     fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset> {
         self.send_trailers(trailers).map_err(|_| Reset)
+    }
+
+    fn progress(&mut self) -> u64 {
+        self.progress()
+    }
+
+    fn undelivered(&self) -> u64 {
+        self.buffered() as u64
+    }
+
+    /// QUIC takes only what the client has room for.
+    fn poll_delivered(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.poll_flush(cx).map(drop)
     }
 
     fn abort(&mut self, reason: Abort) {

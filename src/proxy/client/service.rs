@@ -52,6 +52,13 @@ pub trait DownloadBody: Body<Data = Bytes, Error: Error> + Unpin {
     /// Sends the rest of the request body. Called while the client does not read the response, because some clients
     /// send the whole request first.
     fn drive_upload(&mut self, cx: &mut Context<'_>);
+
+    /// Called when the whole body is queued for the client, if the server then waits for its delivery. Releases what
+    /// the request holds.
+    fn set_queued(&mut self) {}
+
+    /// Records that the last `bytes` which the body has returned did not leave the gateway.
+    fn set_undelivered(&mut self, _bytes: u64) {}
 }
 
 /// The client's side of a tunnel: a connection, or a stream of HTTP/2 or HTTP/3.

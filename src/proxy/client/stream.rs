@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 
 use super::tunnel_stream::TunnelStream;
 use crate::net::relay::RelayStream;
+use crate::net::send_queue::SendQueue;
 use crate::tls::stream::TlsStream;
 
 pub enum ClientStream {
@@ -68,6 +69,11 @@ impl ClientStream {
         }
     }
 
+    /// Bytes that the socket has not taken.
+    fn buffered(&self) -> u64 {
+        if let Self::Tls(stream) = self { stream.buffered() as u64 } else { 0 }
+    }
+
     /// Ends the TLS session with the next flush.
     pub fn queue_close_notify(&mut self) {
         if let Self::Tls(stream) = self {
@@ -87,7 +93,29 @@ impl ClientStream {
     }
 }
 
+impl SendQueue for ClientStream {
+    fn unsent(&self) -> u64 {
+        self.buffered() + self.tcp().map_or(0, SendQueue::unsent)
+    }
+
+    fn unacknowledged(&self) -> u64 {
+        self.buffered() + self.tcp().map_or(0, SendQueue::unacknowledged)
+    }
+
+    fn is_lost(&self) -> bool {
+        self.tcp().is_some_and(SendQueue::is_lost)
+    }
+
+    fn shorten(&self) {
+        self.tcp().into_iter().for_each(SendQueue::shorten);
+    }
+}
+
 impl RelayStream for ClientStream {
+    fn socket(&self) -> Option<&TcpStream> {
+        self.tcp()
+    }
+
     fn plain(&self) -> Option<&TcpStream> {
         if let Self::Plain(stream) = self { Some(stream) } else { None }
     }

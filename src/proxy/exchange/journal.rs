@@ -94,6 +94,11 @@ impl Journal {
         self.aborting.set("");
     }
 
+    /// Logs all requests that end from now on with `reason`.
+    pub fn abort_all(&self, reason: &'static str) {
+        self.aborting.set(reason);
+    }
+
     pub fn aborting(&self) -> Option<&'static str> {
         Some(self.aborting.get()).filter(|reason| !reason.is_empty())
     }

@@ -31,6 +31,9 @@ use crate::tls::spiffe::SpiffeId;
 pub struct Record {
     journal: Rc<Journal>,
     started: Instant,
+    /// Set once the request is counted.
+    duration: Option<Duration>,
+    is_broken: bool,
     method: Method,
     pub status: StatusCode,
     pub route: Option<Arc<Route>>,
@@ -114,6 +117,8 @@ impl Record {
         Self {
             journal: journal.clone(),
             started: Instant::now(),
+            duration: None,
+            is_broken: false,
             method: request.method().clone(),
             // 499, like in nginx, if the client cancels the request before the response starts.
             status: StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
@@ -204,13 +209,50 @@ impl Record {
             || matches!(self.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
     }
 
-    /// Records that the client did not get the whole response.
+    pub fn is_broken(&self) -> bool {
+        self.is_broken
+    }
+
+    /// Records that the client did not get the whole response. The first reason stays.
     pub fn set_broken(&mut self, reason: &'static str) {
+        if std::mem::replace(&mut self.is_broken, true) {
+            return;
+        }
         self.journal.stats.responses_broken.add_one();
         if let Some(trace) = &mut self.trace {
             trace.is_broken = true;
         }
         self.set_reason(self.journal.aborting().unwrap_or(reason));
+    }
+
+    /// Ends the request, except for its log line, which waits until the response is delivered.
+    pub fn finish(&mut self) {
+        (self.guard, self.slot, self.open) = (None, None, None);
+        if self.duration.is_none() {
+            self.duration = Some(self.count());
+        }
+    }
+
+    /// Adds the request to the metrics, and returns its duration.
+    #[inline]
+    fn count(&mut self) -> Duration {
+        self.journal.stats.requests_in_flight.leave();
+        let duration = self.started.elapsed();
+        if let Some(trace) = &mut self.trace {
+            trace.finish(self.status, duration);
+        }
+        let stats = self.route.as_ref().map_or(&self.journal.stats.unrouted, |route| &route.stats);
+        if !self.tunnel {
+            stats.observe(&Observation {
+                method: &self.method,
+                status: self.status,
+                duration,
+                upstream: self.upstream,
+                received: self.counted.as_ref().map_or(self.received, |counted| counted.get()),
+                sent: self.sent,
+            });
+        }
+        duration
     }
 
     /// Counts an error for the host of the route.
@@ -236,22 +278,7 @@ fn principal(id: &Option<SpiffeId>) -> &str {
 
 impl Drop for Record {
     fn drop(&mut self) {
-        self.journal.stats.requests_in_flight.leave();
-        let duration = self.started.elapsed();
-        if let Some(trace) = &mut self.trace {
-            trace.finish(self.status, duration);
-        }
-        let stats = self.route.as_ref().map_or(&self.journal.stats.unrouted, |route| &route.stats);
-        if !self.tunnel {
-            stats.observe(&Observation {
-                method: &self.method,
-                status: self.status,
-                duration,
-                upstream: self.upstream,
-                received: self.counted.as_ref().map_or(self.received, |counted| counted.get()),
-                sent: self.sent,
-            });
-        }
+        let duration = self.duration.unwrap_or_else(|| self.count());
         let is_logged = self.route.as_ref().is_none_or(|route| route.policy.is_logged);
         if let Some(log) = self.log.as_mut().filter(|_| is_logged) {
             if log.reason.is_empty() {

@@ -113,4 +113,6 @@ async fn drain(worker: &Rc<Worker>) {
         tokio::time::sleep(TICK / 4).await;
     }
     worker.state.journal.flush();
+    // The runtime drops the remaining requests.
+    worker.state.journal.abort_all("shutdown_timeout");
 }

@@ -17,6 +17,7 @@ pub const DATA: u64 = 0;
 pub const HEADERS: u64 = 1;
 pub const SETTINGS: u64 = 4;
 pub const GOAWAY: u64 = 7;
+pub const PRIORITY_UPDATE: u64 = 0xf0700;
 /// Has no meaning, as a type of frames, streams and settings.
 pub const RESERVED: u64 = 0x21;
 

@@ -18,6 +18,8 @@ use tokio_util::io::poll_read_buf;
 use super::head::Framing;
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::scratch::with_scratch;
+use crate::net::send_queue::{SendQueue, poll_emptied};
+use crate::net::stall::Stall;
 use crate::proxy::client::stream::ClientStream;
 use crate::proxy::exchange::body_error::RequestBodyError;
 use crate::proxy::exchange::chunked::{ChunkDecoder, Decoded};
@@ -36,6 +38,8 @@ pub(super) struct Http1Connection {
     continue_pending: Cell<bool>,
     /// Number of the current request, so that an old [`Http1RequestBody`] cannot read the next one.
     exchange: Cell<u64>,
+    /// Bytes of all responses.
+    written: Cell<u64>,
 }
 
 struct Io {
@@ -50,6 +54,8 @@ struct Io {
 struct BodyState {
     decoder: Decoder,
     pause: Deadline,
+    /// `pause` has started. It does not run while the gateway takes no data.
+    is_waiting: bool,
     pause_limit: Duration,
     /// The same, after the response has started.
     pause_limit_after_response: Duration,
@@ -73,6 +79,7 @@ impl Http1Connection {
         let body = BodyState {
             decoder: Decoder::Length(0),
             pause: deadlines.deadline(Duration::ZERO),
+            is_waiting: false,
             pause_limit: Duration::ZERO,
             pause_limit_after_response: Duration::ZERO,
         };
@@ -81,6 +88,7 @@ impl Http1Connection {
             body: RefCell::new(body),
             continue_pending: Cell::new(false),
             exchange: Cell::new(0),
+            written: Cell::new(0),
         })
     }
 
@@ -89,10 +97,6 @@ impl Http1Connection {
     }
 
     /// Returns 0 at the end of the stream.
-    pub fn poll_read(&self, cx: &mut Context<'_>, room: usize) -> Poll<io::Result<usize>> {
-        self.io.borrow_mut().poll_read(cx, room)
-    }
-
     pub fn poll_read_head(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.io.borrow_mut().poll_read_head(cx)
     }
@@ -120,7 +124,10 @@ impl Http1Connection {
                 poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_write_vectored(cx, slices));
             match step.await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
-                n => written += n,
+                n => {
+                    written += n;
+                    self.written.set(self.written.get() + n as u64);
+                }
             }
         }
         Ok(())
@@ -128,6 +135,33 @@ impl Http1Connection {
 
     pub async fn flush(&self) -> io::Result<()> {
         poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_flush(cx)).await
+    }
+
+    pub fn written(&self) -> u64 {
+        self.written.get()
+    }
+
+    /// Written bytes that have not left the gateway.
+    pub fn unsent(&self) -> u64 {
+        self.io.borrow().stream.unsent()
+    }
+
+    /// A position in bytes that grows while the client reads.
+    pub fn progress(&self) -> u64 {
+        self.written().saturating_sub(self.unsent())
+    }
+
+    /// Ready with `true` when the send queue, measured by `length`, is empty, and with `false` when it has stopped
+    /// shrinking.
+    pub fn poll_emptied(
+        &self,
+        cx: &mut Context<'_>,
+        length: fn(&ClientStream) -> u64,
+        stall: &mut Stall,
+        deadlines: &Deadlines,
+    ) -> Poll<bool> {
+        let stream = &self.io.borrow().stream;
+        poll_emptied(cx, stream, length(stream), stall, deadlines)
     }
 
     /// Lets the next data wait for [`Self::shutdown`], so that one packet carries it, `close_notify` and FIN.
@@ -161,11 +195,8 @@ impl Http1Connection {
         };
         body.pause_limit = pause_limit;
         body.pause_limit_after_response = pause_limit;
-        let pending = !body.decoder.is_end();
-        if pending {
-            body.pause.reset(pause_limit);
-        }
-        self.continue_pending.set(expect_continue && pending);
+        body.is_waiting = false;
+        self.continue_pending.set(expect_continue && !body.decoder.is_end());
     }
 
     pub fn request_body(self: &Rc<Self>) -> Http1RequestBody {
@@ -191,7 +222,7 @@ impl Http1Connection {
         let body = &mut *self.body.borrow_mut();
         if !body.decoder.is_end() {
             body.pause_limit = body.pause_limit_after_response;
-            body.pause.reset(body.pause_limit);
+            body.is_waiting = false;
         }
     }
 
@@ -220,7 +251,7 @@ impl Http1Connection {
     }
 
     fn poll_body_frame(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
-        let mut body = self.body.borrow_mut();
+        let body = &mut *self.body.borrow_mut();
         let mut io = self.io.borrow_mut();
         if self.continue_pending.get() {
             ready!(io.poll_send_continue(cx)).map_err(RequestBodyError::Io)?;
@@ -235,12 +266,12 @@ impl Http1Connection {
             }
             match io.poll_read(cx, READ_BODY) {
                 Poll::Ready(Ok(0)) => return Poll::Ready(Some(Err(RequestBodyError::Closed))),
-                Poll::Ready(Ok(_)) => {
-                    let pause = body.pause_limit;
-                    body.pause.reset(pause);
-                }
+                Poll::Ready(Ok(_)) => body.is_waiting = false,
                 Poll::Ready(Err(error)) => return Poll::Ready(Some(Err(RequestBodyError::Io(error)))),
                 Poll::Pending => {
+                    if !std::mem::replace(&mut body.is_waiting, true) {
+                        body.pause.reset(body.pause_limit);
+                    }
                     ready!(body.pause.poll_passed(cx));
                     return Poll::Ready(Some(Err(RequestBodyError::TimedOut)));
                 }

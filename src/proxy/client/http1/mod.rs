@@ -9,10 +9,9 @@ pub(crate) mod head;
 mod respond;
 
 use std::future::poll_fn;
-use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -26,12 +25,15 @@ use super::service::{ClientLimits, DownloadBody, Service};
 use super::stream::ClientStream;
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::drain::{DrainWatch, LAST_REQUEST};
+use crate::net::send_queue::SendQueue;
+use crate::net::stall::Stall;
 use crate::proxy::exchange::in_place::pin_in_place;
 
 /// Maximum size, in bytes, of an unread request body that is discarded to keep the connection open.
 const DISCARD: usize = 256 * 1024;
-/// How long a client may continue to send after the last response on a connection.
+/// How long, and how much, a client may continue to send after the last response on a connection.
 const LINGER: Duration = Duration::from_secs(2);
+const LINGER_BYTES: usize = 1024 * 1024;
 
 /// The start of the HTTP/2 connection preface (RFC 9113, section 3.4), which looks like an HTTP/1 head.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
@@ -46,7 +48,7 @@ pub async fn serve(
 ) -> Option<(ClientStream, BytesMut)> {
     let connection = Http1Connection::new(stream, deadlines);
     let mut deadline = deadlines.deadline(Duration::ZERO);
-    let mut first = true;
+    let (mut first, mut is_sending) = (true, false);
     loop {
         let limits = service.limits();
         let head = match next_head(&connection, &limits, first, &mut deadline, &mut drain).await {
@@ -56,7 +58,7 @@ pub async fn serve(
             Err(error) => {
                 let response = service.refuse(error, Version::HTTP_11);
                 Box::pin(refuse(&connection, response, &limits, deadlines)).await;
-                linger(&connection, deadlines).await;
+                is_sending = true;
                 break;
             }
         };
@@ -66,7 +68,7 @@ pub async fn serve(
         match pin_in_place(|| exchange(&connection, head, service, &limits, deadlines, &drain)).await {
             Next::Request => {}
             Next::Linger => {
-                linger(&connection, deadlines).await;
+                is_sending = true;
                 break;
             }
             Next::Close => break,
@@ -83,6 +85,10 @@ pub async fn serve(
     }
     // The client may have closed the connection already.
     let _ = deadlines.timeout(LINGER, connection.shutdown()).await;
+    if is_sending || drain.started() {
+        // Boxed, to keep the future of an idle connection small.
+        Box::pin(linger(&connection, is_sending, &service.limits(), &drain, deadlines)).await;
+    }
     None
 }
 
@@ -255,20 +261,32 @@ async fn refuse(
     let _ = respond(connection, &info, &mut response, deadlines, limits.body_timeout).await;
 }
 
-/// Waits for a client that is still sending. If the gateway closed the connection at once, the kernel would reset it
-/// and the client could lose the response (RFC 9112, section 9.6).
-async fn linger(connection: &Rc<Http1Connection>, deadlines: &Deadlines) {
-    let rest = async {
-        connection.shutdown().await?;
-        for _ in 0..64 {
-            if poll_fn(|cx| connection.poll_read(cx, 16 * 1024)).await? == 0 {
-                break;
-            }
+/// Discards input until the client has everything, and for a moment longer if it may still be sending. Otherwise the
+/// kernel would reset the connection, and the client could lose the response (RFC 9112, section 9.6).
+async fn linger(
+    connection: &Http1Connection,
+    is_sending: bool,
+    limits: &ClientLimits,
+    drain: &DrainWatch,
+    deadlines: &Deadlines,
+) {
+    let mut moment = is_sending.then(|| deadlines.deadline(LINGER));
+    let (mut stall, mut left) = (Stall::new(limits.body_timeout), LINGER_BYTES);
+    let lingering = poll_fn(|cx| {
+        while left > 0 {
             connection.with_input(|input| input.clear());
+            match connection.poll_read_head(cx) {
+                Poll::Ready(Ok(read @ 1..)) => left = left.saturating_sub(read),
+                Poll::Ready(_) => left = 0,
+                Poll::Pending => break,
+            }
         }
-        io::Result::Ok(())
-    };
-    let _ = deadlines.timeout(LINGER, rest).await;
+        if let Some(moment) = moment.as_mut().filter(|_| left > 0) {
+            ready!(moment.poll_passed(cx));
+        }
+        connection.poll_emptied(cx, SendQueue::unacknowledged, &mut stall, deadlines)
+    });
+    let _ = drain.connection.unless_evicted(lingering).await;
 }
 
 #[cfg(test)]

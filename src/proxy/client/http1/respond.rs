@@ -15,6 +15,8 @@ use http_body::Frame;
 
 use super::connection::Http1Connection;
 use crate::net::deadlines::Deadlines;
+use crate::net::send_queue::{SendQueue, UNTRACKED};
+use crate::net::stall::{MIN_PROGRESS, Stall};
 use crate::proxy::client::date;
 use crate::proxy::client::service::DownloadBody;
 use crate::proxy::exchange::field_line::write_field;
@@ -55,72 +57,17 @@ pub(super) async fn respond(
     pause_limit: Duration,
 ) -> Result<bool, Incomplete> {
     let framing = framing(request, response.status(), response.body());
-    let client = ResponseWriter { connection, deadlines, pause_limit };
-    let sent = send(&client, request, framing, response).await;
+    let keep_alive = request.keep_alive && framing != Framing::Close;
+    set_connection(response, request.version, keep_alive);
+    let head = head(response, framing, request.method == Method::HEAD);
+    let (body, start) = (response.body_mut(), connection.written());
+    let mut client = ResponseWriter { connection, deadlines, pause_limit, body, head, start, end: start };
+    let sent = client.send(request, framing, keep_alive).await;
     // The client would take a regular close for the end of the body.
     if sent.is_err() && framing == Framing::Close {
         connection.reset();
     }
-    sent
-}
-
-async fn send(
-    client: &ResponseWriter<'_>,
-    request: &RequestInfo,
-    framing: Framing,
-    response: &mut Response<impl DownloadBody>,
-) -> Result<bool, Incomplete> {
-    let keep_alive = request.keep_alive && framing != Framing::Close;
-    set_connection(response, request.version, keep_alive);
-    let mut head = head(response, framing, request.method == Method::HEAD);
-    let body = response.body_mut();
-
-    if framing != Framing::None {
-        let mut ended = false;
-        loop {
-            let frame = match next_frame_now(body).await {
-                Some(frame) => frame,
-                // No data yet: send what is buffered before waiting.
-                None => {
-                    client.write(body, &mut head, &Bytes::new()).await?;
-                    client.flush(body).await?;
-                    client.next_frame(body).await?
-                }
-            };
-            let Some(frame) = frame.transpose()? else { break };
-            match frame.into_data() {
-                Ok(data) if data.is_empty() => {}
-                Ok(data) if framing == Framing::Chunked => {
-                    // Writing to a `Vec` cannot fail.
-                    let _ = write!(head, "{:x}\r\n", data.len());
-                    client.write(body, &mut head, &data).await?;
-                    head.extend_from_slice(b"\r\n");
-                }
-                Ok(data) => {
-                    if !keep_alive && body.is_end_stream() {
-                        client.connection.cork();
-                    }
-                    client.write(body, &mut head, &data).await?;
-                }
-                Err(frame) if framing == Framing::Chunked && request.trailers => {
-                    head.extend_from_slice(b"0\r\n");
-                    for (name, value) in frame.trailers_ref().into_iter().flatten() {
-                        write_field(&mut head, name.as_str(), value.as_bytes());
-                    }
-                    head.extend_from_slice(b"\r\n");
-                    ended = true;
-                }
-                // Without `TE: trailers` the client gets no trailers (RFC 9110, section 6.5.1).
-                Err(_) => {}
-            }
-        }
-        if framing == Framing::Chunked && !ended {
-            head.extend_from_slice(b"0\r\n\r\n");
-        }
-    }
-    client.write(body, &mut head, &Bytes::new()).await?;
-    client.flush(body).await?;
-    Ok(keep_alive)
+    sent.map(|()| keep_alive)
 }
 
 /// RFC 9112, section 6.3.
@@ -189,20 +136,103 @@ async fn next_frame_now<B: DownloadBody>(body: &mut B) -> Option<Option<Result<F
     .await
 }
 
-/// Sends data with a timeout, and continues the upload to the backend while the client does not read.
-struct ResponseWriter<'a> {
+/// Sends a response, and continues the upload to the backend while the client does not read. Dropping it records the
+/// bytes that were not delivered.
+struct ResponseWriter<'a, B: DownloadBody> {
     connection: &'a Http1Connection,
     deadlines: &'a Deadlines,
     pause_limit: Duration,
+    body: &'a mut B,
+    /// Precedes the next data: the head, or the framing of chunks.
+    head: Vec<u8>,
+    /// The part of the bytes of the connection that is not known to be delivered.
+    start: u64,
+    end: u64,
 }
 
-impl ResponseWriter<'_> {
+impl<B: DownloadBody> ResponseWriter<'_, B> {
+    async fn send(
+        &mut self,
+        request: &RequestInfo,
+        framing: Framing,
+        keep_alive: bool,
+    ) -> Result<(), Incomplete> {
+        if framing != Framing::None {
+            let mut ended = false;
+            loop {
+                let frame = match next_frame_now(self.body).await {
+                    Some(frame) => frame,
+                    // No data yet: send what is buffered before waiting.
+                    None => {
+                        self.write(&[]).await?;
+                        self.flush().await?;
+                        self.next_frame().await?
+                    }
+                };
+                let Some(frame) = frame.transpose()? else { break };
+                match frame.into_data() {
+                    Ok(data) if data.is_empty() => {}
+                    Ok(data) if framing == Framing::Chunked => {
+                        // Writing to a `Vec` cannot fail.
+                        let _ = write!(self.head, "{:x}\r\n", data.len());
+                        self.write(&data).await?;
+                        self.head.extend_from_slice(b"\r\n");
+                    }
+                    Ok(data) => {
+                        if !keep_alive && self.body.is_end_stream() {
+                            self.connection.cork();
+                        }
+                        self.write(&data).await?;
+                    }
+                    Err(frame) if framing == Framing::Chunked && request.trailers => {
+                        self.head.extend_from_slice(b"0\r\n");
+                        for (name, value) in frame.trailers_ref().into_iter().flatten() {
+                            write_field(&mut self.head, name.as_str(), value.as_bytes());
+                        }
+                        self.head.extend_from_slice(b"\r\n");
+                        ended = true;
+                    }
+                    // Without `TE: trailers` the client gets no trailers (RFC 9110, section 6.5.1).
+                    Err(_) => {}
+                }
+            }
+            if framing == Framing::Chunked && !ended {
+                self.head.extend_from_slice(b"0\r\n\r\n");
+            }
+        }
+        self.write(&[]).await?;
+        self.flush().await?;
+        // A client that is still sending may not read before the gateway does.
+        if self.end - self.start > UNTRACKED && self.connection.is_body_read() {
+            // Boxed, to keep the future of the common case small.
+            Box::pin(self.deliver(keep_alive)).await?;
+        }
+        self.start = self.end;
+        Ok(())
+    }
+
+    /// Waits until the response has left the gateway, or the client sends its next request.
+    async fn deliver(&mut self, keep_alive: bool) -> Result<(), Incomplete> {
+        let (connection, mut stall) = (self.connection, Stall::new(self.pause_limit));
+        self.body.set_queued();
+        if !keep_alive {
+            // The client may have the whole response, and have closed.
+            let _ = self.wait(connection.shutdown()).await;
+        }
+        let is_delivered = poll_fn(|cx| {
+            // A client that has closed its side may still read.
+            let _ = connection.poll_closed(cx);
+            if keep_alive && connection.with_input(|input| !input.is_empty()) {
+                return Poll::Ready(true);
+            }
+            connection.poll_emptied(cx, SendQueue::unsent, &mut stall, self.deadlines)
+        });
+        is_delivered.await.then_some(()).ok_or(Incomplete)
+    }
+
     /// Waits for data from the backend. Fails if the client closes the connection.
-    async fn next_frame<B: DownloadBody>(
-        &self,
-        body: &mut B,
-    ) -> Result<Option<Result<Frame<Bytes>, B::Error>>, Incomplete> {
-        poll_fn(|cx| match Pin::new(&mut *body).poll_frame(cx) {
+    async fn next_frame(&mut self) -> Result<Option<Result<Frame<Bytes>, B::Error>>, Incomplete> {
+        poll_fn(|cx| match Pin::new(&mut *self.body).poll_frame(cx) {
             Poll::Ready(frame) => Poll::Ready(Ok(frame)),
             Poll::Pending => self.connection.poll_closed(cx).map(|()| Err(Incomplete)),
         })
@@ -210,38 +240,47 @@ impl ResponseWriter<'_> {
     }
 
     /// Writes and clears `head`, then writes `data`.
-    async fn write(
-        &self,
-        body: &mut impl DownloadBody,
-        head: &mut Vec<u8>,
-        data: &Bytes,
-    ) -> Result<(), Incomplete> {
-        if !head.is_empty() || !data.is_empty() {
-            self.wait(body, self.connection.write(head, data)).await?;
-            self.connection.response_progress();
+    async fn write(&mut self, data: &[u8]) -> Result<(), Incomplete> {
+        if !self.head.is_empty() || !data.is_empty() {
+            let (connection, mut head) = (self.connection, std::mem::take(&mut self.head));
+            self.end += (head.len() + data.len()) as u64;
+            self.wait(connection.write(&head, data)).await?;
+            connection.response_progress();
             head.clear();
+            self.head = head;
         }
         Ok(())
     }
 
-    async fn flush(&self, body: &mut impl DownloadBody) -> Result<(), Incomplete> {
-        self.wait(body, self.connection.flush()).await
+    async fn flush(&mut self) -> Result<(), Incomplete> {
+        self.wait(self.connection.flush()).await
     }
 
-    async fn wait(
-        &self,
-        body: &mut impl DownloadBody,
-        step: impl Future<Output = io::Result<()>>,
-    ) -> Result<(), Incomplete> {
-        let mut step = pin!(step);
-        let step = poll_fn(|cx| {
-            let done = step.as_mut().poll(cx);
-            if done.is_pending() {
-                body.drive_upload(cx);
+    /// Fails if the client does not read.
+    async fn wait(&mut self, step: impl Future<Output = io::Result<()>>) -> Result<(), Incomplete> {
+        let (mut step, mut stall) = (pin!(step), Stall::new(self.pause_limit));
+        poll_fn(|cx| {
+            if let Poll::Ready(done) = step.as_mut().poll(cx) {
+                return Poll::Ready(Ok(done?));
             }
-            done
-        });
-        Ok(self.deadlines.timeout(self.pause_limit, step).await??)
+            // The client may wait for this data before it continues its request.
+            self.connection.response_progress();
+            self.body.drive_upload(cx);
+            stall.poll(cx, self.deadlines, || self.connection.progress()).map(|()| Err(Incomplete))
+        })
+        .await
+    }
+}
+
+impl<B: DownloadBody> Drop for ResponseWriter<'_, B> {
+    fn drop(&mut self) {
+        if self.start < self.end {
+            // A few bytes may be the overhead of TLS.
+            let missing = self.end - self.connection.progress().clamp(self.start, self.end);
+            if missing >= MIN_PROGRESS {
+                self.body.set_undelivered(missing);
+            }
+        }
     }
 }
 

@@ -2,22 +2,22 @@
 //! drain.
 
 use std::future::poll_fn;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::abuse::Abuse;
 use super::activity::Activity;
 use crate::http2::{self, Config, ErrorCode, Http2Connection, Request, Violation};
 use crate::net::deadlines::Deadline;
 use crate::net::drain::{DrainWatch, LAST_REQUEST};
-use crate::proxy::client::stream::ClientStream;
+use crate::net::send_queue::SendQueue;
+use crate::proxy::client::service::ClientLimits;
 use crate::proxy::exchange::worker_state::WorkerState;
 
 /// Streams that a client may still open after the GOAWAY for too many cancelled requests.
 const LAST_REQUESTS: u64 = 1000;
-/// After the last response: maximum pause, and total time, until the client closes the connection.
-const LINGER_IDLE: Duration = Duration::from_secs(5);
-const LINGER_TOTAL: Duration = Duration::from_secs(30);
 /// How long a client has to read the GOAWAY frame if the gateway closes the connection.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -27,7 +27,19 @@ pub struct Timing {
     pub header_timeout: Duration,
     /// Without open streams.
     pub keep_alive: Duration,
+    /// While the client does not read.
+    pub pause_limit: Duration,
 }
+
+impl From<ClientLimits> for Timing {
+    fn from(ClientLimits { header_timeout, keep_alive, body_timeout, .. }: ClientLimits) -> Self {
+        Self { header_timeout, keep_alive, pause_limit: body_timeout }
+    }
+}
+
+pub trait Transport: AsyncRead + AsyncWrite + SendQueue + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + SendQueue + Unpin> Transport for T {}
 
 /// Serves the streams of a connection.
 pub trait StreamHandler {
@@ -42,7 +54,7 @@ pub trait StreamHandler {
 
 pub async fn drive(
     worker: &WorkerState,
-    stream: ClientStream,
+    stream: impl Transport,
     config: &Config,
     timing: Timing,
     streams: &impl StreamHandler,
@@ -64,19 +76,17 @@ pub async fn drive(
     };
     let end = poll_fn(|cx| driver.poll(cx)).await;
     let mut connection = driver.connection;
+    let closing = connection.linger(deadlines, timing.pause_limit);
     match end {
         // Can be evicted, because no stream is open.
-        End::Finished => {
-            let closing = connection.linger(deadlines, LINGER_IDLE, LINGER_TOTAL);
-            let _ = counted.unless_evicted(closing).await;
-        }
-        End::Closed => connection.linger(deadlines, GOAWAY_TIMEOUT, GOAWAY_TIMEOUT).await,
+        End::Finished => _ = counted.unless_evicted(closing).await,
+        End::Closed => _ = deadlines.timeout(GOAWAY_TIMEOUT, closing).await,
         End::Lost => {}
     }
 }
 
-struct Driver<'a, S> {
-    connection: Http2Connection<ClientStream>,
+struct Driver<'a, T: Transport, S> {
+    connection: Http2Connection<T>,
     streams: &'a S,
     worker: &'a WorkerState,
     timing: Timing,
@@ -108,11 +118,11 @@ enum End {
     Finished,
     /// Closed by the gateway.
     Closed,
-    /// The client disappeared or does not read.
+    /// The client disappeared or never started.
     Lost,
 }
 
-impl<S: StreamHandler> Driver<'_, S> {
+impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         if let Some(end) = self.check_end(cx) {
             return Poll::Ready(end);
@@ -145,8 +155,10 @@ impl<S: StreamHandler> Driver<'_, S> {
             self.idle.reset(self.last_pause());
             return Poll::Pending;
         }
-        // The client got a GOAWAY and has no open streams, but does not close.
-        self.idle.poll_passed(cx).map(|()| End::Lost)
+        // The client has no open streams, but does not answer the GOAWAY. It may still be reading earlier responses.
+        ready!(self.idle.poll_passed(cx));
+        self.connection.close(ErrorCode::NO_ERROR);
+        Poll::Ready(End::Finished)
     }
 
     fn last_pause(&self) -> Duration {

@@ -1,10 +1,16 @@
 //! Limits of an HTTP/2 connection.
 
-use crate::http2::{Config, ReceiveLimits};
+use crate::http2::{Config, ReceiveLimits, Windows};
 use crate::settings::Settings;
 
-/// Flow-control window of a stream, in bytes.
+/// Flow-control window of a stream whose data is read, in bytes.
 pub const STREAM_WINDOW: u32 = 256 * 1024;
+/// Requests start with a smaller window, because a client can fill that of each stream.
+pub const REQUEST_WINDOWS: Windows =
+    Windows { initial: 64 * 1024, largest: STREAM_WINDOW, spare: 1024 * 1024 };
+/// Tunnels are open for a long time, so a spare window would stay with the first few.
+pub const TUNNEL_WINDOWS: Windows = Windows { initial: STREAM_WINDOW, largest: STREAM_WINDOW, spare: 0 };
+
 /// Taken from the settings when the connection starts.
 #[derive(Clone, Copy, Debug)]
 pub struct Http2Limits {
@@ -22,14 +28,8 @@ impl Http2Limits {
         }
     }
 
-    /// `connection_window` is in bytes.
-    pub fn config(&self, connection_window: u32) -> Config {
+    pub fn config(&self, windows: Windows) -> Config {
         let limits = ReceiveLimits { streams: self.streams, header_bytes: self.header_bytes };
-        Config {
-            limits,
-            stream_window: STREAM_WINDOW,
-            connection_window,
-            extended_connect: self.extended_connect,
-        }
+        Config { limits, windows, extended_connect: self.extended_connect }
     }
 }

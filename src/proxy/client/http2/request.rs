@@ -92,6 +92,8 @@ pub struct StreamBody<S> {
     left: Option<u64>,
     data_ended: bool,
     pause: Deadline,
+    /// `pause` has started. It does not run while the gateway takes no data.
+    is_waiting: bool,
     pause_limit: Duration,
     /// The same, after the response has started.
     pause_limit_after_response: Duration,
@@ -115,6 +117,7 @@ impl<S: RequestStream> StreamBody<S> {
             left,
             data_ended: false,
             pause: deadlines.deadline(pause_limit),
+            is_waiting: false,
             pause_limit,
             pause_limit_after_response: pause_limit,
             progress: Rc::default(),
@@ -135,12 +138,15 @@ impl<S: RequestStream> StreamBody<S> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         if let Poll::Ready(frame) = self.poll_next(cx) {
-            self.pause.reset(self.pause_limit);
+            self.is_waiting = false;
             return Poll::Ready(frame);
         }
         self.progress.body_requested.set(true);
         if self.progress.response_progress.take() {
             self.pause_limit = self.pause_limit_after_response;
+            self.is_waiting = false;
+        }
+        if !std::mem::replace(&mut self.is_waiting, true) {
             self.pause.reset(self.pause_limit);
         }
         ready!(self.pause.poll_passed(cx));

@@ -5,47 +5,27 @@ use std::future::poll_fn;
 use std::mem;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, DATE, EXPECT, Entry};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
-use http_body::Frame;
 
 use super::open_stream::{OpenStream, ServedConnection};
 use super::request::{Progress, StreamBody, read_head};
+use super::response::{ResponseSender, SendError};
 use super::websocket;
 use crate::http2::{self, HeadFault, RequestHead};
-use crate::net::deadlines::{Deadline, Deadlines};
+use crate::net::deadlines::Deadlines;
+use crate::net::stall::Stall;
 use crate::proxy::client::body::RequestBody;
 use crate::proxy::client::date;
 use crate::proxy::client::http1::head::HeadError;
-use crate::proxy::client::multiplexed::{Abort, RequestStream, Reset, ResponseStream};
+use crate::proxy::client::multiplexed::{Abort, RequestStream, ResponseStream};
 use crate::proxy::client::service::{DownloadBody, Service};
 use crate::proxy::exchange::body_error::RequestBodyError;
 use crate::proxy::exchange::in_place::pin_in_place;
 use crate::proxy::exchange::interim::Interim;
-
-/// A client must read this many bytes per timeout. Otherwise the stream is reset.
-const MIN_PROGRESS: usize = 1024;
-
-enum SendError<E> {
-    /// The client reset the stream or closed the connection.
-    ByClient,
-    /// The client did not read for too long.
-    Stalled,
-    /// The backend did not send the whole response.
-    Broken(E),
-}
-
-type NextFrame<E> = Result<Option<Frame<Bytes>>, SendError<E>>;
-
-impl<E> From<Reset> for SendError<E> {
-    fn from(_: Reset) -> Self {
-        Self::ByClient
-    }
-}
 
 /// Serves the stream in a task of its own.
 #[inline]
@@ -140,8 +120,7 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
         body
     };
     if let Some(body) = body {
-        let stall = deadlines.deadline(pause_limit);
-        let sent = ResponseSender { response, body, stall, pause_limit, progress }.send_body().await;
+        let sent = ResponseSender::new(response, body, progress, deadlines, pause_limit).send().await;
         match sent {
             Ok(()) => {}
             Err(SendError::ByClient) => return,
@@ -182,7 +161,9 @@ async fn response_of<B>(
             // Fails only if the stream has ended, which `poll_reset` reports.
             let _ = response.send_head(early.status(), early.headers(), false);
         }
-        if awaited.take_if(|progress| progress.body_requested.get()).is_some() {
+        // A backend may accept the request before it reads the body.
+        let is_refused = || matches!(&called, Poll::Ready(answer) if !answer.status().is_success());
+        if awaited.take_if(|progress| progress.body_requested.get() && !is_refused()).is_some() {
             // Like above.
             let _ = response.send_head(StatusCode::CONTINUE, &HeaderMap::new(), false);
         }
@@ -196,12 +177,12 @@ async fn response_of<B>(
 
 /// Waits until the stream has closed, because it is reset when this task ends.
 async fn linger(response: &mut impl ResponseStream, deadlines: &Deadlines, timeout: Duration) {
-    let mut deadline = None;
+    let mut stall = Stall::new(timeout);
     poll_fn(|cx| {
         if response.poll_closed(cx).is_ready() {
             return Poll::Ready(());
         }
-        deadline.get_or_insert_with(|| deadlines.deadline(timeout)).poll_passed(cx)
+        stall.poll(cx, deadlines, || response.progress())
     })
     .await;
 }
@@ -227,81 +208,4 @@ fn finish_head<B: DownloadBody>(response: Response<B>, bodiless: bool) -> (Statu
     }
     let ends = bodiless || body.is_end_stream();
     (status, headers, (!ends).then_some(body))
-}
-
-/// Sends a response body to the client.
-struct ResponseSender<'a, B, R> {
-    response: &'a mut R,
-    body: B,
-    stall: Deadline,
-    pause_limit: Duration,
-    /// `None` if the request has no body.
-    progress: Option<Rc<Progress>>,
-}
-
-impl<B: DownloadBody, R: ResponseStream> ResponseSender<'_, B, R> {
-    async fn send_body(&mut self) -> Result<(), SendError<B::Error>> {
-        self.moved();
-        while let Some(frame) = poll_fn(|cx| self.poll_frame(cx)).await? {
-            match frame.into_data() {
-                // An empty frame can end the body, which the next poll shows.
-                Ok(data) if data.is_empty() => {}
-                Ok(mut data) => {
-                    let last = self.body.is_end_stream();
-                    self.stall.reset(self.pause_limit);
-                    let mut taken = 0;
-                    poll_fn(|cx| self.poll_send(cx, &mut data, last, &mut taken)).await?;
-                    if last {
-                        return Ok(());
-                    }
-                }
-                Err(frame) => {
-                    let trailers = frame.into_trailers().unwrap_or_default();
-                    return Ok(self.response.send_trailers(&trailers)?);
-                }
-            }
-        }
-        poll_fn(|cx| self.poll_send(cx, &mut Bytes::new(), true, &mut 0)).await
-    }
-
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<NextFrame<B::Error>> {
-        match Pin::new(&mut self.body).poll_frame(cx) {
-            Poll::Ready(frame) => Poll::Ready(frame.transpose().map_err(SendError::Broken)),
-            Poll::Pending => self.response.poll_reset(cx).map(|_| Err(SendError::ByClient)),
-        }
-    }
-
-    /// Sends all of `data`. `taken` counts the bytes that the client read since `stall` was reset.
-    fn poll_send(
-        &mut self,
-        cx: &mut Context<'_>,
-        data: &mut Bytes,
-        last: bool,
-        taken: &mut usize,
-    ) -> Poll<Result<(), SendError<B::Error>>> {
-        loop {
-            match self.response.poll_send(cx, data, last) {
-                Poll::Ready(sent) => *taken += sent?,
-                Poll::Pending => {
-                    self.body.drive_upload(cx);
-                    ready!(self.stall.poll_passed(cx));
-                    return Poll::Ready(Err(SendError::Stalled));
-                }
-            }
-            if *taken >= MIN_PROGRESS {
-                self.stall.reset(self.pause_limit);
-                *taken = 0;
-            }
-            self.moved();
-            if data.is_empty() {
-                return Poll::Ready(Ok(()));
-            }
-        }
-    }
-
-    fn moved(&self) {
-        if let Some(progress) = &self.progress {
-            progress.response_progress.set(true);
-        }
-    }
 }

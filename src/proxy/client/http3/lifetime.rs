@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::http3::{ErrorCode, Http3Connection, Violation};
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::drain::DrainWatch;
+use crate::net::send_queue::reading_time;
 use crate::proxy::client::http2::activity::Activity;
 use crate::proxy::client::service::ClientLimits;
 
@@ -13,8 +14,8 @@ use crate::proxy::client::service::ClientLimits;
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a request may be in transit: after the handshake, and after the first GOAWAY.
 const TRANSIT: Duration = Duration::from_secs(3);
-/// How long a client has to close the connection after it has acknowledged the last response. On CONNECTION_CLOSE,
-/// clients discard the data that their application has not read.
+/// The shortest time that a client has to close the connection after it has acknowledged the last response. On
+/// CONNECTION_CLOSE, clients discard the data that their application has not read.
 const LINGER: Duration = Duration::from_secs(10);
 /// Requests that a client may still send after the final GOAWAY.
 const LAST_REQUESTS: u64 = 1000;
@@ -29,6 +30,8 @@ pub struct Lifetime {
     awaited: Option<Awaited>,
     /// For an idle connection, and later for what is `awaited`.
     deadline: Deadline,
+    /// Progress of the client when `deadline` was last set for what is `awaited`.
+    progress: u64,
     transit: Deadline,
     ping: Deadline,
 }
@@ -49,6 +52,7 @@ impl Lifetime {
             awaited: None,
             // A client that sends no request gets the time of one header block.
             deadline: deadlines.deadline(limits.header_timeout),
+            progress: 0,
             transit: deadlines.deadline(TRANSIT),
             ping: deadlines.deadline(PING_INTERVAL),
         }
@@ -86,10 +90,16 @@ impl Lifetime {
             // Each request has its own timeouts.
             (true, _) => (Awaited::Responses, Duration::MAX),
             (false, true) => (Awaited::Acknowledgments, self.delivery_timeout),
-            (false, false) => (Awaited::Close, LINGER),
+            (false, false) => {
+                (Awaited::Close, reading_time(connection.quic.written()).clamp(LINGER, self.delivery_timeout))
+            }
         };
-        if self.awaited.replace(awaited) != Some(awaited) {
-            self.deadline.reset(timeout);
+        let is_new = self.awaited.replace(awaited) != Some(awaited);
+        if is_new || self.deadline.poll_passed(cx).is_ready() {
+            let progress = connection.quic.progress();
+            if std::mem::replace(&mut self.progress, progress) != progress || is_new {
+                self.deadline.reset(timeout);
+            }
         }
         self.deadline.poll_passed(cx).map(Ok)
     }

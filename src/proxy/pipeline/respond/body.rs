@@ -127,6 +127,23 @@ impl DownloadBody for RecordedBody {
             recorded.body.drive_upload(cx);
         }
     }
+
+    fn set_queued(&mut self) {
+        if let Self::Response(recorded) = self {
+            (recorded.body, recorded.encoder, recorded.ended) = (ResponseBody::Empty, None, true);
+            recorded.record.finish();
+        }
+    }
+
+    fn set_undelivered(&mut self, bytes: u64) {
+        // If the backend has failed, the client still gets what is queued.
+        if let Self::Response(recorded) = self
+            && !recorded.record.is_broken()
+        {
+            recorded.record.sent = recorded.record.sent.saturating_sub(bytes);
+            recorded.record.set_broken(CLIENT_CLOSED);
+        }
+    }
 }
 
 impl Body for RecordedBody {

@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::net::relay::RelayStream;
+use crate::net::stall::MIN_PROGRESS;
 use crate::proxy::client::multiplexed::{RequestStream, Reset, ResponseStream};
 use crate::proxy::client::service::{ClientReset, UpgradedClient};
 
@@ -76,6 +77,10 @@ impl<B, R> Unpin for ByteStream<'_, B, R> {}
 impl<B: RequestStream, R: ResponseStream> RelayStream for &mut ByteStream<'_, B, R> {
     fn plain(&self) -> Option<&TcpStream> {
         None
+    }
+
+    fn queue_state(&mut self) -> u64 {
+        if self.unsent.is_empty() { 0 } else { self.send.progress() / MIN_PROGRESS }
     }
 }
 

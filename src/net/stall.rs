@@ -1,0 +1,89 @@
+//! Distinguishes a peer that reads slowly from one that does not read.
+//!
+//! A write can be blocked for a long time although the peer reads steadily: the kernel reports free space in large
+//! steps, and a stream may wait for its turn. So the wait is judged by samples of the progress that is made meanwhile.
+
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use super::deadlines::{Deadline, Deadlines, Tick};
+
+/// Bytes that a peer must take per timeout.
+pub const MIN_PROGRESS: u64 = 1024;
+/// The pause between samples grows from one tick to this.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+/// Timeout for a wait without progress. It starts with the first poll.
+pub struct Stall {
+    limit: Duration,
+    wait: Option<Box<Wait>>,
+}
+
+struct Wait {
+    next_sample: Deadline,
+    started: Tick,
+    /// The last sample that showed progress.
+    mark: Option<(u64, Tick)>,
+}
+
+impl Stall {
+    pub fn new(limit: Duration) -> Self {
+        Self { limit, wait: None }
+    }
+
+    /// Ends the current wait.
+    pub fn reset(&mut self) {
+        self.wait = None;
+    }
+
+    /// Ready when `progress`, a position in bytes, has stopped growing. Wakes the task for each sample.
+    pub fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        deadlines: &Deadlines,
+        progress: impl FnOnce() -> u64,
+    ) -> Poll<()> {
+        let wait = self.wait.get_or_insert_with(|| {
+            Box::new(Wait {
+                next_sample: deadlines.deadline(Duration::ZERO),
+                started: deadlines.now(),
+                mark: None,
+            })
+        });
+        ready!(wait.next_sample.poll_passed(cx));
+        let (position, now) = (progress(), deadlines.now());
+        let mark = wait.mark.filter(|(mark, _)| position < mark.saturating_add(MIN_PROGRESS));
+        let (_, since) = *wait.mark.insert(mark.unwrap_or((position, now)));
+        let Some(left) = self.limit.checked_sub(now.since(since)).filter(|left| !left.is_zero()) else {
+            return Poll::Ready(());
+        };
+        wait.next_sample.reset((now.since(wait.started) / 2).min(MAX_PAUSE).min(left));
+        wait.next_sample.poll_passed(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    /// Returns the second in which a wait of up to ten minutes ends.
+    fn stalls_after(position: impl Fn(u64) -> u64) -> Option<u64> {
+        let (deadlines, mut stall) = (Deadlines::new(), Stall::new(Duration::from_secs(60)));
+        let ended = (0..6000).find(|tick| {
+            deadlines.advance(1);
+            stall.poll(&mut Context::from_waker(Waker::noop()), &deadlines, || position(tick / 10)).is_ready()
+        });
+        ended.map(|tick| tick / 10)
+    }
+
+    #[test]
+    fn only_a_wait_without_progress_ends() {
+        assert_eq!(stalls_after(|_| 5000), Some(60));
+        assert_eq!(stalls_after(|second| second * 10), Some(60));
+        assert_eq!(stalls_after(|second| second * 20), None);
+        assert_eq!(stalls_after(|second| second / 50 * 65_536), None);
+        assert!(matches!(stalls_after(|second| second.min(100) * 2000), Some(160..=161)));
+    }
+}
