@@ -6,7 +6,7 @@
 mod connection;
 pub(crate) mod control;
 mod error;
-mod frame;
+pub(crate) mod frame;
 pub(crate) mod message;
 pub mod qpack;
 pub(crate) mod quota;

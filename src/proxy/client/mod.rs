@@ -9,5 +9,7 @@ pub mod http2;
 pub mod http3;
 mod multiplexed;
 pub mod service;
+#[cfg(test)]
+mod simulation;
 pub mod stream;
 pub mod tunnel_stream;
