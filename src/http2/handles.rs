@@ -55,6 +55,12 @@ impl RequestStream {
         self.state.borrow_mut().release(self.key, length);
     }
 
+    /// A position in bytes that grows while the client takes the responses that precede its credit for this stream.
+    pub fn progress(&self) -> u64 {
+        let state = self.state.borrow();
+        state.streams.get(self.key).map_or(0, |stream| state.delivery.progress(stream.credit_position))
+    }
+
     /// Whether the complete body was read.
     pub fn is_end(&self) -> bool {
         let mut state = self.state.borrow_mut();

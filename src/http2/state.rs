@@ -301,6 +301,7 @@ impl Http2State {
                 if stream.discard.is_none() {
                     update += stream.receive_window.grow(self.windows.largest, &mut self.windows.spare);
                 }
+                stream.credit_position = self.delivery.queued;
                 self.output.frame(frame::WINDOW_UPDATE, 0, stream.id, &update.to_be_bytes());
                 self.wake();
             }

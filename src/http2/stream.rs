@@ -32,6 +32,8 @@ pub struct Stream {
     pub allowance: usize,
     /// End of its last DATA among that of all streams.
     pub position: u64,
+    /// The same for its last WINDOW_UPDATE.
+    pub credit_position: u64,
     task: Option<Waker>,
 }
 
@@ -60,6 +62,7 @@ impl Stream {
             waits: false,
             allowance: 0,
             position: 0,
+            credit_position: 0,
             task: None,
         }
     }

@@ -42,6 +42,9 @@ fn with_body(method: &str, path: &str, body: &str) -> String {
 fn refusing_once() -> SocketAddr {
     let seen = Arc::new(Mutex::new(HashSet::new()));
     let (address, _) = backend(&Builder::new(), move |request, mut respond| {
+        if request.headers().contains_key("expect") {
+            respond.send_informational(Response::builder().status(100).body(()).unwrap()).unwrap();
+        }
         let (path, mut body) = (request.uri().path().to_owned(), request.into_body());
         let is_first = seen.lock().unwrap().insert(path.clone());
         async move {
@@ -100,6 +103,26 @@ async fn a_refused_request_is_sent_again_with_a_body_of_up_to_64_kib() {
             assert_eq!(response.status, if length > MAX_KEPT { 502 } else { 200 }, "{client} {length}");
             assert!(length > MAX_KEPT || response.text() == body.clone() + sum, "{client} {length}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_100_continue_does_not_prevent_a_retry() {
+    let is_first = AtomicBool::new(true);
+    let closing_once = Backend::on_head(move |_, wire| {
+        wire.send("HTTP/1.1 100 Continue\r\n\r\n").unwrap();
+        let body = String::from_utf8(wire.take(4)).unwrap();
+        if !is_first.swap(false, Ordering::Relaxed) {
+            wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n{body}")).unwrap();
+        }
+        After::Close
+    });
+    for gateway in [gateway(&[closing_once.address()], &[]), gateway(&[refusing_once()], &[GRPC])] {
+        let mut client = gateway.client();
+        let interim = client
+            .ask("PUT / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n");
+        let response = client.ask("body");
+        assert_eq!((interim.status, response.status, response.text()), (100, 200, "body".into()));
     }
 }
 

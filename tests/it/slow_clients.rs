@@ -7,7 +7,7 @@ use std::time::Duration;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
 use portcullis::testing::frames::{
-    DATA, END_STREAM, Frames, GOAWAY, HEADERS, RST_STREAM, WINDOW_UPDATE, get,
+    DATA, END_STREAM, Frames, GOAWAY, HEADERS, RST_STREAM, StreamOutcome, WINDOW_UPDATE, get,
 };
 use portcullis::testing::wire::Wire;
 use serde_json::Value;
@@ -154,6 +154,27 @@ fn steady_readers_do_not_time_out() {
     let readers =
         [read_http1, read_http2].map(|read| thread::spawn(move || read(address, 5_000_000, 500_000)));
     assert_eq!(readers.map(|reader| reader.join().unwrap()), [5_000_000; 2]);
+}
+
+/// The credit for the upload needs longer than the timeout to pass the queued part of the download.
+#[test]
+fn an_upload_does_not_time_out_while_its_credit_waits_behind_a_download() {
+    let backend = sized();
+    let gateway = Gateway::with(&backend, &["client-body-timeout: 3s"]);
+    let mut client = request_http2(gateway.https, 100_000_000);
+    (0..100).for_each(|_| _ = client.read());
+    let mut fields = get(HOST, "/1");
+    fields[0].1 = "POST";
+    client.headers(3, &fields, 0);
+    (0..3).for_each(|_| _ = client.send(DATA, 0, 3, [0; PIECE]));
+    while let Some(frame) = client.read()
+        && (frame.stream, frame.kind) != (3, WINDOW_UPDATE)
+    {
+        client.send(WINDOW_UPDATE, 0, 0, (PIECE as u32).to_be_bytes());
+        sleep(pause(frame.payload.len(), 30_000));
+    }
+    client.send(DATA, END_STREAM, 3, "end");
+    assert_eq!(client.outcome(3), StreamOutcome::Status(200));
 }
 
 #[test]

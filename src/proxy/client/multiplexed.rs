@@ -42,6 +42,9 @@ pub trait RequestStream {
     fn take_trailers(&mut self) -> Option<HeaderMap>;
 
     fn is_end(&self) -> bool;
+
+    /// A position in bytes that grows while the client takes the responses that precede its credit for this stream.
+    fn progress(&self) -> u64;
 }
 
 /// `last` ends the response. The task must poll one of the methods before it sleeps.
@@ -102,6 +105,10 @@ impl RequestStream for http2::RequestStream {
 
     fn is_end(&self) -> bool {
         self.is_end()
+    }
+
+    fn progress(&self) -> u64 {
+        self.progress()
     }
 }
 
@@ -182,6 +189,11 @@ impl RequestStream for http3::RequestStream {
 
     fn is_end(&self) -> bool {
         self.is_end()
+    }
+
+    /// In QUIC, credit does not wait behind data.
+    fn progress(&self) -> u64 {
+        0
     }
 }
 

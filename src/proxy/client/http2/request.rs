@@ -13,6 +13,7 @@ use http_body::{Frame, SizeHint};
 use crate::http2::{HeadFault, RequestHead};
 use crate::names::canonical_host;
 use crate::net::deadlines::{Deadline, Deadlines};
+use crate::net::stall::MIN_PROGRESS;
 use crate::proxy::client::http1::head::{HeadError, parse_target};
 use crate::proxy::client::multiplexed::RequestStream;
 use crate::proxy::exchange::body_error::RequestBodyError;
@@ -92,8 +93,8 @@ pub struct StreamBody<S> {
     left: Option<u64>,
     data_ended: bool,
     pause: Deadline,
-    /// `pause` has started. It does not run while the gateway takes no data.
-    is_waiting: bool,
+    /// Progress of the stream when `pause` started. It does not run while the gateway takes no data.
+    waiting_since: Option<u64>,
     pause_limit: Duration,
     /// The same, after the response has started.
     pause_limit_after_response: Duration,
@@ -117,7 +118,7 @@ impl<S: RequestStream> StreamBody<S> {
             left,
             data_ended: false,
             pause: deadlines.deadline(pause_limit),
-            is_waiting: false,
+            waiting_since: None,
             pause_limit,
             pause_limit_after_response: pause_limit,
             progress: Rc::default(),
@@ -138,15 +139,18 @@ impl<S: RequestStream> StreamBody<S> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         if let Poll::Ready(frame) = self.poll_next(cx) {
-            self.is_waiting = false;
+            self.waiting_since = None;
             return Poll::Ready(frame);
         }
         self.progress.body_requested.set(true);
         if self.progress.response_progress.take() {
             self.pause_limit = self.pause_limit_after_response;
-            self.is_waiting = false;
+            self.waiting_since = None;
         }
-        if !std::mem::replace(&mut self.is_waiting, true) {
+        // A client cannot send while its credit waits behind the responses of other streams.
+        let position = self.stream.progress();
+        if self.waiting_since.is_none_or(|since| position >= since + MIN_PROGRESS) {
+            self.waiting_since = Some(position);
             self.pause.reset(self.pause_limit);
         }
         ready!(self.pause.poll_passed(cx));

@@ -34,6 +34,8 @@ pub struct PendingHead<'a> {
     pub reader: HeadReader,
     /// Number of interim responses so far.
     pub interim: u32,
+    /// One of them was not `100 Continue`, which says nothing about whether the request is processed.
+    pub has_started: bool,
     /// Receives interim responses, if the client supports them.
     pub sink: Option<&'a Interim>,
     /// Sends the body after this time, even without `100 Continue`.
@@ -63,14 +65,17 @@ impl<B: UploadBody> Http1Exchange<B> {
                 self.timer.check_interim(pending.interim)?;
                 if head.status == StatusCode::CONTINUE {
                     self.upload.resume();
-                } else if let Some(sink) = pending.sink {
+                    continue;
+                }
+                pending.has_started = true;
+                if let Some(sink) = pending.sink {
                     sink.add(head.status, head.headers);
                 }
             }
             match self.connection.poll_read(cx) {
-                Poll::Ready(Ok(0)) => return Poll::Ready(Err(self.closed(pending.interim, None))),
+                Poll::Ready(Ok(0)) => return Poll::Ready(Err(self.closed(pending.has_started, None))),
                 Poll::Ready(Err(error)) => {
-                    return Poll::Ready(Err(self.closed(pending.interim, Some(error))));
+                    return Poll::Ready(Err(self.closed(pending.has_started, Some(error))));
                 }
                 Poll::Ready(Ok(_)) => self.timer.moved = true,
                 Poll::Pending => break,
@@ -130,8 +135,8 @@ impl<B: UploadBody> Http1Exchange<B> {
     }
 
     /// Returns the error if the connection closed before the response.
-    fn closed(&mut self, interim: u32, cause: Option<io::Error>) -> UpstreamError {
-        let nothing_came = interim == 0 && self.connection.input.is_empty();
+    fn closed(&mut self, has_started: bool, cause: Option<io::Error>) -> UpstreamError {
+        let nothing_came = !has_started && self.connection.input.is_empty();
         if let Some(error) = self.send_error.take() {
             return if nothing_came { error } else { error.retry(Retry::Never) };
         }

@@ -64,6 +64,7 @@ pub async fn send<B: UploadBody>(
         method: &request.parts.method,
         reader: HeadReader::default(),
         interim: 0,
+        has_started: false,
         sink: request.interim,
         expectation: expect.then(|| deadlines.deadline(CONTINUE_TIMEOUT)),
     };

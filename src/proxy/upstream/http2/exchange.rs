@@ -27,6 +27,8 @@ pub struct PendingHead<'a> {
     pub response: &'a mut ResponseFuture,
     /// Number of interim responses so far.
     pub interim: u32,
+    /// One of them was not `100 Continue`, which says nothing about whether the request is processed.
+    pub has_started: bool,
     /// Receives interim responses, if the client supports them.
     pub sink: Option<&'a Interim>,
     /// Sends the body after this time, even without `100 Continue`.
@@ -45,7 +47,10 @@ impl<B: UploadBody> Http2Exchange<B> {
             self.timer.check_interim(pending.interim)?;
             if interim.status() == StatusCode::CONTINUE {
                 self.upload.resume();
-            } else if let Some(sink) = pending.sink {
+                continue;
+            }
+            pending.has_started = true;
+            if let Some(sink) = pending.sink {
                 let (parts, ()) = interim.into_parts();
                 sink.add(parts.status, parts.headers);
             }
@@ -54,7 +59,7 @@ impl<B: UploadBody> Http2Exchange<B> {
         if let Poll::Ready(head) = Pin::new(&mut *pending.response).poll(cx) {
             self.progress();
             let head = head.map_err(|error| match explain(error) {
-                error if pending.interim > 0 => error.retry(Retry::Never),
+                error if pending.has_started => error.retry(Retry::Never),
                 error => error,
             })?;
             if pending.expectation.is_some() {

@@ -34,6 +34,7 @@ pub async fn send<B: UploadBody>(
     let mut pending = PendingHead {
         response: &mut response,
         interim: 0,
+        has_started: false,
         sink: head.interim,
         expectation: expect.then(|| deadlines.deadline(CONTINUE_TIMEOUT)),
     };
