@@ -20,7 +20,7 @@ use super::settings::{self, Config};
 use super::state::Http2State;
 use crate::net::deadlines::Deadlines;
 use crate::net::scratch::with_scratch;
-use crate::net::send_queue::{SendQueue, poll_emptied, reading_time};
+use crate::net::send_queue::{SendQueue, UNTRACKED, poll_emptied, reading_time};
 use crate::net::stall::Stall;
 
 /// Bytes that are read before the streams run.
@@ -235,19 +235,23 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
     /// Sends the remaining output, then discards input until the client closes the connection. Without this, late
     /// frames would cause a TCP reset, and the client could lose responses or the GOAWAY. Ends early if the client does
     /// not read for `pause_limit`.
-    pub async fn linger(&mut self, deadlines: &Deadlines, pause_limit: Duration) {
+    ///
+    /// A graceful end leaves the first FIN to a client that may still be reading, because Node discards the data that
+    /// its application has not taken when the connection closes.
+    pub async fn linger(&mut self, deadlines: &Deadlines, pause_limit: Duration, is_graceful: bool) {
         let (sent, mut left) = {
             let state = self.state.borrow();
             (state.delivery.queued, state.receive_window.size() as usize)
         };
         let pause = reading_time(sent).min(pause_limit).max(LINGER);
-        let (mut stall, mut shut_down, mut delivered) = (Stall::new(pause_limit), false, None);
+        let stays_open = is_graceful && sent > UNTRACKED;
+        let (mut stall, mut is_written, mut delivered) = (Stall::new(pause_limit), false, None);
         poll_fn(|cx| {
-            if !shut_down && let Poll::Ready(done) = self.poll_shutdown(cx) {
-                if done.is_err() {
-                    return Poll::Ready(());
+            if !is_written {
+                match if stays_open { self.poll_flush(cx) } else { self.poll_shutdown(cx) } {
+                    Poll::Ready(Err(_)) => return Poll::Ready(()),
+                    written => is_written = written.is_ready(),
                 }
-                shut_down = true;
             }
             let before = left;
             if self.poll_discard(cx, &mut left).is_ready() {
@@ -268,6 +272,10 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             if quiet.poll_passed(cx).is_ready() { Poll::Ready(()) } else { total.poll_passed(cx) }
         })
         .await;
+        if stays_open {
+            // One attempt, for a client that is still there.
+            let _ = poll_fn(|cx| Poll::Ready(self.poll_shutdown(cx))).await;
+        }
     }
 
     /// Ready when the client has closed the connection, or has sent more than `left` bytes.

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::scratch::with_scratch;
-use crate::net::send_queue::{SendQueue, UNTRACKED, poll_emptied};
+use crate::net::send_queue::{SendQueue, UNTRACKED, poll_emptied, time_left};
 use crate::net::splice::{self, Spliced};
 use crate::net::stall::Stall;
 
@@ -31,9 +31,9 @@ pub trait RelayStream: AsyncRead + AsyncWrite + Unpin {
         self.plain()
     }
 
-    /// Changes while the peer takes queued data, which can take long before it has room for a write.
-    fn queue_state(&mut self) -> u64 {
-        self.socket().map_or(0, SendQueue::unsent)
+    /// Returns the rest of `idle`, counted from when the peer last took queued data.
+    fn time_left(&mut self, idle: Duration) -> Duration {
+        self.socket().map_or(Duration::ZERO, |socket| time_left(socket, idle))
     }
 }
 
@@ -44,8 +44,6 @@ pub struct Relay<A, B> {
     b_to_a: Direction,
     idle: Duration,
     silence: Deadline,
-    /// State of the send queues when the relay was last silent.
-    queues: (u64, u64),
     closing: Stall,
     deadlines: Deadlines,
 }
@@ -65,7 +63,6 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
             b_to_a: Direction::new(second),
             idle,
             silence: deadlines.deadline(idle),
-            queues: (0, 0),
             closing: Stall::new(idle),
             deadlines: deadlines.clone(),
         }
@@ -83,13 +80,13 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
         if self.passed() != before {
             self.silence.reset(self.idle);
         }
-        ready!(self.silence.poll_passed(cx));
-        let queues = (self.a.queue_state(), self.b.queue_state());
-        if std::mem::replace(&mut self.queues, queues) != queues {
-            self.silence.reset(self.idle);
+        loop {
             ready!(self.silence.poll_passed(cx));
+            match self.a.time_left(self.idle).max(self.b.time_left(self.idle)) {
+                Duration::ZERO => return Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
+                left => self.silence.reset(left),
+            }
         }
-        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
     /// Only a peer that closed its own direction first can still be reading.

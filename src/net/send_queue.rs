@@ -73,6 +73,24 @@ fn queue_length(socket: &TcpStream, request: libc::Ioctl) -> u64 {
     u64::try_from(length).unwrap_or(0)
 }
 
+/// Returns the rest of `timeout`, counted from when the kernel last sent new data. A slow peer takes data from the queue
+/// long after the last write.
+pub fn time_left(socket: &TcpStream, timeout: Duration) -> Duration {
+    let (socket, mut length) = (socket.as_raw_fd(), size_of::<libc::tcp_info>() as libc::socklen_t);
+    // SAFETY: `tcp_info` consists of integers, and the kernel writes at most `length` bytes to it.
+    #[allow(unsafe_code)]
+    let (info, result) = unsafe {
+        let mut info: libc::tcp_info = std::mem::zeroed();
+        let result =
+            libc::getsockopt(socket, libc::SOL_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut length);
+        (info, result)
+    };
+    if result != 0 || info.tcpi_retransmits > 0 {
+        return Duration::ZERO;
+    }
+    timeout.saturating_sub(Duration::from_millis(info.tcpi_last_data_sent.into()))
+}
+
 /// Ready with `true` when `queued`, a length of `queue`, is 0, and with `false` when it has stopped shrinking.
 pub fn poll_emptied(
     cx: &mut Context<'_>,

@@ -24,8 +24,11 @@ use super::exchange::record::Record;
 use super::pipeline::shared::Pipeline;
 use super::upstream::admission::admit;
 use super::upstream::error::FailureReason;
+use super::upstream::stream::BackendStream;
 use crate::net::proxy_protocol::{Proxied, ProxyVersion};
 use crate::net::relay::Relay;
+use crate::net::send_queue::{SendQueue, UNTRACKED};
+use crate::net::stall::MIN_PROGRESS;
 use crate::snapshot::clusters::{Cluster, Endpoint};
 use crate::snapshot::hosts::BackendTls;
 use crate::telemetry::host_events::HostError;
@@ -52,6 +55,27 @@ impl Client {
     fn proxied(&self) -> Option<Proxied> {
         let destination = self.destination.or_else(|| self.stream.tcp()?.local_addr().ok())?;
         Some(Proxied { client: self.address, destination })
+    }
+}
+
+/// Completes the record when dropped, also at the end of a drain.
+struct RecordedRelay<'a> {
+    relay: Relay<ClientStream, BackendStream>,
+    record: &'a mut Record,
+    /// Length of the PROXY protocol header.
+    added: u64,
+    started: Instant,
+}
+
+impl Drop for RecordedRelay<'_> {
+    fn drop(&mut self) {
+        let (received, sent) = self.relay.passed();
+        // A few bytes may be the FIN or the overhead of TLS.
+        let unsent =
+            (sent > UNTRACKED).then(|| self.relay.a.unsent()).filter(|unsent| *unsent >= MIN_PROGRESS);
+        self.record.received = received.saturating_sub(self.added);
+        self.record.sent = sent.saturating_sub(unsent.unwrap_or(0));
+        self.record.upstream = Some(self.started.elapsed());
     }
 }
 
@@ -106,7 +130,8 @@ async fn relay(
     let added = header.len() as u64;
     let first = if header.is_empty() { client.sent } else { [header, client.sent].concat() };
     let idle = worker.settings().proxy_stream_timeout;
-    let mut relay = Relay::new((client.stream, first), (backend, Vec::new()), &worker.deadlines, idle);
+    let relay = Relay::new((client.stream, first), (backend, Vec::new()), &worker.deadlines, idle);
+    let RecordedRelay { relay, record, .. } = &mut RecordedRelay { relay, record, added, started };
     let ended = poll_fn(|cx| match guard.poll_denied(cx) {
         Poll::Ready(()) => Poll::Ready(Err("policy_changed")),
         Poll::Pending => relay.poll(cx).map_err(|error| match error.kind() {
@@ -116,9 +141,6 @@ async fn relay(
     })
     .await;
     stats.open.leave();
-    let (received, sent) = relay.passed();
-    (record.received, record.sent) = (received.saturating_sub(added), sent);
-    record.upstream = Some(started.elapsed());
     if let Err(reason) = ended {
         record.set_reason(reason);
         // Reset both sides, so that neither takes the data for complete.

@@ -262,11 +262,8 @@ fn base(
         return Err(TlsPolicyError::NoVersion);
     }
     let mut base = config(Arc::new(provider), versions, clients)?;
-    base.alpn_protocols = if settings.use_http2 {
-        vec![b"h2".to_vec(), b"http/1.1".to_vec()]
-    } else {
-        vec![b"http/1.1".to_vec()]
-    };
+    let protocols = settings.use_http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
+    base.alpn_protocols = protocols.map(Vec::from).collect();
     Ok(base)
 }
 

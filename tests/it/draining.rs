@@ -145,6 +145,23 @@ fn a_client_that_does_not_read_cannot_block_the_shutdown() {
 }
 
 #[test]
+fn the_timeout_resets_a_response_without_a_length() {
+    let backend = Backend::on_request(|_, wire| {
+        let _ = wire.send("HTTP/1.1 200 OK\r\n\r\nstart");
+        wire.take_all();
+        After::Close
+    });
+    let mut gateway = Gateway::with(&backend, &["worker-shutdown-timeout: 500ms"]);
+    let mut client = gateway.client();
+    client.send("GET / HTTP/1.0\r\nHost: a.example\r\n\r\n");
+    client.wire.fill().unwrap();
+    gateway.terminate();
+    assert_eq!(gateway.wait().code(), Some(0));
+    let end = std::io::copy(&mut client.wire.tcp(), &mut std::io::sink());
+    assert_eq!(end.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+}
+
+#[test]
 fn a_second_signal_or_the_timeout_ends_draining() {
     let (backend, _open) = gated();
     let mut gateway = Gateway::with(&backend, &["worker-shutdown-timeout: 500ms"]);

@@ -1,19 +1,23 @@
 //! Requests that are sent again: with their body, without delay, and to another endpoint.
 
 use std::collections::HashSet;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
+use std::thread;
+use std::time::Duration;
 
 use bytes::Bytes;
 use h2::server::Builder;
 use http::{HeaderMap, Response};
 use portcullis::testing::backend::{After, Backend, refusing_address};
+use portcullis::testing::frames::{self, Frames};
 use portcullis::testing::http2::{post, receive};
+use portcullis::testing::wire::Wire;
 use portcullis::testing::{TEST_TIMEOUT, eventually};
 
 use crate::gateway::{Gateway, Setup};
-use crate::http2_backends::backend;
+use crate::http2_backends::{answer, backend};
 use crate::http3::client::{DATA, Http3, block, frame, head, soon};
 use crate::manifests::Ingress;
 
@@ -123,6 +127,76 @@ async fn a_100_continue_does_not_prevent_a_retry() {
             .ask("PUT / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n");
         let response = client.ask("body");
         assert_eq!((interim.status, response.status, response.text()), (100, 200, "body".into()));
+    }
+}
+
+/// Answers the first request of each connection with a graceful GOAWAY, and with 200 if `accepted` is 1. Also
+/// returns the number of connections.
+fn ending_after(accepted: u32) -> (SocketAddr, Arc<AtomicUsize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, connections) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let count = connections.clone();
+    thread::spawn(move || {
+        for tcp in listener.incoming() {
+            count.fetch_add(1, Ordering::Relaxed);
+            let mut peer = Frames { wire: Wire::plain(tcp.unwrap()), polite: true };
+            thread::spawn(move || {
+                peer.wire.take(frames::PREFACE.len());
+                peer.send(frames::SETTINGS, 0, 0, []);
+                peer.find(|frame| frame.kind == frames::HEADERS);
+                // The other requests of the burst arrive meanwhile.
+                thread::sleep(Duration::from_millis(100));
+                peer.send(frames::GOAWAY, 0, 0, [accepted.to_be_bytes(), [0; 4]].concat());
+                if accepted > 0 {
+                    peer.headers(1, &[(":status", "200")], frames::END_STREAM);
+                }
+                peer.wire.take_all();
+            });
+        }
+    });
+    (address, connections)
+}
+
+#[tokio::test]
+async fn graceful_goaways_do_not_use_up_the_attempts_but_are_limited() {
+    const BURST: usize = 20;
+    for (accepted, status) in [(1, 200), (0, 502)] {
+        let (address, connections) = ending_after(accepted);
+        let gateway = gateway(&[address], &[GRPC, ("proxy-next-upstream", "off")]);
+        let mut client = gateway.http2("a.example").await;
+        let mut responses = Vec::new();
+        for _ in 0..if accepted > 0 { BURST } else { 3 * BURST } {
+            let (response, mut upload) = client.begin(post("a.example", "/"), false).await.unwrap();
+            upload.send_data("body".into(), true).unwrap();
+            responses.push(response);
+        }
+        for response in responses {
+            assert_eq!(receive(response).await.unwrap().status, status);
+        }
+        // Without a limit, each request would stay until it is the first of a connection.
+        assert!(connections.load(Ordering::Relaxed) < 3 * BURST);
+    }
+}
+
+#[test]
+fn a_request_with_very_long_fields_gets_a_connection_of_its_own() {
+    for (limit, longest) in [(100_000, 16_384), (8192, 6500)] {
+        let (address, connections) =
+            backend(Builder::new().max_header_list_size(limit), |_, mut respond| async move {
+                answer(&mut respond, "ok")
+            });
+        let gateway = gateway(&[address], &[GRPC]);
+        let mut client = gateway.client();
+        let mut connections_after = |length| {
+            client
+                .ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\nX-Long: {}\r\n\r\n", "~".repeat(length)));
+            connections.load(Ordering::Relaxed)
+        };
+        assert_eq!(
+            [longest + 700, 1, longest, longest + 700].map(&mut connections_after),
+            [1, 2, 2, 3],
+            "{limit}"
+        );
     }
 }
 

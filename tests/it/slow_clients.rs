@@ -1,18 +1,20 @@
 //! Clients that read slowly, with the queues of the real kernel: they lose nothing, and the log has what they got.
 
-use std::net::SocketAddr;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
 use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
+use portcullis::testing::client::Client;
 use portcullis::testing::frames::{
     DATA, END_STREAM, Frames, GOAWAY, HEADERS, RST_STREAM, StreamOutcome, WINDOW_UPDATE, get,
 };
 use portcullis::testing::wire::Wire;
+use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
 use serde_json::Value;
 
-use crate::gateway::Gateway;
+use crate::gateway::{Gateway, Setup};
 use crate::http3::client::{Http3, head, parse};
 
 const HOST: &str = "a.example";
@@ -39,7 +41,7 @@ fn limit_receive_buffer(wire: &Wire) {
 }
 
 fn request_http1(address: SocketAddr, length: usize) -> Wire {
-    let mut wire = Wire::client(std::net::TcpStream::connect(address).unwrap(), Some(HOST), &[]).unwrap();
+    let mut wire = Wire::client(TcpStream::connect(address).unwrap(), Some(HOST), &[]).unwrap();
     limit_receive_buffer(&wire);
     wire.send(format!("GET /{length} HTTP/1.1\r\nHost: {HOST}\r\n\r\n")).unwrap();
     wire
@@ -145,6 +147,62 @@ fn a_draining_connection_waits_for_a_client_that_is_still_reading() {
     assert_eq!(gateway.wait().code(), Some(0));
 }
 
+/// Node discards what its application has not read when the connection closes.
+#[test]
+fn a_draining_connection_leaves_the_first_fin_to_its_client() {
+    let backend = sized();
+    let gateway = Gateway::before(&backend);
+    let mut client = request_http2(gateway.https, 3_000_000);
+    assert_eq!(finish_http2(&mut client, usize::MAX), 3_000_000);
+    gateway.terminate();
+    client.find(|frame| frame.kind == GOAWAY && frame.payload[..4] == 1u32.to_be_bytes()).unwrap();
+    client.wire.tcp().set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+    assert_eq!(client.wire.fill().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[test]
+fn a_client_that_stops_reading_its_socket_does_not_block_a_drain() {
+    let backend = sized();
+    let settings = ["client-body-timeout: 1s", "keep-alive: 1h", "worker-shutdown-timeout: 1h"];
+    let mut gateway = Gateway::with(&backend, &settings);
+    let _clients = (request_http1(gateway.https, 8_000_000), request_http2(gateway.https, 8_000_000));
+    eventually("the requests", || backend.requests().len() == 2);
+    gateway.terminate();
+    assert_eq!(gateway.wait().code(), Some(0));
+}
+
+#[test]
+fn an_idle_connection_delivers_pipelined_responses_before_it_closes() {
+    let backend = sized();
+    let gateway = Gateway::with(&backend, &["keep-alive: 1s"]);
+    let mut client = Client { wire: request_http1(gateway.https, 1_000_000) };
+    for _ in 0..2 {
+        client.send("GET /1 HTTP/1.1\r\nHost: a.example\r\n\r\n");
+        sleep(Duration::from_secs(4));
+    }
+    let lengths = [(); 2].map(|()| client.response().body.len());
+    assert_eq!(lengths, [1_000_000, 1]);
+}
+
+#[test]
+fn a_backend_that_reads_steadily_does_not_time_out() {
+    const LENGTH: usize = 4_000_000;
+    let backend = Backend::on_head(|_, wire| {
+        limit_receive_buffer(wire);
+        for _ in 0..LENGTH / 10_000 {
+            sleep(pause(wire.take(10_000).len(), 400_000));
+        }
+        let _ = wire.send("HTTP/1.1 204 No Content\r\n\r\n");
+        After::Close
+    });
+    let annotations = [("proxy-send-timeout", "2"), ("proxy-read-timeout", "2"), ("proxy-body-size", "0")];
+    let gateway = Gateway::in_front_of(backend.address(), &annotations, &[]);
+    let mut client = gateway.client();
+    client.wire.tcp().set_read_timeout(Some(3 * TEST_TIMEOUT)).unwrap();
+    client.send(format!("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {LENGTH}\r\n\r\n"));
+    assert_eq!(client.ask(vec![0; LENGTH]).status, 204);
+}
+
 /// The kernel has room for more only after a third of its megabytes is read.
 #[test]
 fn steady_readers_do_not_time_out() {
@@ -235,6 +293,40 @@ fn the_log_has_the_bytes_that_left_the_gateway() {
         for entry in logged(&gateway, 2) {
             assert!(entry.0 < 170_000 && entry.1 == reason, "{setting}: {entry:?}");
         }
+    }
+}
+
+#[test]
+fn the_log_of_a_relayed_connection_has_the_bytes_that_left_the_gateway() {
+    let backend = sized();
+    for (setting, reason) in
+        [("proxy-stream-timeout: 2s", "idle"), ("worker-shutdown-timeout: 1s", "shutdown_timeout")]
+    {
+        let [port] = ports::free();
+        let services = format!(
+            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: tcp, namespace: default}}, data: {{'{port}': 'default/web:80'}}}}"
+        );
+        let setup = Setup::new().service("web", &[backend.address()]).manifest(services).setting(setting);
+        let gateway =
+            setup.setting("tcp-services-configmap: default/tcp").setting("log-format: json").start();
+        eventually("the port", || TcpStream::connect(("127.0.0.1", port)).is_ok());
+        let mut wire = Wire::plain(TcpStream::connect(("127.0.0.1", port)).unwrap());
+        limit_receive_buffer(&wire);
+        wire.send("GET /2000000 HTTP/1.1\r\n\r\n").unwrap();
+        assert_eq!(wire.take(100_000).len(), 100_000);
+        if reason == "shutdown_timeout" {
+            gateway.terminate();
+        }
+        let line = || {
+            gateway
+                .log()
+                .lines()
+                .find(|line| line.contains(&format!(r#""reason":"{reason}""#)))
+                .map(str::to_owned)
+        };
+        eventually("the access log", || line().is_some());
+        let bytes = serde_json::from_str::<Value>(&line().unwrap()).unwrap()["bytes"].as_u64().unwrap();
+        assert!((100_000..400_000).contains(&bytes), "{reason}: {bytes}");
     }
 }
 

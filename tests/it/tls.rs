@@ -117,7 +117,8 @@ fn rejects_unknown_alpn_protocols() {
         ("http/1.1,h2", Some("h2")),
         ("foo,http/1.1", Some("http/1.1")),
         ("foo", None),
-        ("http/1.0", None),
+        ("http/1.0", Some("http/1.0")),
+        ("http/1.0,http/1.1", Some("http/1.1")),
     ] {
         let handshake = site.openssl(&["-servername", "a.test", "-alpn", offered]);
         match agreed {

@@ -61,6 +61,8 @@ pub struct Attempts {
     pub tries: usize,
     /// Retries by the `retry` of an HTTPRoute.
     pub rule_retries: u32,
+    /// Attempts that ended with a graceful GOAWAY, which are not among the `tries`.
+    pub handovers: u32,
 }
 
 /// Where the last attempt allows the next one to go.

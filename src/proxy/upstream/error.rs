@@ -71,6 +71,14 @@ impl UpstreamError {
         self
     }
 
+    /// Whether a backend has ended a used connection in order, before it accepted this request.
+    pub fn is_handover(&self) -> bool {
+        let cause = self.source.as_deref().and_then(|source| source.downcast_ref::<h2::Error>());
+        let is_graceful =
+            |cause: &h2::Error| cause.is_go_away() && cause.reason() == Some(h2::Reason::NO_ERROR);
+        self.is_stale && self.retry == Retry::Safe && cause.is_some_and(is_graceful)
+    }
+
     /// Marks the end of a connection as stale, if the connection was reused.
     pub fn on_connection(mut self, is_reused: bool) -> Self {
         let cause = self.source.as_deref().and_then(|source| source.downcast_ref::<h2::Error>());

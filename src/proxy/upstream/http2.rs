@@ -5,12 +5,14 @@
 
 pub mod body;
 mod exchange;
+mod head_size;
 mod request;
 mod send;
 #[cfg(test)]
 mod tests;
 mod upload;
 
+pub use head_size::HeadSize;
 pub use send::send;
 
 /// Flow-control window in bytes: how much data can be buffered for a client that reads slowly.

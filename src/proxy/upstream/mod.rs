@@ -333,7 +333,10 @@ impl Upstream {
             Some(length) => UploadSize::Exact(length),
             None => UploadSize::Unknown,
         };
-        let may_use = |open: &SharedConnection| self.connector.may_use(&key.endpoint, || open.peer());
+        let size = http2::HeadSize::of(head.parts);
+        let may_use = |open: &SharedConnection| {
+            size.is_safe(open.max_header_list()) && self.connector.may_use(&key.endpoint, || open.peer())
+        };
         let connect = async || {
             let dial = choice.dial(&self.deadlines, policy.connect_timeout);
             dial.conclude(self.connect_http2(key).await)

@@ -52,8 +52,9 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         self.idle_timeout.set(idle_timeout);
     }
 
-    /// Returns a stream slot on an open connection that `may_use` accepts, or else on one from `connect`. The stream
-    /// must be opened before the task yields. `timeout` starts again whenever another request has connected.
+    /// Returns a stream slot on an open connection that `may_use` accepts, or else on one from `connect`, which
+    /// others get only if `may_use` accepts it too. The stream must be opened before the task yields.
+    /// `timeout` starts again whenever another request has connected.
     pub async fn lease(
         &self,
         key: &K,
@@ -78,7 +79,9 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
                 return Ok(lease);
             }
             let connection = connect().await?;
-            host.connections.borrow_mut().push(connection.clone());
+            if may_use(&connection) {
+                host.connections.borrow_mut().push(connection.clone());
+            }
             host.established.set(host.established.get() + 1);
             Ok(Lease::take(connection, upload))
         };

@@ -14,6 +14,8 @@ use crate::snapshot::retries::{AttemptRules, RetryRules};
 
 /// Upper bound for `proxy-next-upstream-tries`.
 pub const MAX_TRIES: usize = 16;
+/// Attempts after graceful GOAWAYs. A burst needs several if each connection accepts only a few requests.
+const MAX_HANDOVERS: u32 = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retries<'a> {
@@ -123,6 +125,12 @@ impl<'a> Retries<'a> {
         tried: &mut Attempts,
         elapsed: Duration,
     ) -> Option<Duration> {
+        if matches!(failure, Failure::Error(error) if error.is_handover()) && tried.handovers < MAX_HANDOVERS
+        {
+            (tried.tries, tried.handovers) = (tried.tries.saturating_sub(1), tried.handovers + 1);
+            tried.next = NextEndpoint::Same;
+            return Some(Duration::ZERO);
+        }
         let next = match failure {
             Failure::Status(_) => NextEndpoint::Other,
             Failure::Error(error) if error.is_stale => NextEndpoint::Same,

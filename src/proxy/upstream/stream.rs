@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 
 use super::tunnel::BackendTunnel;
 use crate::net::relay::RelayStream;
+use crate::net::send_queue;
 use crate::tls::client::BackendTlsStream;
 
 pub enum BackendStream {
@@ -24,12 +25,7 @@ pub enum BackendStream {
 
 impl BackendStream {
     pub fn peer(&self) -> Option<IpAddr> {
-        let tcp = match self {
-            Self::Tcp(tcp) => tcp,
-            Self::Tls(tls) => tls.get_ref().0,
-            Self::Tunnel(_) => return None,
-        };
-        tcp.peer_addr().ok().map(|address| address.ip())
+        self.socket()?.peer_addr().ok().map(|address| address.ip())
     }
 
     /// Whether new data could have to wait for that of other tunnels.
@@ -37,9 +33,14 @@ impl BackendStream {
         matches!(self, Self::Tunnel(tunnel) if tunnel.is_congested())
     }
 
-    /// Returns the rest of a `timeout` that has passed, without the time in which data waited for other tunnels.
+    /// Returns the rest of a `timeout` that has passed, without the time in which data waited in the send queue or for
+    /// other tunnels.
     pub fn time_left(&self, timeout: Duration) -> Duration {
-        if let Self::Tunnel(tunnel) = self { tunnel.time_left(timeout) } else { Duration::ZERO }
+        match self {
+            Self::Tcp(tcp) => send_queue::time_left(tcp, timeout),
+            Self::Tls(tls) => send_queue::time_left(tls.get_ref().0, timeout),
+            Self::Tunnel(tunnel) => tunnel.time_left(timeout),
+        }
     }
 
     /// Sends a TCP reset when the connection is dropped.
@@ -64,12 +65,8 @@ impl BackendStream {
         if !matches!(self, Self::Tcp(_)) && !self.is_quiet() {
             return false;
         }
-        let tcp = match self {
-            Self::Tcp(tcp) => tcp,
-            Self::Tls(tls) => tls.get_ref().0,
-            // The socket is shared with other tunnels.
-            Self::Tunnel(_) => return true,
-        };
+        // The socket of a tunnel is shared with others.
+        let Some(tcp) = self.socket() else { return true };
         let peeked = recv(tcp, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT);
         matches!(peeked, Err(Errno::AGAIN | Errno::INTR))
     }
@@ -78,6 +75,14 @@ impl BackendStream {
 impl RelayStream for BackendStream {
     fn plain(&self) -> Option<&TcpStream> {
         if let Self::Tcp(tcp) = self { Some(tcp) } else { None }
+    }
+
+    fn socket(&self) -> Option<&TcpStream> {
+        match self {
+            Self::Tcp(tcp) => Some(tcp),
+            Self::Tls(tls) => Some(tls.get_ref().0),
+            Self::Tunnel(_) => None,
+        }
     }
 }
 

@@ -52,7 +52,7 @@ impl ExchangeTimer {
         Ok(())
     }
 
-    /// Ready after the timeout. `time_left` then returns the part of it that was spent waiting for other streams.
+    /// Ready after the timeout. `time_left` then returns the part of it that was spent waiting in a queue.
     pub fn poll(
         &mut self,
         wait: Wait,

@@ -15,6 +15,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use http::{Request, Response, Version};
 
 use self::connection::Http1Connection;
@@ -25,8 +26,8 @@ use super::service::{ClientLimits, DownloadBody, Service};
 use super::stream::ClientStream;
 use crate::net::deadlines::{Deadline, Deadlines};
 use crate::net::drain::{DrainWatch, LAST_REQUEST};
-use crate::net::send_queue::SendQueue;
-use crate::net::stall::Stall;
+use crate::net::send_queue::{SendQueue, UNTRACKED};
+use crate::net::stall::{MIN_PROGRESS, Stall};
 use crate::proxy::exchange::in_place::pin_in_place;
 
 /// Maximum size, in bytes, of an unread request body that is discarded to keep the connection open.
@@ -85,7 +86,9 @@ pub async fn serve(
     }
     // The client may have closed the connection already.
     let _ = deadlines.timeout(LINGER, connection.shutdown()).await;
-    if is_sending || drain.started() {
+    // With pipelining, responses are not delivered one by one.
+    if is_sending || drain.started() || connection.written() > UNTRACKED && connection.unsent() > MIN_PROGRESS
+    {
         // Boxed, to keep the future of an idle connection small.
         Box::pin(linger(&connection, is_sending, &service.limits(), &drain, deadlines)).await;
     }
@@ -272,7 +275,10 @@ async fn linger(
 ) {
     let mut moment = is_sending.then(|| deadlines.deadline(LINGER));
     let (mut stall, mut left) = (Stall::new(limits.body_timeout), LINGER_BYTES);
+    // A full socket has not taken `close_notify` yet.
+    let mut shutdown = pin!(connection.shutdown().fuse());
     let lingering = poll_fn(|cx| {
+        let _ = shutdown.as_mut().poll(cx);
         while left > 0 {
             connection.with_input(|input| input.clear());
             match connection.poll_read_head(cx) {

@@ -61,13 +61,10 @@ pub(super) async fn respond(
     set_connection(response, request.version, keep_alive);
     let head = head(response, framing, request.method == Method::HEAD);
     let (body, start) = (response.body_mut(), connection.written());
-    let mut client = ResponseWriter { connection, deadlines, pause_limit, body, head, start, end: start };
-    let sent = client.send(request, framing, keep_alive).await;
-    // The client would take a regular close for the end of the body.
-    if sent.is_err() && framing == Framing::Close {
-        connection.reset();
-    }
-    sent.map(|()| keep_alive)
+    let needs_reset = framing == Framing::Close;
+    let mut client =
+        ResponseWriter { connection, deadlines, pause_limit, body, head, start, end: start, needs_reset };
+    client.send(request, framing, keep_alive).await.map(|()| keep_alive)
 }
 
 /// RFC 9112, section 6.3.
@@ -148,6 +145,8 @@ struct ResponseWriter<'a, B: DownloadBody> {
     /// The part of the bytes of the connection that is not known to be delivered.
     start: u64,
     end: u64,
+    /// The client would take a regular close for the end of the body, which is not queued yet.
+    needs_reset: bool,
 }
 
 impl<B: DownloadBody> ResponseWriter<'_, B> {
@@ -202,6 +201,7 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
         }
         self.write(&[]).await?;
         self.flush().await?;
+        self.needs_reset = false;
         // A client that is still sending may not read before the gateway does.
         if self.end - self.start > UNTRACKED && self.connection.is_body_read() {
             // Boxed, to keep the future of the common case small.
@@ -274,6 +274,9 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
 
 impl<B: DownloadBody> Drop for ResponseWriter<'_, B> {
     fn drop(&mut self) {
+        if self.needs_reset {
+            self.connection.reset();
+        }
         if self.start < self.end {
             // A few bytes may be the overhead of TLS.
             let missing = self.end - self.connection.progress().clamp(self.start, self.end);

@@ -76,7 +76,7 @@ pub async fn drive(
     };
     let end = poll_fn(|cx| driver.poll(cx)).await;
     let mut connection = driver.connection;
-    let closing = connection.linger(deadlines, timing.pause_limit);
+    let closing = connection.linger(deadlines, timing.pause_limit, matches!(end, End::Finished));
     match end {
         // Can be evicted, because no stream is open.
         End::Finished => _ = counted.unless_evicted(closing).await,
@@ -161,8 +161,9 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
         Poll::Ready(End::Finished)
     }
 
+    /// How long a client without open streams has to answer the GOAWAY.
     fn last_pause(&self) -> Duration {
-        self.timing.keep_alive.max(Duration::from_secs(1))
+        self.timing.keep_alive.min(self.timing.pause_limit).max(Duration::from_secs(1))
     }
 
     /// Sends a GOAWAY if the connection must end. Returns `Some` if it must close at once.

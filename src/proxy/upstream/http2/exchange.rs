@@ -120,6 +120,8 @@ pub fn explain(error: h2::Error) -> UpstreamError {
         // In both cases the backend has not processed the request (RFC 9113, section 8.7).
         Some(h2::Reason::REFUSED_STREAM) if error.is_remote() => Retry::Safe,
         Some(_) if error.is_remote() && error.is_go_away() => Retry::Safe,
+        // The h2 crate closes the connection after some invalid responses. A retry would close the next one too.
+        Some(reason) if error.is_library() && reason != h2::Reason::NO_ERROR => Retry::Never,
         _ if error.is_go_away() || error.is_io() => Retry::IfIdempotent,
         _ => Retry::Never,
     };

@@ -95,6 +95,11 @@ impl SharedConnection {
         self.traffic.windows.borrow_mut()
     }
 
+    /// SETTINGS_MAX_HEADER_LIST_SIZE of the peer.
+    pub fn max_header_list(&self) -> usize {
+        self.windows().max_header_list as usize
+    }
+
     /// Whether new data could have to wait for that of open streams.
     pub fn is_congested(&self, upload: UploadSize) -> bool {
         self.traffic.is_blocked.get() || !self.windows().has_room(upload)

@@ -1,10 +1,11 @@
-//! Finds the frames that change a flow-control window in one direction of an HTTP/2 connection. The h2 crate validates
-//! them.
+//! Finds the frames that change a flow-control window or a limit in one direction of an HTTP/2 connection. The h2 crate
+//! validates them.
 
 const DATA: u8 = 0;
 const SETTINGS: u8 = 4;
 const WINDOW_UPDATE: u8 = 8;
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
+const MAX_HEADER_LIST_SIZE: [u8; 2] = [0, 6];
 
 const CLIENT_PREFACE: usize = 24;
 const FRAME_HEAD: usize = 9;
@@ -16,6 +17,7 @@ pub enum FlowEvent {
     Data { stream: u32, length: u32 },
     WindowUpdate { stream: u32, increment: u32 },
     InitialWindow(u32),
+    MaxHeaderList(u32),
 }
 
 #[derive(Default)]
@@ -87,6 +89,8 @@ impl FrameScanner {
             Field::Setting { left } => {
                 if bytes.starts_with(&INITIAL_WINDOW_SIZE) {
                     report(FlowEvent::InitialWindow(word(2)));
+                } else if bytes.starts_with(&MAX_HEADER_LIST_SIZE) {
+                    report(FlowEvent::MaxHeaderList(word(2)));
                 }
                 if left > SETTING {
                     return Field::Setting { left: left - SETTING };

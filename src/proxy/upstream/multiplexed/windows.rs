@@ -1,4 +1,4 @@
-//! The flow-control windows that the peer grants, which the h2 crate does not expose.
+//! The flow-control windows and the header limit of the peer, which the h2 crate does not expose.
 //!
 //! Most servers return connection window only when the application reads. One unread upload can then stop all others.
 
@@ -26,6 +26,8 @@ pub struct SendWindows {
     connection: i64,
     /// Window of a new stream.
     initial: i64,
+    /// Limit for the fields of a request (RFC 9113, section 6.5.2).
+    pub max_header_list: u32,
     /// By stream ID.
     uploads: AHashMap<u32, Upload>,
     /// When DATA of any stream was last sent.
@@ -35,6 +37,8 @@ pub struct SendWindows {
 }
 
 struct Upload {
+    /// Its length is unknown.
+    is_open_ended: bool,
     /// Bytes that are known to exist, with those that were sent.
     offered: u64,
     sent: u64,
@@ -56,6 +60,7 @@ impl Default for SendWindows {
         Self {
             connection: DEFAULT_WINDOW,
             initial: DEFAULT_WINDOW,
+            max_header_list: u32::MAX,
             uploads: AHashMap::new(),
             last_sent: Tick::default(),
             is_released: false,
@@ -86,12 +91,17 @@ impl SendWindows {
                 }
             }
             FlowEvent::InitialWindow(size) => self.initial = size.into(),
+            FlowEvent::MaxHeaderList(size) => self.max_header_list = size,
             FlowEvent::Data { .. } => {}
         }
     }
 
+    /// `offered` is 0 if the length is unknown.
     pub fn open(&mut self, stream: u32, offered: u64, now: Tick) {
-        self.uploads.insert(stream, Upload { offered, sent: 0, held: 0, last_sent: now });
+        self.uploads.insert(
+            stream,
+            Upload { is_open_ended: offered == 0, offered, sent: 0, held: 0, last_sent: now },
+        );
     }
 
     /// Records that the upload has at least `total` bytes.
@@ -114,7 +124,10 @@ impl SendWindows {
         };
         let Ok(window @ 1..) = u64::try_from(self.connection) else { return false };
         let needed: u64 = self.uploads.values().map(|upload| upload.sendable(self.initial)).sum();
-        self.uploads.is_empty() || needed + length.min(self.initial.unsigned_abs()) <= window
+        // Streams that are idle now must be able to continue.
+        let reserve =
+            if self.uploads.values().any(|upload| upload.is_open_ended) { UNKNOWN_LENGTH } else { 0 };
+        self.uploads.is_empty() || needed + reserve + length.min(self.initial.unsigned_abs()) <= window
     }
 
     /// Returns the rest of `timeout` for a stream, without the time in which its data waited for other streams.
@@ -158,6 +171,16 @@ mod tests {
         assert!(windows.has_room(UploadSize::Exact(1 << 30)));
         windows.received(FlowEvent::InitialWindow(65_536));
         assert!(!windows.has_room(UploadSize::Exact(1 << 30)));
+    }
+
+    #[test]
+    fn a_new_upload_leaves_room_for_open_streams() {
+        let mut windows = SendWindows::default();
+        (0..100).for_each(|number| windows.open(2 * number + 1, 0, at(0)));
+        assert!(
+            windows.has_room(UploadSize::Unknown) && windows.has_room(UploadSize::Exact(65_535 - 16_384))
+        );
+        assert!(!windows.has_room(UploadSize::Exact(65_535 - 16_383)));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -25,6 +26,8 @@ pub struct ByteStream<'a, B, R> {
     unsent: Bytes,
     sending: Sending,
     has_failed: bool,
+    /// Of `send`, when the relay was last idle although data waited.
+    progress: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +46,7 @@ impl From<Reset> for io::Error {
 impl<'a, B: RequestStream, R: ResponseStream> ByteStream<'a, B, R> {
     pub fn new(receive: Option<B>, send: &'a mut R) -> Self {
         let (unread, unsent) = Default::default();
-        Self { receive, send, unread, unsent, sending: Sending::Open, has_failed: false }
+        Self { receive, send, unread, unsent, sending: Sending::Open, has_failed: false, progress: 0 }
     }
 
     /// Leaves `unread` empty at the end of the stream.
@@ -79,8 +82,12 @@ impl<B: RequestStream, R: ResponseStream> RelayStream for &mut ByteStream<'_, B,
         None
     }
 
-    fn queue_state(&mut self) -> u64 {
-        if self.unsent.is_empty() { 0 } else { self.send.progress() / MIN_PROGRESS }
+    fn time_left(&mut self, idle: Duration) -> Duration {
+        if self.unsent.is_empty() || self.send.progress() < self.progress + MIN_PROGRESS {
+            return Duration::ZERO;
+        }
+        self.progress = self.send.progress();
+        idle
     }
 }
 
