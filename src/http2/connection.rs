@@ -31,6 +31,8 @@ const UNREAD: usize = 128 * 1024;
 /// can make.
 const LINGER: Duration = Duration::from_secs(5);
 const LINGER_PAUSES: u32 = 6;
+/// How long a client that may still be reading can send the first FIN.
+const FIN_DELAY: Duration = Duration::from_secs(10);
 
 /// New stream with its request.
 pub struct Request<B = RequestStream, R = ResponseStream> {
@@ -244,7 +246,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             (state.delivery.queued, state.receive_window.size() as usize)
         };
         let pause = reading_time(sent).min(pause_limit).max(LINGER);
-        let stays_open = is_graceful && sent > UNTRACKED;
+        let mut stays_open = is_graceful && sent > UNTRACKED;
         let (mut stall, mut is_written, mut delivered) = (Stall::new(pause_limit), false, None);
         poll_fn(|cx| {
             if !is_written {
@@ -263,9 +265,13 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
                     return Poll::Ready(());
                 }
             }
-            let (quiet, total) = delivered.get_or_insert_with(|| {
-                (deadlines.deadline(pause), deadlines.deadline(pause.saturating_mul(LINGER_PAUSES)))
+            let [fin, quiet, total] = delivered.get_or_insert_with(|| {
+                [FIN_DELAY, pause, pause.saturating_mul(LINGER_PAUSES)].map(|time| deadlines.deadline(time))
             });
+            if stays_open && fin.poll_passed(cx).is_ready() {
+                (stays_open, is_written) = (false, false);
+                cx.waker().wake_by_ref();
+            }
             if left < before {
                 quiet.reset(pause);
             }

@@ -85,7 +85,9 @@ pub fn time_left(socket: &TcpStream, timeout: Duration) -> Duration {
             libc::getsockopt(socket, libc::SOL_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut length);
         (info, result)
     };
-    if result != 0 || info.tcpi_retransmits > 0 {
+    // Sandboxed kernels leave these fields empty, which must not disable the timeout.
+    let is_known = result == 0 && (info.tcpi_last_data_sent, info.tcpi_last_data_recv) != (0, 0);
+    if !is_known || info.tcpi_retransmits > 0 {
         return Duration::ZERO;
     }
     timeout.saturating_sub(Duration::from_millis(info.tcpi_last_data_sent.into()))

@@ -78,7 +78,7 @@ impl<B: UploadBody> Http2Upload<B> {
                 self.take(frame);
                 self.read += self.data.len() as u64;
                 lease.offer(self.read);
-            } else if self.poll_send(cx).is_pending() {
+            } else if self.poll_send(lease, cx).is_pending() {
                 return Ok(Wait::Send);
             }
             timer.moved = true;
@@ -113,19 +113,25 @@ impl<B: UploadBody> Http2Upload<B> {
         self.finished = true;
     }
 
-    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_send(&mut self, lease: &Lease, cx: &mut Context<'_>) -> Poll<()> {
         let last = self.body.is_end_stream();
         if last && self.data.len() <= LAST_PIECE {
             let data = mem::take(&mut self.data);
             self.send(data, true);
             return Poll::Ready(());
         }
-        self.stream.reserve_capacity(self.data.len().min(SEND_BUFFER));
+        let Poll::Ready(allowance) = lease.poll_allowance(self.read - self.data.len() as u64, cx) else {
+            self.stream.reserve_capacity(0);
+            // The response or its error ends the wait if the backend accepts no more data.
+            return Poll::Pending;
+        };
+        let wanted = self.data.len().min(allowance);
+        self.stream.reserve_capacity(wanted.min(SEND_BUFFER));
         let room = match self.stream.capacity() {
             0 => ready!(self.poll_room(cx)),
             room => room,
         };
-        let piece = self.data.split_to(room.min(self.data.len()));
+        let piece = self.data.split_to(room.min(wanted));
         let last = last && self.data.is_empty();
         if piece.is_empty() {
             self.finished = true;

@@ -1,6 +1,7 @@
 //! Stream slot on an HTTP/2 connection.
 
 use std::rc::Rc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -44,6 +45,12 @@ impl Lease {
         if let Some(stream) = self.upload {
             self.connection.windows().offer(stream, total);
         }
+    }
+
+    /// Returns how much the stream may send after its first `queued` bytes, without taking the share of others.
+    pub fn poll_allowance(&self, queued: u64, cx: &Context<'_>) -> Poll<usize> {
+        let poll = |stream| self.connection.windows().poll_allowance(stream, queued, cx);
+        self.upload.map_or(Poll::Ready(usize::MAX), poll)
     }
 
     /// Records that the stream will send no more data.

@@ -2,6 +2,7 @@
 //!
 //! Most servers return connection window only when the application reads. One unread upload can then stop all others.
 
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use ahash::AHashMap;
@@ -11,8 +12,8 @@ use crate::net::deadlines::Tick;
 
 /// RFC 9113, section 6.9.2.
 const DEFAULT_WINDOW: i64 = 65_535;
-/// Connection window that a new upload of unknown length requires, in bytes.
-const UNKNOWN_LENGTH: u64 = 16 << 10;
+/// Connection window that a new upload of unknown length requires, and that others leave to an open one, in bytes.
+const RESERVE: u64 = 16 << 10;
 
 /// How much a new stream will send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub enum UploadSize {
 
 pub struct SendWindows {
     connection: i64,
+    /// The highest value of `connection` so far.
+    largest: i64,
     /// Window of a new stream.
     initial: i64,
     /// Limit for the fields of a request (RFC 9113, section 6.5.2).
@@ -41,17 +44,25 @@ struct Upload {
     is_open_ended: bool,
     /// Bytes that are known to exist, with those that were sent.
     offered: u64,
+    /// Bytes that the h2 crate had when the upload last asked for more.
+    queued: u64,
     sent: u64,
+    /// Set while it must leave the rest of the connection window to others.
+    yielding: Option<Waker>,
     /// Bytes that were sent, less the increments of the stream window.
     held: i64,
     last_sent: Tick,
 }
 
 impl Upload {
+    fn unsent(&self) -> i64 {
+        self.queued.saturating_sub(self.sent) as i64
+    }
+
     /// Bytes that the window of the stream allows to be sent now.
     fn sendable(&self, initial: i64) -> u64 {
         let window = u64::try_from(initial.saturating_sub(self.held)).unwrap_or(0);
-        self.offered.saturating_sub(self.sent).min(window)
+        if self.yielding.is_some() { 0 } else { self.offered.saturating_sub(self.sent).min(window) }
     }
 }
 
@@ -59,6 +70,7 @@ impl Default for SendWindows {
     fn default() -> Self {
         Self {
             connection: DEFAULT_WINDOW,
+            largest: DEFAULT_WINDOW,
             initial: DEFAULT_WINDOW,
             max_header_list: u32::MAX,
             uploads: AHashMap::new(),
@@ -84,10 +96,13 @@ impl SendWindows {
         match event {
             FlowEvent::WindowUpdate { stream: 0, increment } => {
                 self.connection = self.connection.saturating_add(increment.into());
+                self.largest = self.largest.max(self.connection);
+                self.wake_yielding();
             }
             FlowEvent::WindowUpdate { stream, increment } => {
                 if let Some(upload) = self.uploads.get_mut(&stream) {
                     upload.held = upload.held.saturating_sub(increment.into());
+                    upload.yielding.take().into_iter().for_each(Waker::wake);
                 }
             }
             FlowEvent::InitialWindow(size) => self.initial = size.into(),
@@ -100,7 +115,15 @@ impl SendWindows {
     pub fn open(&mut self, stream: u32, offered: u64, now: Tick) {
         self.uploads.insert(
             stream,
-            Upload { is_open_ended: offered == 0, offered, sent: 0, held: 0, last_sent: now },
+            Upload {
+                is_open_ended: offered == 0,
+                offered,
+                queued: 0,
+                sent: 0,
+                yielding: None,
+                held: 0,
+                last_sent: now,
+            },
         );
     }
 
@@ -113,6 +136,30 @@ impl SendWindows {
 
     pub fn close(&mut self, stream: u32) {
         self.is_released |= self.uploads.remove(&stream).is_some_and(|upload| upload.held > 0);
+        self.wake_yielding();
+    }
+
+    fn wake_yielding(&mut self) {
+        self.uploads.values_mut().filter_map(|upload| upload.yielding.take()).for_each(Waker::wake);
+    }
+
+    /// Returns how much an upload may pass to the h2 crate after its first `queued` bytes. It leaves a part of the
+    /// connection window to each other upload, in case the peer does not read it.
+    pub fn poll_allowance(&mut self, stream: u32, queued: u64, cx: &Context<'_>) -> Poll<usize> {
+        let others = self.uploads.len().saturating_sub(1) as i64;
+        let all_unsent: i64 = self.uploads.values().map(Upload::unsent).sum();
+        let Some(upload) = self.uploads.get_mut(&stream).filter(|_| others > 0) else {
+            return Poll::Ready(usize::MAX);
+        };
+        let others_unsent = all_unsent - upload.unsent();
+        upload.queued = queued;
+        // Many peers return credit only after half of the window.
+        let reserved = (others * RESERVE as i64).min(self.largest / 4);
+        let shared = self.connection - others_unsent - reserved;
+        let own = (RESERVE as i64).saturating_sub(upload.held);
+        let allowance = usize::try_from(shared.max(own) - upload.unsent()).unwrap_or(0);
+        upload.yielding = (allowance == 0).then(|| cx.waker().clone());
+        if allowance == 0 { Poll::Pending } else { Poll::Ready(allowance) }
     }
 
     /// Whether the connection window is sufficient for another upload and the open ones, even if the peer reads none.
@@ -120,13 +167,12 @@ impl SendWindows {
         let length = match size {
             UploadSize::None => return true,
             UploadSize::Exact(length) => length,
-            UploadSize::Unknown => UNKNOWN_LENGTH,
+            UploadSize::Unknown => RESERVE,
         };
         let Ok(window @ 1..) = u64::try_from(self.connection) else { return false };
         let needed: u64 = self.uploads.values().map(|upload| upload.sendable(self.initial)).sum();
         // Streams that are idle now must be able to continue.
-        let reserve =
-            if self.uploads.values().any(|upload| upload.is_open_ended) { UNKNOWN_LENGTH } else { 0 };
+        let reserve = if self.uploads.values().any(|upload| upload.is_open_ended) { RESERVE } else { 0 };
         self.uploads.is_empty() || needed + reserve + length.min(self.initial.unsigned_abs()) <= window
     }
 

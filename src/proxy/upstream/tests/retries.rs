@@ -163,14 +163,9 @@ async fn applies_the_read_timeout() {
         let (address, _) = replying(response).await;
         let deadlines = Deadlines::new();
         let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
-        // Advances the clock by more than a minute when all data was sent.
-        spawn_local(async move {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            deadlines.advance(610);
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            deadlines.advance(610);
-        });
-        let error = match get(&upstream, &cluster(&[address])).await {
+        keep_advancing(deadlines);
+        let (cluster, policy) = (cluster(&[address]), impatient(BackendProtocol::Http1));
+        let error = match upstream.forward_plainly(&cluster, &policy, request(Method::GET, "")).await {
             Err(error) => error,
             Ok(response) => match collect(response).await {
                 Err(error) if !at_head => error,
@@ -294,19 +289,32 @@ async fn resolves_names() {
     assert_eq!(error.reason, FailureReason::NameNotFound);
 }
 
-/// Returns the error of `request` after the clock was advanced by two minutes.
-async fn after_two_minutes(
+/// Advances the clock by two minutes whenever the tasks have had time to send their data.
+fn keep_advancing(deadlines: Deadlines) {
+    spawn_local(async move {
+        loop {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            deadlines.advance(1200);
+        }
+    });
+}
+
+/// These timeouts also follow the clock of the kernel, which a test cannot advance.
+fn impatient(protocol: BackendProtocol) -> RoutePolicy {
+    let timeout = Duration::from_secs(1);
+    RoutePolicy { send_timeout: timeout, read_timeout: timeout, ..policy(protocol) }
+}
+
+/// Returns the error of `request` when its time is up.
+async fn after_timeout(
     address: SocketAddr,
     protocol: BackendProtocol,
     request: Request<Upload>,
 ) -> Option<FailureReason> {
     let deadlines = Deadlines::new();
     let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
-    spawn_local(async move {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        deadlines.advance(1200);
-    });
-    let answer = upstream.forward_plainly(&cluster(&[address]), &policy(protocol), request).await;
+    keep_advancing(deadlines);
+    let answer = upstream.forward_plainly(&cluster(&[address]), &impatient(protocol), request).await;
     answer.err().map(|error| error.reason)
 }
 
@@ -317,7 +325,7 @@ async fn applies_the_send_timeout() {
         drop(stream);
     });
     let big = request(Method::PUT, vec![0; 64 << 20]);
-    let reason = after_two_minutes(address.await, BackendProtocol::Http1, big).await;
+    let reason = after_timeout(address.await, BackendProtocol::Http1, big).await;
     assert_eq!(reason, Some(FailureReason::SendTimeout));
 }
 
@@ -325,7 +333,7 @@ async fn applies_the_send_timeout() {
 async fn applies_the_connect_timeout_to_handshakes() {
     for protocol in [BackendProtocol::Https, BackendProtocol::Grpcs] {
         let (address, _) = replying("").await;
-        let reason = after_two_minutes(address, protocol, request(Method::GET, "")).await;
+        let reason = after_timeout(address, protocol, request(Method::GET, "")).await;
         assert_eq!(reason, Some(FailureReason::ConnectTimeout));
     }
 }

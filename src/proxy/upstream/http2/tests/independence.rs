@@ -93,6 +93,33 @@ async fn unread_uploads_do_not_block_others() {
     }
 }
 
+/// The windows are those of Go's server.
+#[tokio::test(flavor = "local")]
+async fn an_unread_upload_leaves_room_for_a_stream_that_was_open_before() {
+    let mut settings = Builder::new();
+    settings.initial_window_size(1 << 20).initial_connection_window_size(1 << 20);
+    let (address, connections) = ignoring_puts(settings).await;
+    let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(BackendProtocol::H2c));
+    let send = async |request: Request<Upload>| {
+        upstream.forward_plainly(&cluster, &policy, request.map(Streamed)).await.map(drop)
+    };
+    send(request(Method::GET, "")).await.unwrap();
+    let (resume, awaited) = oneshot::channel();
+    let mut open = request(Method::POST, vec![0; 10_000]);
+    open.body_mut().awaited = Some(awaited);
+    spawn_local(async {
+        // Time for the other upload to fill the window.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        resume.send(())
+    });
+    tokio::select! {
+        biased;
+        done = tokio::time::timeout(TEST_TIMEOUT, send(open)) => done.unwrap().unwrap(),
+        ended = send(request(Method::PUT, vec![0; 2 << 20])) => panic!("{ended:?}"),
+    }
+    assert_eq!(connections.get(), 1);
+}
+
 #[tokio::test(flavor = "local")]
 async fn the_kernel_queues_little_data_of_a_shared_connection() {
     let endpoint = Endpoint::Address(replying("").await.0);
