@@ -59,10 +59,19 @@ impl Upload {
         self.queued.saturating_sub(self.sent) as i64
     }
 
+    fn window(&self, initial: i64) -> u64 {
+        u64::try_from(initial.saturating_sub(self.held)).unwrap_or(0)
+    }
+
     /// Bytes that the window of the stream allows to be sent now.
     fn sendable(&self, initial: i64) -> u64 {
-        let window = u64::try_from(initial.saturating_sub(self.held)).unwrap_or(0);
-        if self.yielding.is_some() { 0 } else { self.offered.saturating_sub(self.sent).min(window) }
+        self.offered.saturating_sub(self.sent).min(self.window(initial))
+    }
+
+    /// What others must leave of the connection window, besides its unsent data.
+    fn claim(&self, initial: i64) -> i64 {
+        let usable = if self.is_open_ended { self.window(initial) } else { self.sendable(initial) };
+        (usable as i64 - self.unsent()).clamp(0, RESERVE as i64)
     }
 }
 
@@ -146,16 +155,16 @@ impl SendWindows {
     /// Returns how much an upload may pass to the h2 crate after its first `queued` bytes. It leaves a part of the
     /// connection window to each other upload, in case the peer does not read it.
     pub fn poll_allowance(&mut self, stream: u32, queued: u64, cx: &Context<'_>) -> Poll<usize> {
-        let others = self.uploads.len().saturating_sub(1) as i64;
-        let all_unsent: i64 = self.uploads.values().map(Upload::unsent).sum();
-        let Some(upload) = self.uploads.get_mut(&stream).filter(|_| others > 0) else {
+        let others = self.uploads.iter().filter(|(other, _)| **other != stream).map(|(_, upload)| upload);
+        let (unsent, claims) = others
+            .fold((0, 0), |(unsent, claims), it| (unsent + it.unsent(), claims + it.claim(self.initial)));
+        let Some(upload) = self.uploads.get_mut(&stream) else { return Poll::Ready(usize::MAX) };
+        (upload.queued, upload.yielding) = (queued, None);
+        if claims == 0 {
             return Poll::Ready(usize::MAX);
-        };
-        let others_unsent = all_unsent - upload.unsent();
-        upload.queued = queued;
+        }
         // Many peers return credit only after half of the window.
-        let reserved = (others * RESERVE as i64).min(self.largest / 4);
-        let shared = self.connection - others_unsent - reserved;
+        let shared = self.connection - unsent - claims.min(self.largest / 4);
         let own = (RESERVE as i64).saturating_sub(upload.held);
         let allowance = usize::try_from(shared.max(own) - upload.unsent()).unwrap_or(0);
         upload.yielding = (allowance == 0).then(|| cx.waker().clone());
@@ -179,7 +188,9 @@ impl SendWindows {
     /// Returns the rest of `timeout` for a stream, without the time in which its data waited for other streams.
     pub fn time_left(&self, stream: u32, timeout: Duration, now: Tick) -> Duration {
         let Some(upload) = self.uploads.get(&stream) else { return Duration::ZERO };
-        if upload.sendable(self.initial) == 0 {
+        // Without the share of the others, it would soon have used its own window.
+        let is_unread = upload.yielding.is_some() && upload.held >= self.initial / 4 * 3;
+        if upload.sendable(self.initial) == 0 || is_unread {
             return timeout.saturating_sub(now.since(upload.last_sent));
         }
         // The upload that holds most of the connection window times out first, which frees it for the others.

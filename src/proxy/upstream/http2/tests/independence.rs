@@ -176,9 +176,12 @@ async fn no_timeout_runs_while_an_upload_waits_for_its_turn() {
                 next(&mut stream, HEADERS).await;
             }
             let (mut starts, mut received) = (starts.into_iter(), 0);
-            starts.next().unwrap().send(()).unwrap();
-            while received < 65_535 {
-                received += next(&mut stream, DATA).await;
+            // The first leaves a quarter of the window, which the second takes.
+            for filled in [49_152, 65_535] {
+                starts.next().unwrap().send(()).unwrap();
+                while received < filled {
+                    received += next(&mut stream, DATA).await;
+                }
             }
             starts.for_each(|start| start.send(()).unwrap());
             for _ in 0..3 * UPLOADS {
