@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::config::Config;
 use super::frame::{self, ErrorCode, Violation};
 use super::handles::{RequestStream, ResponseStream};
 use super::receive::{Receiver, SHUTDOWN_PING};
 use super::request::{HeadFault, RequestHead};
-use super::sending::MAX_QUEUED;
-use super::settings::{self, Config};
-use super::state::Http2State;
+use super::settings;
+use super::state::{Http2State, MAX_QUEUED};
 use crate::net::deadlines::Deadlines;
 use crate::net::scratch::with_scratch;
 use crate::net::send_queue::{SendQueue, UNTRACKED, poll_emptied, reading_time};

@@ -5,6 +5,7 @@
 //! control frames limit the resources that a client can use.
 
 mod budget;
+mod config;
 mod connection;
 mod delivery;
 mod flow;
@@ -16,7 +17,6 @@ mod output;
 pub(crate) mod priority;
 mod receive;
 mod request;
-mod sending;
 mod settings;
 mod state;
 mod stream;
@@ -24,9 +24,9 @@ mod stream;
 mod tests;
 
 pub(crate) use budget::Budget;
+pub use config::{Config, ReceiveLimits, Windows};
 pub use connection::{End, Http2Connection, Request};
 pub use frame::{ErrorCode, Reset, Violation};
 pub use handles::{RequestStream, ResponseStream};
 pub(crate) use request::{FieldCollector, Kind as BlockKind};
 pub use request::{HeadFault, RequestHead};
-pub use settings::{Config, ReceiveLimits, Windows};

@@ -1,10 +1,11 @@
 //! Processes frames from the client.
 
+use super::config::ReceiveLimits;
 use super::frame::{self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, Violation};
 use super::hpack::Decoder;
 use super::priority::{self, Updates};
 use super::request::{FieldCollector, HeadFault, Kind, RequestHead};
-use super::settings::{self, ReceiveLimits};
+use super::settings;
 use super::state::Http2State;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -1,5 +1,6 @@
 //! SETTINGS frames (RFC 9113, section 6.5).
 
+use super::config::{Config, DEFAULT_WINDOW};
 use super::frame::{self, ErrorCode, FrameHeader, Violation};
 use super::state::Http2State;
 
@@ -12,47 +13,6 @@ const MAX_HEADER_LIST_SIZE: u16 = 6;
 const ENABLE_CONNECT_PROTOCOL: u16 = 8;
 /// RFC 9218, section 2.1.
 const NO_RFC7540_PRIORITIES: u16 = 9;
-
-/// Initial window of a connection.
-const DEFAULT_WINDOW: u32 = 65_535;
-
-#[derive(Clone, Copy, Debug)]
-pub struct Config {
-    pub limits: ReceiveLimits,
-    /// Announces support for `:protocol` (RFC 8441).
-    pub extended_connect: bool,
-    pub windows: Windows,
-}
-
-/// Flow-control windows for request bodies, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub struct Windows {
-    /// What each stream has, whatever the others hold.
-    pub initial: u32,
-    /// What the window of a stream grows to once its data is read.
-    pub largest: u32,
-    /// Total growth of all streams.
-    pub spare: u32,
-}
-
-impl Config {
-    /// Covers the windows of all streams, so that those which are not read block no other. The rest is for credit
-    /// that is not yet returned.
-    pub fn connection_window(&self) -> u32 {
-        let Windows { initial, largest, spare } = self.windows;
-        let streams = initial.saturating_mul(self.limits.streams).saturating_add(spare);
-        streams.saturating_add(largest).clamp(DEFAULT_WINDOW, u32::MAX >> 1)
-    }
-}
-
-/// Limits for a client.
-#[derive(Clone, Copy, Debug)]
-pub struct ReceiveLimits {
-    /// Concurrent streams.
-    pub streams: u32,
-    /// Total size of the fields in a header block (RFC 9113, section 6.5.2).
-    pub header_bytes: u32,
-}
 
 /// Sends the settings of the server.
 pub fn announce(config: &Config, state: &mut Http2State) {

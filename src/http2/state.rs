@@ -1,6 +1,8 @@
 //! State that a connection shares with the handles of its streams. Everything runs on one thread, so a
 //! [`RefCell`](std::cell::RefCell) is sufficient.
 
+mod sending;
+
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
 
@@ -8,14 +10,15 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use slab::Slab;
 
+pub use self::sending::MAX_QUEUED;
+use self::sending::Scheduler;
 use super::budget::Budget;
+use super::config::{Config, Windows};
 use super::delivery::Delivery;
 use super::flow::{ReceiveWindow, SendWindow};
 use super::frame::{self, ErrorCode, Reset, Violation};
 use super::hpack::Encoder;
 use super::output::Output;
-use super::sending::Scheduler;
-use super::settings::{Config, Windows};
 use super::stream::{Stream, watch};
 use crate::net::deadlines::Deadlines;
 use crate::net::turns::Priority;
@@ -80,7 +83,7 @@ impl Http2State {
         self.woken = false;
     }
 
-    pub fn wake(&mut self) {
+    fn wake(&mut self) {
         if !std::mem::replace(&mut self.woken, true)
             && let Some(task) = &self.task
         {
@@ -140,7 +143,7 @@ impl Http2State {
         }
     }
 
-    pub fn end_sent(&mut self, key: usize) {
+    fn end_sent(&mut self, key: usize) {
         if let Some(stream) = self.streams.get_mut(key) {
             stream.sent = true;
             self.active -= usize::from(stream.received);
@@ -235,7 +238,7 @@ impl Http2State {
     }
 
     /// Returns the ID of a stream that can send.
-    pub fn writable(&self, key: usize) -> Result<u32, Reset> {
+    fn writable(&self, key: usize) -> Result<u32, Reset> {
         let stream = self.streams.get(key).ok_or(Reset(ErrorCode::INTERNAL_ERROR))?;
         match stream.reset {
             Some(code) => Err(Reset(code)),

@@ -13,6 +13,7 @@ pub mod message;
 pub mod openssl;
 pub mod pebble;
 pub mod ports;
+pub mod quic;
 pub mod recording;
 pub mod tcp;
 pub mod unreachable;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use quinn_proto::{ConnectionError, ConnectionHandle, Dir, PathStats, StreamId, Transmit, VarInt};
 use tokio::time::{Sleep, sleep};
 
-use super::endpoint::TransportLimits;
+use super::limits::TransportLimits;
 use super::router::Router;
 use super::state::QuicState;
 use super::stream::{RecvStream, SendStream};

@@ -17,6 +17,7 @@ use quinn_udp::RecvMeta;
 use serde::{Deserialize, Serialize};
 
 use super::connection::QuicConnection;
+use super::limits::TransportLimits;
 use super::router::Router;
 use super::socket::{DatagramBatch, Socket};
 use super::steering::Ids;
@@ -54,17 +55,6 @@ impl fmt::Debug for GroupSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret")
     }
-}
-
-/// Limits for a client. Windows are in bytes.
-#[derive(Clone, Copy, Debug)]
-pub struct TransportLimits {
-    pub bidirectional_streams: u32,
-    pub unidirectional_streams: u32,
-    pub stream_window: u32,
-    /// Grows with [`RecvStream::reserve_window`](super::RecvStream::reserve_window).
-    pub connection_window: u32,
-    pub idle_timeout: Duration,
 }
 
 pub struct QuicEndpoint {

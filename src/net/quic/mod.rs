@@ -7,6 +7,7 @@
 mod bundling;
 mod connection;
 mod endpoint;
+mod limits;
 mod options;
 mod router;
 mod socket;
@@ -16,5 +17,6 @@ mod stream;
 mod window;
 
 pub use connection::QuicConnection;
-pub use endpoint::{Attempt, EndpointSocket, GroupSecret, QuicEndpoint, TransportLimits};
+pub use endpoint::{Attempt, EndpointSocket, GroupSecret, QuicEndpoint};
+pub use limits::TransportLimits;
 pub use stream::{Aborted, RecvStream, SendStream};

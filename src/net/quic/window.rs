@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use super::endpoint::TransportLimits;
+use super::limits::TransportLimits;
 
 /// Total growth of the connections of an endpoint, in bytes. Beyond it, their streams share the windows that they have.
 const MAX_GROWTH: u64 = 256 << 20;

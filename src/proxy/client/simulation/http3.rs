@@ -3,12 +3,9 @@
 
 use std::cell::Cell;
 use std::net::UdpSocket;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{ClientConfig, Connection, Endpoint, RecvStream, SendStream, TransportConfig};
-use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio::task::spawn_local;
 
 use super::plan::Plan;
@@ -19,7 +16,7 @@ use crate::http3::frame::{self, DATA, FrameReader, HEADERS, Piece};
 use crate::net::quic::{EndpointSocket, GroupSecret, QuicEndpoint};
 use crate::proxy::client::http3::{Server, transport_limits};
 use crate::settings::Settings;
-use crate::testing::wire::client_config;
+use crate::testing::quic::{client_tls, server_tls};
 
 #[test]
 fn streams_are_independent() {
@@ -32,12 +29,10 @@ async fn simulate(seed: u64) -> Vec<String> {
     let address = socket.local_addr().unwrap();
     listen(&world, socket);
 
-    let mut tls = client_config(&[]);
-    tls.alpn_protocols = vec![b"h3".to_vec()];
     let mut transport = TransportConfig::default();
     transport.stream_receive_window(world.plan.stream_window.into());
     transport.receive_window(world.plan.connection_window.into());
-    let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
+    let mut config = ClientConfig::new(client_tls());
     config.transport_config(transport.into());
     let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
     let quic = endpoint.connect_with(config, address, "a.example").unwrap().await.unwrap();
@@ -47,13 +42,8 @@ async fn simulate(seed: u64) -> Vec<String> {
 
 /// Serves the first connection.
 fn listen(world: &World, socket: UdpSocket) {
-    let pair = rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap();
-    let key = PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der());
-    let tls = rustls::ServerConfig::builder().with_no_client_auth();
-    let mut tls = tls.with_single_cert(vec![pair.cert.der().clone()], key.into()).unwrap();
-    tls.alpn_protocols = vec![b"h3".to_vec()];
     let socket = EndpointSocket { socket, number: 0, secret: GroupSecret::generate().unwrap() };
-    let mut endpoint = QuicEndpoint::new(socket, Arc::new(QuicServerConfig::try_from(tls).unwrap())).unwrap();
+    let mut endpoint = QuicEndpoint::new(socket, server_tls()).unwrap();
     let parts = Cell::new(Some((world.worker.clone(), world.backend.clone(), world.drain.watch())));
     spawn_local(async move {
         loop {

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
-use super::frame::{self, MAX_PAYLOAD, Reset};
-use super::state::Http2State;
+use super::Http2State;
+use crate::http2::frame::{self, MAX_PAYLOAD, Reset};
 use crate::net::send_queue::UNTRACKED;
 use crate::net::turns::Turns;
 

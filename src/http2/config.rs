@@ -1,0 +1,42 @@
+//! Limits and windows of a connection.
+
+/// Initial window of a connection.
+pub const DEFAULT_WINDOW: u32 = 65_535;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Config {
+    pub limits: ReceiveLimits,
+    /// Announces support for `:protocol` (RFC 8441).
+    pub extended_connect: bool,
+    pub windows: Windows,
+}
+
+/// Flow-control windows for request bodies, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Windows {
+    /// What each stream has, whatever the others hold.
+    pub initial: u32,
+    /// What the window of a stream grows to once its data is read.
+    pub largest: u32,
+    /// Total growth of all streams.
+    pub spare: u32,
+}
+
+impl Config {
+    /// Covers the windows of all streams, so that those which are not read block no other. The rest is for credit
+    /// that is not yet returned.
+    pub fn connection_window(&self) -> u32 {
+        let Windows { initial, largest, spare } = self.windows;
+        let streams = initial.saturating_mul(self.limits.streams).saturating_add(spare);
+        streams.saturating_add(largest).clamp(DEFAULT_WINDOW, u32::MAX >> 1)
+    }
+}
+
+/// Limits for a client.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceiveLimits {
+    /// Concurrent streams.
+    pub streams: u32,
+    /// Total size of the fields in a header block (RFC 9113, section 6.5.2).
+    pub header_bytes: u32,
+}
