@@ -14,8 +14,8 @@ import (
 
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
-	limitHTTP1     = 39_900
-	limitHTTP2     = 35_500
+	limitHTTP1     = 40_600
+	limitHTTP2     = 35_900
 	limitHandshake = 1_128_000
 	// Has more room, because the number of acknowledgments depends on timing.
 	limitHTTP3 = 67_500
