@@ -81,6 +81,9 @@ impl World {
         }
         let independent = self.plan.streams.iter().filter(|stream| !stream.behavior.is_stalled());
         let left = Cell::new(independent.count());
+        if left.get() == 0 {
+            self.backend.end_stalls();
+        }
         let streams = self.plan.streams.iter().enumerate().map(async |(index, stream)| {
             sleep(stream.start).await;
             let outcome = tokio::time::timeout(self.plan.limit, self.exchange(client, index)).await;
