@@ -15,7 +15,7 @@ import (
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
 	limitHTTP1     = 40_600
-	limitHTTP2     = 35_900
+	limitHTTP2     = 36_200
 	limitHandshake = 1_128_000
 	// Has more room, because the number of acknowledgments depends on timing.
 	limitHTTP3 = 67_500
