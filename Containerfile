@@ -23,15 +23,16 @@ COPY Cargo.toml Cargo.lock ./
 COPY .ci/build-static .ci/build-pgo .ci/
 COPY bench bench
 # Cargo.toml names them; they are not built.
-COPY benches benches
 COPY fuzz fuzz
+COPY xtask xtask
+COPY crates crates
 COPY src src
 COPY config/helm/portcullis/files/ingress-nginx.yaml config/helm/portcullis/files/
-# Dependencies are cached. The crate itself is always rebuilt, because Cargo relies on modification times, which are
-# unreliable for copied sources.
+# Dependencies are cached. The crates of the workspace are always rebuilt, because Cargo relies on modification
+# times, which are unreliable for copied sources.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    touch src/lib.rs src/main.rs && \
+    touch crates/*/src/lib.rs src/lib.rs src/main.rs && \
     export MACHINE=$(cat /machine) && \
     program=$(if [ "$PROFILE" = pgo ]; then .ci/build-pgo; else .ci/build-static "$PROFILE"; fi) && \
     cp "$program" /usr/bin/portcullis && \

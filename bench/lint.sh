@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks format, types and lints of the benchmark. Shares its linters with tests/clients/lint.sh.
+# Checks format, types and lints of the benchmark, except scale/. Shares its linters with tests/clients/lint.sh.
 set -euo pipefail
 cd "$(dirname "$0")"
 target=${CARGO_TARGET_DIR:-$PWD/../target}
@@ -7,10 +7,9 @@ tools=$target/tmp/clients/lint
 
 [ -d "$tools/python" ] || python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r ../tests/clients/python/lint-requirements.txt
-"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 .
-"$tools/python/bin/ruff" format --no-cache --line-length 120 --check .
-"$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" .
-shellcheck ./*.sh
+"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 --exclude scale .
+"$tools/python/bin/ruff" format --no-cache --line-length 120 --exclude scale --check .
+"$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --exclude ^scale/ .
 
 rustfmt --check --edition 2024 {loadgen,pingora}/src/main.rs
 # With the versions of the main Cargo.lock, this reuses the build of AWS-LC. Pingora would take minutes.

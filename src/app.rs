@@ -1,4 +1,4 @@
-//! A worker generation: the control loop on this thread, the worker threads and the admin port.
+//! A generation: the control loop on this thread, the worker threads and the admin port.
 //!
 //! Workers only listen once the first snapshot is compiled and the supervisor agrees, so no client meets a gateway
 //! with half of its certificates. At shutdown, readiness fails first, then the workers drain. The supervisor handles
@@ -14,6 +14,7 @@ mod edits;
 mod handover;
 mod http3;
 mod issuers;
+mod port_thread;
 mod ports;
 mod publish;
 mod replaced;
@@ -23,9 +24,11 @@ mod standby;
 mod stapler;
 mod start;
 mod successor_state;
+mod suspects;
 mod traffic_state;
 mod udp_ports;
 mod view;
+mod watchdog;
 mod webhook;
 mod workers;
 mod workload_ca;
@@ -36,30 +39,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use portcullis_admin::status::Outbox;
+use portcullis_base::clock::now;
+use portcullis_base::pod::PodIdentity;
+use portcullis_compile::Compiled;
+use portcullis_kube::Api;
+use portcullis_net::drain::Closing;
+use portcullis_settings::Settings;
+use portcullis_settings::load::{Inputs, Loaded};
+use portcullis_settings::reload::Reloader;
+use portcullis_snapshot::shared::Shared;
+use portcullis_store::Store;
+use portcullis_store::annotations::AnnotationOptions;
+use portcullis_telemetry::logging::Logging;
+use portcullis_telemetry::traces::export::SpanQueue;
+use portcullis_tls::client::MeshTls;
+use portcullis_tls::own_identity::OwnIdentity;
+use portcullis_tls::tickets::Tickets;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
-use crate::api_server::Api;
-use crate::clock::now;
-use crate::compile::Compiled;
-use crate::net::drain::Closing;
-use crate::pod::PodIdentity;
-use crate::settings::Settings;
-use crate::settings::load::{Inputs, Loaded};
-use crate::settings::reload::Reloader;
-use crate::snapshot::shared::Shared;
-use crate::status::Outbox;
-use crate::store::Store;
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::{Link, LinkError};
+use crate::supervisor::marks_file::MarksFile;
 use crate::supervisor::messages::{FromGeneration, Start, ToGeneration};
-use crate::telemetry::logging::Logging;
-use crate::telemetry::traces::export::SpanQueue;
-use crate::tls::client::MeshTls;
-use crate::tls::own_identity::OwnIdentity;
-use crate::tls::tickets::Tickets;
 use admin_port::AdminPort;
 use announcement::Announcement;
 use diagnostics::MergedDiagnostics;
@@ -73,6 +78,7 @@ use source_state::SourceState;
 use stapler::Stapler;
 pub use start::NoManifests;
 use successor_state::SuccessorState;
+use suspects::Suspects;
 use udp_ports::UdpPorts;
 use webhook::Webhook;
 use workers::Workers;
@@ -83,7 +89,7 @@ const BATCHES: usize = 64;
 /// Minimum interval of replacing the session ticket keys.
 const TICKET_ROTATION: Duration = Duration::from_secs(3600);
 
-/// Runs a worker generation until the supervisor stops it or exits.
+/// Runs a generation until the supervisor stops it or exits.
 ///
 /// # Errors
 /// It cannot start, for example because a port is in use.
@@ -105,6 +111,10 @@ pub fn serve(
     logging.set(&loaded.settings);
     let settings = Arc::new(loaded.settings.clone());
     start::create_state_dir(&settings);
+    // Open until the process exits, for its lock.
+    let marks = MarksFile::install(settings.state_dir.as_deref(), start.refusals.as_deref())?;
+    link.send_state(&FromGeneration::CrashMarks, &marks);
+    start::exempt_from_refusal(&settings);
     let sockets = Sockets::from_supervisor(&settings, &link)?;
     let http3 = Http3::from_supervisor(&settings, &sockets.workers, &link, start)?;
     let tickets = Tickets::new(settings.ssl_session_timeout)?;
@@ -132,6 +142,7 @@ struct Control {
     store: Store,
     sources: SourceState,
     source_task: Option<AbortHandle>,
+    suspects: Suspects,
     compiled: Compiled,
     diagnostics: MergedDiagnostics,
     workers: Workers,
@@ -176,12 +187,13 @@ impl Control {
             announcement,
             edits: Edits::new(now()),
             followers: Followers::new(&settings, logging),
-            store: Store::with_annotations_prefix(&settings.annotations_prefix).with_services(
+            store: Store::with_annotation_options(AnnotationOptions::new(&settings)).with_services(
                 settings.tcp_services_configmap.clone(),
                 settings.udp_services_configmap.clone(),
             ),
             sources: SourceState::new(now()),
             source_task: None,
+            suspects: Suspects::default(),
             compiled,
             diagnostics: MergedDiagnostics::default(),
             ports,
@@ -210,6 +222,7 @@ impl Control {
         let mut config_map = relay.subscribe();
         let spans = SpanQueue::start(self.followers.settings.subscribe(), self.pod.instance().to_owned());
         self.workers.stats.iter().for_each(|worker| _ = worker.spans.set(spans.clone()));
+        watchdog::start(self.admin.view.clone())?;
         if !self.handover.takes_over {
             self.start_admin()?;
         }
@@ -256,7 +269,7 @@ impl Control {
                     }
                 },
                 Some(first) = batch.recv() => {
-                    let (started, before) = (Instant::now(), self.workers.shared.load().generation);
+                    let (started, before) = (Instant::now(), self.workers.shared.load().revision);
                     self.apply(first);
                     // Compiled together with the batches that arrived meanwhile.
                     while let Ok(next) = batch.try_recv() {
@@ -267,19 +280,21 @@ impl Control {
                         relay.update(&self.store, &self.settings);
                     }
                     self.compile();
-                    if self.workers.shared.load().generation != before {
+                    if self.workers.shared.load().revision != before {
                         self.admin.applied.observe(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
                     }
                 }
                 Some(reload) = reload.recv() => self.reload(reload),
-                Some(question) = self.webhook.questions.recv() => {
-                    let is_ready = self.handover.ready_sent;
-                    webhook::answer(question, is_ready, &mut self.store, &self.compiled, &self.settings);
+                Some(review) = self.webhook.next() => {
+                    let started = Instant::now();
+                    webhook::answer(review, &mut self.store, &self.compiled, &self.settings);
+                    self.webhook.pause(started);
                 }
                 () = outbox_changed(self.cluster.as_mut()) => self.publish_view(),
                 () = changed(ca_problem.as_mut()) => self.publish_view(),
                 () = changed(Some(&mut untrusted_peers)) => self.publish_view(),
                 () = changed(issued.as_mut()) => self.apply_issued(),
+                () = tokio::task::yield_now(), if self.issuers.has_unissued() => self.compile(),
                 () = sleep_until(recheck) => self.recheck(),
                 () = sleep_until(traffic_state_due) => {
                     self.send_traffic_state();
@@ -308,13 +323,14 @@ impl Control {
         if let Some(traffic_state) = traffic_state {
             self.restore_traffic_state(traffic_state);
         }
+        let _publication = self.admin.monitor.publishing.start();
         self.workers.start(std::mem::take(&mut self.http3.sockets))?;
         self.issuers.start();
         self.start_admin()?;
         if let Some(ca) = &mut self.ca {
             ca.start()?;
         }
-        self.start_webhook()?;
+        self.start_webhook();
         self.handover.serving = true;
         self.announcement.log(&self.compiled.snapshot);
         self.record_generation();

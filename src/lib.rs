@@ -1,52 +1,61 @@
-//! Portcullis: a TLS ingress gateway with dynamic certificates.
+//! The commands and processes of Portcullis, a TLS ingress gateway. `docs/architecture.md` describes the crates that
+//! they are built from.
 //!
-//! ```text
-//! sources ──events──► store ──changes──► compile ──Snapshot──► one pointer ──► workers (data plane)
-//!  directory            the only           pure        immutable,               one current-thread
-//!  kubernetes           mutable            function    shares structure         runtime each
-//!  ocsp answers         state                 └──► Report ──► status, Events, diagnostics
-//! ```
-//!
-//! Data flows in one direction: the data plane (`tls`, `proxy`, `net`) only reads the `snapshot`. See
-//! `docs/architecture.md`.
+//! This library only serves the program, its tests and its benchmarks. For dynamic certificates in another program, use
+//! `portcullis-certs`.
 
-pub mod acme;
-pub mod admin;
-pub mod admission;
-pub mod annotations;
-pub mod api_server;
+#![doc(hidden)]
+
 pub mod app;
-pub mod ca;
 pub mod cli;
-pub mod clock;
-pub mod compile;
-pub mod control_port;
 pub mod demo;
-pub mod diagnostics;
-pub mod health_checks;
-pub mod http2;
-pub mod http3;
-pub mod http_exchange;
-pub mod local_ca;
-pub mod monitor;
-pub mod names;
-pub mod net;
-pub mod node;
-pub mod pem;
-pub mod pod;
-pub mod proxy;
-pub mod routes;
-pub mod search;
-pub mod settings;
-pub mod snapshot;
-pub mod snippets;
-pub mod sources;
-pub mod state_files;
-pub mod status;
-pub mod store;
 pub mod supervisor;
-pub mod telemetry;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod text;
-pub mod tls;
+
+pub use portcullis_admin::{self as admin, admission, monitor, status};
+pub use portcullis_base::{
+    clock, crash_marks, diagnostics, http_exchange, names, pem, pod, regex as search, state_files, text,
+};
+pub use portcullis_ca as ca;
+pub use portcullis_compile as compile;
+pub use portcullis_kube as api_server;
+pub use portcullis_net::{self as net, control_port};
+pub use portcullis_proxy::{self as proxy, health_checks, http2, http3};
+pub use portcullis_settings::{self as settings, snippets};
+pub use portcullis_sources::{acme, local_ca};
+pub use portcullis_store::{annotations, routes};
+
+pub mod node {
+    pub use portcullis_base::document::Element as Node;
+    pub use portcullis_store::manifest as documents;
+}
+
+pub mod snapshot {
+    pub use portcullis_certs::map as certificates;
+    pub use portcullis_snapshot::*;
+}
+
+pub mod sources {
+    pub use portcullis_certs::stapler as ocsp;
+    pub use portcullis_sources::*;
+}
+
+pub mod store {
+    pub use portcullis_store::*;
+
+    pub mod objects {
+        pub use portcullis_store::objects::{Element as Node, policy_document as document, *};
+    }
+}
+
+pub mod telemetry {
+    pub use portcullis_base::causes;
+    pub use portcullis_telemetry::*;
+}
+
+pub mod tls {
+    pub use portcullis_certs::crypto::install_provider;
+    pub use portcullis_certs::{keys, ocsp};
+    pub use portcullis_tls::*;
+}

@@ -8,7 +8,7 @@ use portcullis::cli::{
     ca, certs, check, demo, diff, explain, generation, hosts, manual, migrate, policy, problems, proxy,
     restart, serve, status, tickets, trust,
 };
-use portcullis::telemetry::causes::with_causes;
+use portcullis_base::causes::with_causes;
 
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
@@ -53,7 +53,7 @@ fn main() -> ExitCode {
     let command = Cli::parse_from(arguments()).command;
     // The supervisor does not use TLS, and saves the memory.
     if !matches!(command, Command::Serve(_)) {
-        portcullis::tls::install_provider();
+        portcullis_certs::crypto::install_provider();
     }
     let result = match command {
         Command::Proxy(args) => args.run(),

@@ -14,7 +14,7 @@ from .server import Server
 from .system import BenchError
 
 # Servers keep a part of their file descriptors for backend connections.
-IDLE_CONNECTIONS = min(50_000, system.OPEN_FILES * 9 // 10)
+IDLE_CONNECTIONS = min(50_000, system.OPEN_FILES * 6 // 10)
 CHANGES_PER_SECOND = 100
 ROTATIONS = 20
 # A window needs this many for its p99.9.

@@ -1,5 +1,5 @@
-# Settings: see docs/settings.md. Changes apply within a second. If a setting requires a restart, the worker processes
-# are replaced inside the pods without losing connections.
+# Settings: see docs/settings.md. Changes apply within a second. If a setting requires a restart, a new generation
+# starts inside each pod without losing connections.
 apiVersion: v1
 kind: ConfigMap
 metadata:

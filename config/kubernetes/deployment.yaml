@@ -16,6 +16,9 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: portcullis
+      annotations:
+        # A volume on disk would keep the cluster autoscaler from removing the node.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: request-buffers
     spec:
       serviceAccountName: portcullis
       # Must exceed the sum of the preStop delay and the setting worker-shutdown-timeout (240 s).
@@ -50,6 +53,7 @@ spec:
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
         - name: POD_NAMESPACE
           valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+        - { name: TMPDIR, value: /var/cache/portcullis }
         ports:
         - { name: http, containerPort: 8080 }
         - { name: https, containerPort: 8443 }
@@ -74,7 +78,11 @@ spec:
           capabilities: { drop: [ALL] }
         volumeMounts:
         - { name: state, mountPath: /var/lib/portcullis }
+        - { name: request-buffers, mountPath: /var/cache/portcullis }
       volumes:
       # OCSP staples and cached objects for a restarted container. In memory, because they contain private keys.
       - name: state
         emptyDir: { medium: Memory, sizeLimit: 128Mi }
+      # The setting request-buffer-limit bounds its size.
+      - name: request-buffers
+        emptyDir: {}

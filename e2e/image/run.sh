@@ -15,6 +15,8 @@ root=$here/../..
 for tool in podman ip curl openssl python3 dnsmasq; do
     command -v "$tool" >/dev/null || { echo "error: needs $tool" >&2; exit 2; }
 done
+plane=${CARGO_TARGET_DIR:-$root/target}/controlplane/bin
+[ -x "$plane/kube-apiserver" ] || { echo "error: needs a control plane: cargo xtask build controlplane" >&2; exit 2; }
 
 dir=$(mktemp -d)
 name=portcullis-image-$$
@@ -126,6 +128,7 @@ chmod 644 "$dir"/manifests/* "$dir"/settings/*
 
 volumes=(-v "$dir/manifests:/etc/portcullis/manifests:ro" -v "$dir/settings:/etc/portcullis/settings:ro")
 # Only an emptyDir is writable.
+# shellcheck disable=SC2054 # podman separates options with commas
 hardened=(--read-only --read-only-tmpfs=false --cap-drop all --security-opt no-new-privileges
     --tmpfs /var/lib/portcullis:rw,mode=0777 --network "ns:/run/netns/$name")
 site() { # host, path, port
@@ -231,42 +234,39 @@ wait "$low" || fail "exit code $?"
 bundle ""
 code=0
 timeout 60 "$runtime" --root "$dir/runtime" run --bundle "$dir/bundle" "$name" > "$dir/refused.log" 2>&1 || code=$?
-[ "$code" = 1 ] && grep -q "Permission denied" "$dir/refused.log" || fail "without the capability: exit code $code"
+if [ "$code" != 1 ] || ! grep -q "Permission denied" "$dir/refused.log"; then
+    fail "without the capability: exit code $code"
+fi
 grep "Permission denied" "$dir/refused.log" | head -n 1
 
-plane=${CARGO_TARGET_DIR:-$root/target}/controlplane/bin
-if [ -x "$plane/kube-apiserver" ]; then
-    step "in a cluster, with the arguments of config/kubernetes and the token of its Service Account"
-    ip netns exec "$name" "$root/e2e/controlplane/start.sh" "$dir/plane" > "$dir/plane.log" 2>&1 & helpers+=($!)
-    eventually "the API server" grep -q ^ready "$dir/plane.log"
-    kubectl() { inside "$plane/kubectl" --kubeconfig "$dir/plane/admin.kubeconfig" "$@"; }
-    kubectl apply -k "$root/config/kubernetes" > /dev/null
-    kubectl create secret tls site --cert "$dir/manifests/site.crt" --key "$dir/manifests/site.key" > /dev/null
-    kubectl create ingress site --class=portcullis --rule="a.example.test/*=none:80,tls=site" > /dev/null
-    mkdir -m 755 "$dir/account"
-    eventually "the Service Account" kubectl -n portcullis get serviceaccount portcullis
-    kubectl -n portcullis create token portcullis > "$dir/account/token"
-    cp "$dir/plane/ca.crt" "$dir/account/ca.crt"
-    printf portcullis > "$dir/account/namespace"
-    chown -R 65532:65532 "$dir/account"
-    chmod 600 "$dir/account/token"
-    mapfile -t arguments < <(kubectl -n portcullis get deployment portcullis \
-        -o 'jsonpath={range .spec.template.spec.containers[0].args[*]}{@}{"\n"}{end}')
-    server=$(kubectl config view -o 'jsonpath={.clusters[0].cluster.server}')
-    podman run --detach --name "$name" "${hardened[@]}" -v "$dir/account:/var/run/secrets/kubernetes.io/serviceaccount:ro" \
-        --env KUBERNETES_SERVICE_HOST=127.0.0.1 --env "KUBERNETES_SERVICE_PORT=${server##*:}" \
-        --env POD_NAME=portcullis-0 --env POD_NAMESPACE=portcullis "$IMAGE" "${arguments[@]}" > /dev/null
-    eventually "readyz" get http://127.0.0.1:10254/readyz
-    podman exec "$name" portcullis certs
-    inside bash -c 'echo | openssl s_client -connect 127.0.0.1:8443 -servername a.example.test 2>/dev/null' |
-        grep -q image-test || fail "not the certificate of the Secret"
-    podman stop --time 20 "$name" > /dev/null
-    code=$(podman inspect --format '{{.State.ExitCode}}' "$name")
-    [ "$code" = 0 ] || fail "exit code $code"
-    podman rm "$name" > /dev/null
-else
-    step "in a cluster: skipped, requires e2e/controlplane/build.sh"
-fi
+step "in a cluster, with the arguments of config/kubernetes and the token of its Service Account"
+ip netns exec "$name" "$root/e2e/tools/controlplane/start.sh" "$dir/plane" > "$dir/plane.log" 2>&1 & helpers+=($!)
+eventually "the API server" grep -q ^ready "$dir/plane.log"
+kubectl() { inside "$plane/kubectl" --kubeconfig "$dir/plane/admin.kubeconfig" "$@"; }
+kubectl apply -k "$root/config/kubernetes" > /dev/null
+kubectl create secret tls site --cert "$dir/manifests/site.crt" --key "$dir/manifests/site.key" > /dev/null
+kubectl create ingress site --class=portcullis --rule="a.example.test/*=none:80,tls=site" > /dev/null
+mkdir -m 755 "$dir/account"
+eventually "the Service Account" kubectl -n portcullis get serviceaccount portcullis
+kubectl -n portcullis create token portcullis > "$dir/account/token"
+cp "$dir/plane/ca.crt" "$dir/account/ca.crt"
+printf portcullis > "$dir/account/namespace"
+chown -R 65532:65532 "$dir/account"
+chmod 600 "$dir/account/token"
+mapfile -t arguments < <(kubectl -n portcullis get deployment portcullis \
+    -o 'jsonpath={range .spec.template.spec.containers[0].args[*]}{@}{"\n"}{end}')
+server=$(kubectl config view -o 'jsonpath={.clusters[0].cluster.server}')
+podman run --detach --name "$name" "${hardened[@]}" -v "$dir/account:/var/run/secrets/kubernetes.io/serviceaccount:ro" \
+    --env KUBERNETES_SERVICE_HOST=127.0.0.1 --env "KUBERNETES_SERVICE_PORT=${server##*:}" \
+    --env POD_NAME=portcullis-0 --env POD_NAMESPACE=portcullis "$IMAGE" "${arguments[@]}" > /dev/null
+eventually "readyz" get http://127.0.0.1:10254/readyz
+podman exec "$name" portcullis certs
+inside bash -c 'echo | openssl s_client -connect 127.0.0.1:8443 -servername a.example.test 2>/dev/null' |
+    grep -q image-test || fail "not the certificate of the Secret"
+podman stop --time 20 "$name" > /dev/null
+code=$(podman inspect --format '{{.State.ExitCode}}' "$name")
+[ "$code" = 0 ] || fail "exit code $code"
+podman rm "$name" > /dev/null
 
 step "the CA"
 podman run --detach --name "$name" "${hardened[@]}" "$IMAGE" ca serve --state-dir=/var/lib/portcullis \

@@ -3,26 +3,25 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 
+use portcullis_admin::AdminState;
+use portcullis_admin::monitor::Monitor;
+use portcullis_admin::monitor::affected::Affected;
+use portcullis_admin::monitor::changes::Change;
+use portcullis_admin::monitor::configuration::Configuration;
+use portcullis_admin::monitor::inventory::Inventory;
+use portcullis_admin::view::View;
+use portcullis_base::clock::now;
+use portcullis_telemetry::histogram::{APPLY_BOUNDS, Histogram};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use super::Control;
+use super::port_thread::{self, Drained};
 use super::workers::Workers;
-use crate::admin::view::View;
-use crate::admin::{self, AdminState};
-use crate::clock::now;
-use crate::monitor::Monitor;
-use crate::monitor::affected::Affected;
-use crate::monitor::changes::Change;
-use crate::monitor::configuration::Configuration;
-use crate::monitor::inventory::Inventory;
-use crate::settings;
-use crate::telemetry::histogram::{APPLY_BOUNDS, Histogram};
 
 pub(super) struct AdminPort {
     listener: Option<TcpListener>,
-    task: Option<JoinHandle<()>>,
+    task: Option<Drained>,
     stop: watch::Sender<bool>,
     pub view: watch::Sender<Arc<View>>,
     /// Time from a change to its snapshot, in microseconds.
@@ -71,13 +70,12 @@ impl Control {
         self.admin.monitor.record([change]);
     }
 
-    pub(super) fn record_settings(&self, changes: &[settings::SettingChange]) {
+    pub(super) fn record_settings(&self, changes: &[portcullis_settings::SettingChange]) {
         self.admin.monitor.record(changes.iter().map(|change| Change::of_setting(change, now())));
     }
 
     pub(super) fn start_admin(&mut self) -> anyhow::Result<()> {
         let Some(listener) = self.admin.listener.take() else { return Ok(()) };
-        let listener = tokio::net::TcpListener::from_std(listener)?;
         let mut registry = Registry::default();
         self.stapler.metrics().register(registry.sub_registry_with_prefix("portcullis"));
         if let Some(ca) = &self.ca {
@@ -93,8 +91,9 @@ impl Control {
             monitor: self.admin.monitor.clone(),
             view: self.admin.view.subscribe(),
         };
-        let server = admin::serve(listener, Arc::new(state), self.admin.stop.subscribe());
-        self.admin.task = Some(tokio::task::spawn_local(server));
+        let stop = self.admin.stop.subscribe();
+        let serve = move |listener| portcullis_admin::serve(listener, Arc::new(state), stop);
+        self.admin.task = Some(port_thread::spawn("admin", listener, serve)?);
         Ok(())
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use portcullis_base::names::HostPattern;
+use portcullis_proxy::worker::ListenerKind;
+use portcullis_snapshot::Snapshot;
+use portcullis_tls::accept::TlsPort;
+
 use super::sockets::Sockets;
-use crate::names::HostPattern;
-use crate::proxy::worker::ListenerKind;
-use crate::snapshot::Snapshot;
-use crate::tls::accept::TlsPort;
 
 /// Addresses of the sockets, because a setting can leave the port to the system.
 pub(super) struct Announcement {

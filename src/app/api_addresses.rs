@@ -5,11 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::uri::Authority;
-
-use crate::api_server::Api;
-use crate::proxy::worker::ApiServerAddresses;
-use crate::store::Store;
-use crate::store::objects::ObjectName;
+use portcullis_kube::Api;
+use portcullis_proxy::worker::ApiServerAddresses;
+use portcullis_store::Store;
+use portcullis_store::objects::ObjectName;
 
 const HTTPS: u16 = 443;
 

@@ -6,16 +6,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use portcullis_kube::{Api, ApiError};
+use portcullis_settings::Settings;
+use portcullis_settings::load::{ConfigMapSettings, Inputs, Loaded};
+use portcullis_sources::kubernetes::{cached_config_map, read_config_map};
+use portcullis_store::Store;
+use portcullis_store::objects::{ConfigMap, ObjectName};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::standby;
-use crate::api_server::{self, Api, ApiError};
-use crate::settings::Settings;
-use crate::settings::load::{ConfigMapSettings, Inputs, Loaded};
-use crate::sources::kubernetes::{cached_config_map, read_config_map};
-use crate::store::Store;
-use crate::store::objects::{ConfigMap, ObjectName};
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::Start;
 
@@ -38,7 +38,7 @@ pub(super) async fn load(
 ) -> anyhow::Result<Loaded> {
     // A replacement of a crashed generation has its settings already and gets the ConfigMap from the watch.
     let Some(name) = name(&loaded.settings).filter(|_| start.settings.is_none()) else { return Ok(loaded) };
-    let api = api_server::connect(loaded.settings.kubeconfig.as_deref()).await?;
+    let api = portcullis_kube::connect(loaded.settings.kubeconfig.as_deref()).await?;
     inputs.config_map = if start.takes_over {
         read_config_map(&api, name).await.with_context(|| format!("ConfigMap {name}"))?
     } else {
@@ -110,8 +110,9 @@ pub(super) fn object_cache_folder(state_dir: &Path) -> std::path::PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_settings::choices::Source;
+
     use super::*;
-    use crate::settings::choices::Source;
 
     #[test]
     fn the_directory_source_has_no_config_map() {

@@ -8,13 +8,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
+use portcullis_base::fair_queue::in_turns;
+use portcullis_compile::report::{Report, Subject};
+use portcullis_sources::origins::Origins;
+use portcullis_sources::{Batch, FileDiagnostics, ObjectDiagnostics};
+use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
 
 use super::source_state;
-use crate::compile::report::{Report, Subject};
-use crate::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
-use crate::sources::origins::Origins;
-use crate::sources::{Batch, FileDiagnostics, ObjectDiagnostics};
-use crate::telemetry::logging::{IN_BULK, MAX_IN_BULK};
 
 /// A part whose diagnostics are replaced together.
 #[derive(PartialEq, Eq, Hash)]
@@ -108,7 +109,7 @@ impl MergedDiagnostics {
 /// Logs the first diagnostics and the number of others.
 fn log_new(new: &[&Diagnostic]) {
     let logged = new.iter().filter(|diagnostic| is_logged(diagnostic));
-    for diagnostic in logged.clone().take(MAX_IN_BULK) {
+    for diagnostic in first_in_turns(logged.clone().copied()) {
         let object = diagnostic.object.as_ref().map(tracing::field::display);
         let file = diagnostic.file.as_ref().map(|file| file.to_string_lossy());
         let file = file.as_deref();
@@ -131,11 +132,15 @@ fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
     let still: BTreeSet<_> = new.iter().map(|diagnostic| subject(diagnostic)).collect();
     let resolved =
         resolved.iter().filter(|diagnostic| is_logged(diagnostic) && !still.contains(&subject(diagnostic)));
-    for diagnostic in resolved.take(MAX_IN_BULK) {
+    for diagnostic in first_in_turns(resolved.copied()) {
         let object = diagnostic.object.as_ref().map(tracing::field::display);
         let (reason, message) = (diagnostic.reason, in_one_line(&diagnostic.message));
         tracing::info!(target: IN_BULK, object, reason, "resolved: {message}");
     }
+}
+
+fn first_in_turns<'a>(all: impl Iterator<Item = &'a Diagnostic>) -> impl Iterator<Item = &'a Diagnostic> {
+    in_turns(all, |diagnostic| diagnostic.object.as_ref().map(|object| &*object.namespace)).take(MAX_IN_BULK)
 }
 
 /// Watches log their own errors, but not a restart of the API server.
@@ -154,8 +159,9 @@ fn in_one_line(message: &str) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_store::objects::{Kind, ObjectName};
+
     use super::*;
-    use crate::store::objects::{Kind, ObjectName};
 
     fn secret(name: &str) -> ObjectRef {
         ObjectRef::new(Kind::Secret, &ObjectName::new("default", name))

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use portcullis_net::drain::Closing;
+
 use super::{Control, webhook};
-use crate::net::drain::Closing;
 use crate::supervisor::messages::FromGeneration;
 
 /// Interval of reporting the open connections to the supervisor.
@@ -30,9 +31,9 @@ impl Control {
         let issuers = std::mem::take(&mut self.issuers);
         let stats = self.workers.stats.clone();
         let connections = || stats.iter().map(|worker| worker.connections.get()).sum();
-        let (link, is_ready) = (&self.handover.link, self.handover.ready_sent);
+        let link = &self.handover.link;
         let reviews = self.webhook.drain(|review| {
-            webhook::answer(review, is_ready, &mut self.store, &self.compiled, &self.settings);
+            webhook::answer(review, &mut self.store, &self.compiled, &self.settings);
         });
         let ca_ended = async {
             if let Some(ca) = ca {

@@ -5,20 +5,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use portcullis_admin::view::{PendingRestart, SettingsStatus};
+use portcullis_base::clock::now;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_proxy::exchange::headers::forwarded::is_private;
+use portcullis_settings::field::display;
+use portcullis_settings::load::Notice;
+use portcullis_settings::reload::{Applied, Reload};
+use portcullis_settings::{Class, SettingChange, Settings};
+use portcullis_sources::mesh_files::MeshPaths;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_telemetry::logging::Logging;
 use tokio::sync::watch;
 
 use super::Control;
-use crate::admin::view::{PendingRestart, SettingsStatus};
-use crate::clock::now;
-use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
-use crate::proxy::exchange::headers::forwarded::is_private;
-use crate::settings::field::display;
-use crate::settings::load::Notice;
-use crate::settings::reload::{Applied, Reload};
-use crate::settings::{Class, SettingChange, Settings};
-use crate::sources::mesh_files::MeshPaths;
-use crate::store::objects::{Kind, ObjectName};
-use crate::telemetry::logging::Logging;
 
 pub(super) struct Edits {
     pub file: Option<Arc<PathBuf>>,
@@ -60,9 +60,8 @@ impl Edits {
                 Class::Dynamic => return None,
             };
             let (old, new) = (display(&change.old), display(&change.new));
-            let message = format!(
-                "the change from {old:?} to {new:?} takes effect with the next worker generation: {why}"
-            );
+            let message =
+                format!("the change from {old:?} to {new:?} takes effect with the next generation: {why}");
             Some(diagnostic(Severity::Warning, change.key, "RestartPending", message))
         };
         let refused = self.rejected.as_ref().map(|error| {
@@ -150,6 +149,7 @@ impl Control {
                 self.handover.update_pending(&pending, settings.restart);
                 self.tickets.set_lifetime(settings.ssl_session_timeout);
                 self.stapler.set(&settings);
+                super::start::exempt_from_refusal(&settings);
                 self.followers.update(&settings);
                 self.settings = settings;
                 self.compile();
@@ -194,7 +194,7 @@ mod tests {
             diagnostics(&edits, Some(&name)),
             [
                 "ConfigMap ingress/settings: https-port: the change from \"8443\" to \"9443\" takes effect \
-                 with the next worker generation: listeners are opened before workers start (RestartPending)",
+                 with the next generation: listeners are opened before workers start (RestartPending)",
                 "ConfigMap ingress/settings: the new settings are rejected, the last good ones stay \
                  in use: hsts: \"maybe\" is not true or false (SettingsRejected)",
             ]

@@ -2,20 +2,21 @@
 
 use std::rc::Rc;
 
+use portcullis_settings::choices::RestartMode;
+use portcullis_settings::{ChangeCounts, SettingChange, Settings};
+use portcullis_tls::tickets::Tickets;
+
 use super::successor_state::SuccessorState;
-use crate::settings::choices::RestartMode;
-use crate::settings::{ChangeCounts, SettingChange, Settings};
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{FromGeneration, Start, Status, TicketKeys};
-use crate::tls::tickets::Tickets;
 
 pub(super) struct Handover {
     pub link: Rc<Link>,
     pub generation: u64,
     /// Another generation serves until this one does, and still has the admin port.
     pub takes_over: bool,
-    /// Number of the last snapshot of the previous generation.
-    pub snapshot: u64,
+    /// Revision of the last snapshot of the previous generation.
+    pub revision: u64,
     /// The supervisor was notified that this generation is ready.
     pub ready_sent: bool,
     /// The supervisor has accepted this generation.
@@ -40,7 +41,7 @@ impl Handover {
             link,
             generation: start.generation,
             takes_over: start.takes_over,
-            snapshot: start.snapshot,
+            revision: start.revision,
             ready_sent: false,
             serving: false,
             waiting: None,

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_net::quic::{EndpointSocket, steering};
+use portcullis_proxy::worker::{ListenerKind, WorkerListener};
+use portcullis_settings::Settings;
+use portcullis_tls::accept::TlsPort;
 use socket2::SockRef;
 
-use crate::diagnostics::{Diagnostic, Severity};
-use crate::net::quic::{EndpointSocket, steering};
-use crate::proxy::worker::{ListenerKind, WorkerListener};
-use crate::settings::Settings;
 use crate::supervisor::link::{Link, LinkError};
 use crate::supervisor::messages::Start;
-use crate::tls::accept::TlsPort;
 
 #[derive(Default)]
 pub(super) struct Http3 {

@@ -6,26 +6,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use portcullis_base::causes::with_causes;
+use portcullis_base::clock::now;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::fair_queue::one_pass;
+use portcullis_base::names::domains::{is_address, is_for_development};
+use portcullis_base::names::{HostName, HostPattern};
+use portcullis_base::state_files;
+use portcullis_certs::keys::KeyPair;
+use portcullis_compile::Compiled;
+use portcullis_compile::issuance::issued_secret;
+use portcullis_sources::acme::{self, AcmeTask, Issued, Storage, default_renewal};
+use portcullis_sources::local_ca::{self, LocalCa};
+use portcullis_store::objects::{Kind, Metadata, Object, Secret};
+use portcullis_store::{Changes, Event, Store};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::Control;
-use crate::acme::{self, AcmeTask, Issued, Storage, default_renewal};
-use crate::clock::now;
-use crate::compile::Compiled;
-use crate::compile::issuance::issued_secret;
-use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
-use crate::local_ca::{self, LocalCa};
-use crate::names::domains::{is_address, is_for_development};
-use crate::names::{HostName, HostPattern};
-use crate::state_files;
-use crate::store::objects::{Kind, Metadata, Object, Secret};
-use crate::store::{Changes, Event, Store};
-use crate::telemetry::causes::with_causes;
-use crate::tls::keys::KeyPair;
 
 /// Time to release the leases of interrupted orders.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Certificates that the local CA issues for one namespace before the control loop handles other changes.
+const ISSUED_PER_PASS: usize = 128;
 
 #[derive(Default)]
 pub(super) struct Issuers {
@@ -34,6 +37,8 @@ pub(super) struct Issuers {
     /// Why an enabled issuer is not running.
     problems: Vec<String>,
     requests: BTreeMap<HostPattern, Request>,
+    /// Hosts that wait for the local CA.
+    unissued: BTreeSet<HostPattern>,
     /// Hosts whose Secret in the store may be outdated.
     dirty: BTreeSet<HostPattern>,
 }
@@ -52,7 +57,8 @@ struct Request {
 }
 
 enum Source {
-    LocalCa(Arc<KeyPair>),
+    /// `None` until the first certificate is issued.
+    LocalCa(Option<Arc<KeyPair>>),
     Acme(HostName),
     Rejected(String),
 }
@@ -139,6 +145,9 @@ impl Issuers {
         if let (Source::Acme(name), Some(acme)) = (&source, &self.acme) {
             acme.hosts.send_if_modified(|hosts| hosts.insert(name.clone()));
         }
+        if matches!(source, Source::LocalCa(_)) {
+            self.unissued.insert(host.clone());
+        }
         self.requests.insert(host.clone(), Request { ingress, source });
         self.dirty.insert(host);
     }
@@ -148,6 +157,7 @@ impl Issuers {
             acme.hosts.send_if_modified(|hosts| hosts.remove(name));
         }
         self.requests.remove(&host);
+        self.unissued.remove(&host);
         self.dirty.insert(host);
     }
 
@@ -155,7 +165,7 @@ impl Issuers {
         let is_local =
             if self.acme.is_some() { is_for_development(&host.to_string()) } else { local_ca::permits(host) };
         match (&self.local_ca, &self.acme, host) {
-            (Some(ca), ..) if is_local => issue(ca, host),
+            (Some(_), ..) if is_local => Source::LocalCa(None),
             (_, Some(_), HostPattern::Exact(name)) if !is_address(name.as_str()) => {
                 Source::Acme(name.clone())
             }
@@ -169,16 +179,32 @@ impl Issuers {
         }
     }
 
-    /// Returns whether the store must be updated.
+    /// Returns whether certificates must be issued.
     fn renew_local(&mut self, now: i64) -> bool {
-        let Some(ca) = &self.local_ca else { return false };
-        for (host, request) in &mut self.requests {
-            if matches!(&request.source, Source::LocalCa(pair) if default_renewal(pair) <= now) {
-                request.source = issue(ca, host);
-                self.dirty.insert(host.clone());
+        for (host, request) in &self.requests {
+            if matches!(&request.source, Source::LocalCa(Some(pair)) if default_renewal(pair) <= now) {
+                self.unissued.insert(host.clone());
             }
         }
-        !self.dirty.is_empty()
+        self.has_unissued()
+    }
+
+    pub fn has_unissued(&self) -> bool {
+        !self.unissued.is_empty()
+    }
+
+    /// Issues certificates of the local CA: a share for each namespace, or `all`.
+    pub fn issue_local(&mut self, all: bool) {
+        let Some(ca) = &self.local_ca else { return };
+        let namespace = |host: &&HostPattern| self.requests.get(*host).map(|it| &it.ingress.namespace);
+        let (hosts, _) = one_pass(&self.unissued, if all { usize::MAX } else { ISSUED_PER_PASS }, namespace);
+        for host in hosts.into_iter().cloned().collect::<Vec<_>>() {
+            if let Some(request) = self.requests.get_mut(&host) {
+                request.source = issue(ca, &host);
+            }
+            self.unissued.remove(&host);
+            self.dirty.insert(host);
+        }
     }
 
     /// Returns whether the store changed.
@@ -205,7 +231,7 @@ impl Issuers {
 
     fn pair_of(&self, host: &HostPattern) -> Option<Arc<KeyPair>> {
         match &self.requests.get(host)?.source {
-            Source::LocalCa(pair) => Some(pair.clone()),
+            Source::LocalCa(pair) => pair.clone(),
             Source::Acme(name) => self.acme.as_ref()?.issued.borrow().pairs.get(name).cloned(),
             Source::Rejected(_) => None,
         }
@@ -243,13 +269,14 @@ impl Issuers {
 
 fn issue(ca: &LocalCa, host: &HostPattern) -> Source {
     ca.issue(host)
-        .map_or_else(|error| Source::Rejected(with_causes(&error)), |pair| Source::LocalCa(pair.into()))
+        .map_or_else(|error| Source::Rejected(with_causes(&error)), |pair| Source::LocalCa(Some(pair.into())))
 }
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::names::object::ObjectName;
+
     use super::*;
-    use crate::names::object::ObjectName;
 
     #[test]
     fn local_certificates_are_renewed_and_deleted_with_their_host() {
@@ -258,10 +285,26 @@ mod tests {
         let mut issuers = Issuers { local_ca: LocalCa::open(folder.path()).ok(), ..Issuers::default() };
         let host = HostPattern::parse("a.test").unwrap();
         issuers.add(host.clone(), ObjectRef::new(Kind::Ingress, &ObjectName::new("default", "a")));
+        issuers.issue_local(false);
         assert!(issuers.update_store(&mut store));
         assert!(!issuers.renew_local(now() + 59 * DAY));
-        assert!(issuers.renew_local(now() + 61 * DAY) && issuers.update_store(&mut store));
+        assert!(issuers.renew_local(now() + 61 * DAY));
+        issuers.issue_local(false);
+        assert!(issuers.update_store(&mut store));
         issuers.remove(host.clone());
         assert!(issuers.update_store(&mut store) && store.pem_pairs_of(&host).next().is_none());
+    }
+
+    #[test]
+    fn a_namespace_with_many_hosts_does_not_delay_the_certificate_of_another() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut issuers = Issuers { local_ca: LocalCa::open(folder.path()).ok(), ..Issuers::default() };
+        let host = |name: &str| HostPattern::parse(&format!("{name}.test")).unwrap();
+        let ingress = |namespace| ObjectRef::new(Kind::Ingress, &ObjectName::new(namespace, "web"));
+        (0..1000).for_each(|number| issuers.add(host(&format!("a{number}")), ingress("many")));
+        issuers.add(host("z"), ingress("few"));
+        issuers.issue_local(false);
+        assert!(issuers.pair_of(&host("z")).is_some());
+        assert_eq!(issuers.unissued.len(), 1000 - ISSUED_PER_PASS);
     }
 }

@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_proxy::worker::ListenerKind;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::SiteKey;
+use portcullis_store::Event;
+use portcullis_store::objects::{Kind, PortProtocol};
+use portcullis_store::routes::streams::field_of;
+
 use super::Control;
-use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
-use crate::proxy::worker::ListenerKind;
-use crate::routes::streams::field_of;
-use crate::settings::Settings;
-use crate::snapshot::Snapshot;
-use crate::snapshot::gateways::SiteKey;
-use crate::store::Event;
-use crate::store::objects::{Kind, PortProtocol};
 use crate::supervisor::messages::{FromGeneration, Port, SocketRequest};
 
 pub(super) struct DynamicPorts {
@@ -235,8 +236,9 @@ impl Control {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::names::object::ObjectName;
+
     use super::*;
-    use crate::names::object::ObjectName;
 
     fn services(ports: &[u16]) -> Wanted {
         let address = |port| SocketAddr::new([127, 0, 0, 1].into(), port);

@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
+use portcullis_admin::monitor::affected::Affected;
+use portcullis_base::clock::now;
+use portcullis_base::names::HostPattern;
+use portcullis_compile::compile;
+use portcullis_settings::Settings;
+use portcullis_sources::Batch;
+use portcullis_store::{Changes, Event};
+
 use super::{Cluster, Control, api_addresses, replaced};
-use crate::clock::now;
-use crate::compile::compile;
-use crate::monitor::affected::Affected;
-use crate::names::HostPattern;
-use crate::settings::Settings;
-use crate::sources::Batch;
-use crate::store::{Changes, Event};
 use crate::supervisor::messages::FromGeneration;
 use crate::supervisor::progress::Progress;
 
@@ -36,32 +37,38 @@ impl Control {
         if let Event::Staple(status) = &event {
             self.handover.successor_state.record_ocsp_status(status);
         }
+        let _mark = self.suspects.add(&event);
         self.store.apply(event);
     }
 
     /// Compiles and publishes all changes. Nothing is served until every source has listed its objects.
     pub(super) fn compile(&mut self) {
-        if self.sources.synced {
-            self.compile_changes();
-            while self.issuers.update_store(&mut self.store) {
-                self.compile_changes();
-            }
-            if !self.handover.ready_sent {
-                let staples = self.stapler.restore(self.compiled.wanted_staples());
-                staples.into_iter().for_each(|staple| self.take(staple));
-                self.compile_changes();
-            }
-            self.share_ticket_keys();
-            if let Some(addresses) = &self.workers.api_server {
-                api_addresses::update(addresses, &self.store);
-            }
-            if self.workers.shared.load().generation != self.compiled.snapshot.generation {
-                self.workers.shared.publish(Arc::new(self.compiled.snapshot.clone()));
-            }
-            self.record_published();
-            self.change_ports();
-            self.report_ready();
+        if !self.sources.synced {
+            return self.publish_view();
         }
+        let _mark = self.suspects.take();
+        self.compile_changes();
+        // The first snapshot must be complete.
+        self.issuers.issue_local(!self.handover.ready_sent);
+        while self.issuers.update_store(&mut self.store) {
+            self.compile_changes();
+        }
+        if !self.handover.ready_sent {
+            let staples = self.stapler.restore(self.compiled.wanted_staples());
+            staples.into_iter().for_each(|staple| self.take(staple));
+            self.compile_changes();
+        }
+        self.share_ticket_keys();
+        if let Some(addresses) = &self.workers.api_server {
+            api_addresses::update(addresses, &self.store);
+        }
+        let _publication = self.admin.monitor.publishing.start();
+        if self.workers.shared.load().revision != self.compiled.snapshot.revision {
+            self.workers.shared.publish(Arc::new(self.compiled.snapshot.clone()));
+        }
+        self.record_published();
+        self.change_ports();
+        self.report_ready();
         self.publish_view();
     }
 
@@ -77,19 +84,19 @@ impl Control {
 
     /// Records the numbers from which the next generation continues.
     pub(super) fn record_published(&self) {
-        let snapshot = self.workers.shared.load().generation;
-        self.handover.link.record_progress(&Progress { snapshot, changes: self.handover.changes });
+        let revision = self.workers.shared.load().revision;
+        self.handover.link.record_progress(&Progress { revision, changes: self.handover.changes });
     }
 
     fn compile_changes(&mut self) {
         self.store.set_backends_of_settings(
-            crate::compile::backends_of_settings(&self.settings).map(|(_, key)| key).collect(),
+            portcullis_compile::backends_of_settings(&self.settings).map(|(_, key)| key).collect(),
         );
         let (added, sent) = (&self.settings.add_headers, &self.settings.proxy_set_headers);
         self.store.set_header_maps([added.as_ref(), sent.as_ref()]);
         let (changes, now) = (self.store.take_changes(), now());
         if !self.compiled.is_current(&changes, &self.settings, now) {
-            let first = self.compiled.snapshot.generation == 0;
+            let first = self.compiled.snapshot.revision == 0;
             let next = compile(&self.store, &changes, &self.settings, &self.compiled, now);
             let before = std::mem::replace(&mut self.compiled, next);
             self.issuers.follow(&before, &self.compiled, &self.store, &changes);
@@ -104,15 +111,15 @@ impl Control {
             self.update_successor_state(&changes, &hosts, &before.snapshot.settings);
             let snapshot = &mut self.compiled.snapshot;
             if first {
-                // Numbers continue from the previous generation.
-                snapshot.generation += self.handover.snapshot;
+                // Revisions continue from the previous generation.
+                snapshot.revision += self.handover.revision;
             } else {
                 replaced::log(&before.snapshot.certificates, &snapshot.certificates, &hosts);
             }
             self.stapler.follow(&self.compiled.staple_demand);
         }
         if let Some(Cluster { outbox, .. }) = &self.cluster {
-            let (policies, gateways) = (self.compiled.policies(), self.compiled.gateway_verdicts());
+            let (policies, gateways) = (self.compiled.policies(), self.compiled.gateway_assessments());
             outbox.compiled(&self.store, &self.settings, &changes, policies, gateways);
         }
     }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_base::names::HostPattern;
+use portcullis_certs::map::{Certificate, CertificateMap, HostCertificates};
+use portcullis_store::objects::ObjectName;
+use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-
-use crate::names::HostPattern;
-use crate::snapshot::certificates::{Certificate, CertificateMap, HostCertificates};
-use crate::store::objects::ObjectName;
-use crate::telemetry::logging::{IN_BULK, MAX_IN_BULK};
 
 #[derive(Debug)]
 struct Replaced<'a> {
@@ -67,9 +66,10 @@ fn certificates<'a>(map: &'a CertificateMap, host: &HostPattern) -> Option<&'a H
 mod tests {
     use std::sync::Arc;
 
+    use portcullis_certs::map::Binding;
+    use portcullis_certs::testing::certificates::Authority;
+
     use super::*;
-    use crate::snapshot::certificates::Binding;
-    use crate::testing::certificates::Authority;
 
     fn served(serial: u64, secret: &str) -> Arc<HostCertificates> {
         let pair = Authority::new("test").leaf(&["a.test"]).serial(serial).issue().parse();

@@ -4,13 +4,13 @@ use std::net::{SocketAddr, TcpListener};
 use std::thread;
 
 use anyhow::Context;
+use portcullis_net::listen;
+use portcullis_proxy::worker::{ListenerKind, WorkerListener};
+use portcullis_settings::Settings;
+use portcullis_tls::accept::TlsPort;
 
-use crate::net::listen;
-use crate::proxy::worker::{ListenerKind, WorkerListener};
-use crate::settings::Settings;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{Port, SocketRequest};
-use crate::tls::accept::TlsPort;
 
 pub(super) struct Sockets {
     /// As requested from the supervisor.

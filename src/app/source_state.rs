@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use portcullis_admin::view::SourceStatus;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_sources::{Batch, Health, WatchState};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-
-use crate::admin::view::SourceStatus;
-use crate::diagnostics::{Diagnostic, Severity};
-use crate::sources::{Batch, Health, WatchState};
 
 pub(super) struct SourceState {
     /// Watches by name.

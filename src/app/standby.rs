@@ -6,6 +6,20 @@
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use portcullis_admin::AdminState;
+use portcullis_admin::monitor::Monitor;
+use portcullis_admin::monitor::configuration::Configuration;
+use portcullis_admin::view::View;
+use portcullis_base::clock::now;
+use portcullis_compile::Compiled;
+use portcullis_kube::{Api, ApiError, Backoff};
+use portcullis_settings::Settings;
+use portcullis_snapshot::shared::Shared;
+use portcullis_sources::kubernetes::read_config_map;
+use portcullis_sources::{Batch, WatchState};
+use portcullis_store::objects::{ConfigMap, ObjectName};
+use portcullis_telemetry::histogram::{APPLY_BOUNDS, Histogram};
+use portcullis_tls::tickets::Tickets;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::spawn_local;
@@ -13,22 +27,8 @@ use tokio::time::sleep;
 
 use super::sockets;
 use super::source_state::SourceState;
-use crate::admin::view::View;
-use crate::admin::{self, AdminState};
-use crate::api_server::{Api, ApiError, Backoff};
-use crate::clock::now;
-use crate::compile::Compiled;
-use crate::monitor::Monitor;
-use crate::monitor::configuration::Configuration;
-use crate::settings::Settings;
-use crate::snapshot::shared::Shared;
-use crate::sources::kubernetes::read_config_map;
-use crate::sources::{Batch, WatchState};
-use crate::store::objects::{ConfigMap, ObjectName};
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::ToGeneration;
-use crate::telemetry::histogram::{APPLY_BOUNDS, Histogram};
-use crate::tls::tickets::Tickets;
 
 /// Retries after `error` until the API server returns the ConfigMap, or reports that it does not exist.
 ///
@@ -94,7 +94,7 @@ impl StandbyAdmin {
             view: view.subscribe(),
         };
         let (_stop, stopped) = watch::channel(false);
-        spawn_local(admin::serve(listener, Arc::new(state), stopped));
+        spawn_local(portcullis_admin::serve(listener, Arc::new(state), stopped));
         Ok(Self { view, _stop })
     }
 

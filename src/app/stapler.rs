@@ -5,16 +5,17 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use portcullis_base::clock;
+use portcullis_certs::map::Certificate;
+use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
+use portcullis_certs::stapler::{
+    Cache, Environment, OcspMetrics, OcspSettings, StapleEvent, StapleRequest, Update, run,
+};
+use portcullis_compile::staples::StapleDemand;
+use portcullis_settings::Settings;
+use portcullis_sources::Batch;
+use portcullis_store::Event;
 use tokio::sync::mpsc;
-
-use crate::clock;
-use crate::compile::staples::StapleDemand;
-use crate::settings::Settings;
-use crate::snapshot::certificates::Certificate;
-use crate::sources::Batch;
-use crate::sources::ocsp::{Cache, Environment, OcspMetrics, OcspSettings, StapleRequest, Update, run};
-use crate::store::Event;
-use crate::tls::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 
 /// Maximum number of queued events.
 const EVENTS: usize = 1024;
@@ -36,7 +37,7 @@ impl Stapler {
     pub fn new(settings: &Settings) -> Self {
         let (updates, inbox) = mpsc::unbounded_channel();
         Self {
-            settings: OcspSettings::of(settings),
+            settings: ocsp_settings(settings),
             cache: settings.state_dir.as_ref().map(|dir| Cache::new(dir.join("ocsp"))),
             inherited: HashMap::new(),
             metrics: OcspMetrics::default(),
@@ -78,7 +79,7 @@ impl Stapler {
     }
 
     pub fn set(&mut self, settings: &Settings) {
-        let settings = OcspSettings::of(settings);
+        let settings = ocsp_settings(settings);
         if settings != self.settings {
             self.settings = settings;
             self.send(Update::Settings(self.settings.clone()));
@@ -122,18 +123,53 @@ impl Stapler {
     }
 }
 
+fn ocsp_settings(settings: &Settings) -> OcspSettings {
+    OcspSettings {
+        enabled: settings.enable_ocsp,
+        timeout: settings.ocsp_timeout,
+        concurrency: settings.ocsp_concurrency,
+        allowed_cidrs: settings.ocsp_allowed_cidrs.clone(),
+        overrides: settings.ocsp_responder_overrides.clone(),
+        proxy: settings.ocsp_proxy.clone(),
+    }
+}
+
 fn wanted(certificate: &Arc<Certificate>) -> Option<StapleRequest> {
     let namespace = certificate.secret.as_ref().map(|secret| secret.namespace.clone());
     StapleRequest::of(&certificate.pair.certified.cert, namespace.unwrap_or_default())
 }
 
 /// Collects events, so that a thousand OCSP responses do not cause a thousand compiles.
-async fn collect_batches(mut events: mpsc::Receiver<Event>, batches: mpsc::Sender<Batch>) {
+async fn collect_batches(mut events: mpsc::Receiver<StapleEvent>, batches: mpsc::Sender<Batch>) {
     let mut waiting = Vec::new();
     while events.recv_many(&mut waiting, EVENTS).await > 0 {
-        let batch = Batch { events: std::mem::take(&mut waiting), ..Batch::default() };
+        let batch = Batch { events: waiting.drain(..).map(Event::from).collect(), ..Batch::default() };
         if batches.send(batch).await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_base::names::responder::ResponderUrl;
+
+    use super::*;
+
+    #[test]
+    fn settings_of_the_gateway_are_used() {
+        assert_eq!(ocsp_settings(&Settings::default()), OcspSettings::default());
+        let target = |url: &str| ResponderUrl::parse(url).unwrap();
+        let settings = Settings {
+            enable_ocsp: false,
+            ocsp_concurrency: 3,
+            ocsp_proxy: Some(target("http://proxy:3128")),
+            ocsp_responder_overrides: [("http://a/".into(), target("http://10.0.0.1:8080/"))].into(),
+            ..Settings::default()
+        };
+        let OcspSettings { enabled, concurrency, overrides, proxy, .. } = ocsp_settings(&settings);
+        assert_eq!((enabled, concurrency), (false, 3));
+        assert_eq!(proxy.unwrap().authority(), "proxy:3128");
+        assert_eq!(overrides["http://a/"].authority(), "10.0.0.1:8080");
     }
 }

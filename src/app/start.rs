@@ -5,20 +5,19 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use portcullis_admin::status::Outbox;
+use portcullis_proxy::health_checks;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
+use portcullis_sources::Batch;
+use portcullis_sources::directory::Directory;
+use portcullis_sources::kubernetes::{CacheOptions, Kubernetes};
+use portcullis_sources::mesh_files::MeshFiles;
 use rustix::fs::{Access, access};
 use tokio::sync::mpsc;
 
 use super::workload_ca::WorkloadCa;
 use super::{Cluster, Control, api_addresses, config_map};
-use crate::api_server;
-use crate::health_checks;
-use crate::settings::Settings;
-use crate::settings::choices::Source;
-use crate::sources::Batch;
-use crate::sources::directory::Directory;
-use crate::sources::kubernetes::{CacheOptions, Kubernetes};
-use crate::sources::mesh_files::MeshFiles;
-use crate::status::Outbox;
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("no manifests: set a folder with --manifests DIR")]
@@ -32,6 +31,11 @@ pub(super) fn create_state_dir(settings: &Settings) {
     if let Err(error) = usable {
         tracing::warn!(state_dir = %folder.display(), %error, "the state directory is not usable");
     }
+}
+
+/// Without these objects more would be allowed, which is worse than another crash.
+pub(super) fn exempt_from_refusal(settings: &Settings) {
+    portcullis_base::crash_marks::exempt(portcullis_sources::kubernetes::restricting(settings));
 }
 
 impl Control {
@@ -64,7 +68,7 @@ impl Control {
                 tokio::task::spawn_local(health_checks::run(self.workers.shared.clone()));
             }
             Source::Kubernetes => {
-                let api = api_server::connect(self.settings.kubeconfig.as_deref()).await?;
+                let api = portcullis_kube::connect(self.settings.kubeconfig.as_deref()).await?;
                 self.workers.api_server = Some(Arc::new(api_addresses::configured(&api)));
                 let outbox = Outbox::start(api.client().clone(), self.settings.clone(), &self.pod);
                 self.cluster = Some(Cluster { api: api.clone(), outbox });

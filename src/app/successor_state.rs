@@ -8,21 +8,21 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use portcullis_base::names::HostPattern;
+use portcullis_base::text::SecretText;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, Certificate};
+use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
+use portcullis_compile::Compiled;
+use portcullis_sources::LastGood;
+use portcullis_store::Store;
+use portcullis_store::objects::ObjectName;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::compile::Compiled;
-use crate::names::HostPattern;
-use crate::snapshot::certificates::{Binding, Certificate};
-use crate::sources::LastGood;
-use crate::store::Store;
-use crate::store::objects::ObjectName;
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::FromGeneration;
-use crate::text::SecretText;
-use crate::tls::keys::KeyPair;
-use crate::tls::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 
 /// Limit for withdrawals in the state.
 const MAX_WITHDRAWALS: usize = 10_000;
@@ -257,8 +257,9 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_certs::testing::certificates::Authority;
+
     use super::*;
-    use crate::testing::certificates::Authority;
 
     #[test]
     fn bindings_survive_serialization() {

@@ -8,20 +8,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_admin::monitor;
+use portcullis_base::clock;
+use portcullis_base::text::SecretText;
+use portcullis_proxy::exchange::limiter::{self, Limiter};
+use portcullis_proxy::exchange::password_cache::PasswordCache;
+use portcullis_snapshot::endpoint_health;
+use portcullis_telemetry::generations::GenerationState;
+use portcullis_tls::own_identity;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::Control;
 use super::workload_ca::WorkloadCa;
-use crate::clock;
-use crate::monitor;
-use crate::proxy::exchange::limiter::{self, Limiter};
-use crate::proxy::exchange::password_cache::PasswordCache;
-use crate::snapshot::endpoint_health;
 use crate::supervisor::handover_state::HandoverState;
-use crate::supervisor::messages::{FromGeneration, GenerationState, Status};
-use crate::text::SecretText;
-use crate::tls::own_identity;
+use crate::supervisor::messages::{FromGeneration, Status};
 
 /// Maximum age of the state after a crash.
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_net::listen::bind_datagrams;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_store::Event;
+use portcullis_store::objects::{Kind, PortProtocol};
+use portcullis_store::routes::streams::field_of;
+
 use super::workers::Workers;
-use crate::diagnostics::{Diagnostic, ObjectRef, Severity};
-use crate::net::listen::bind_datagrams;
-use crate::routes::streams::field_of;
-use crate::settings::Settings;
-use crate::snapshot::Snapshot;
-use crate::store::Event;
-use crate::store::objects::{Kind, PortProtocol};
 
 #[derive(Default)]
 pub(super) struct UdpPorts {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use portcullis_admin::monitor::affected::Affected;
+use portcullis_admin::monitor::configuration::Configuration;
+use portcullis_admin::view::View;
+use portcullis_sources::kubernetes;
+
 use super::{Cluster, Control, config_map};
-use crate::admin::view::View;
-use crate::monitor::affected::Affected;
-use crate::monitor::configuration::Configuration;
-use crate::sources::kubernetes;
 use crate::supervisor::messages::Status;
 
 impl Control {
@@ -58,6 +59,7 @@ impl Control {
         let view = Arc::new(View {
             ready: self.workers.is_running() && !self.handover.draining,
             draining: self.handover.draining,
+            is_stalled: false,
             pending_restart: self.edits.pending.clone(),
             changes: self.handover.changes,
             last_restart_error: self.handover.status.last_restart_error.clone(),

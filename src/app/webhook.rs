@@ -1,22 +1,24 @@
 //! Admission webhook of the control loop. Reviews are answered between two compiles, so that each is based on a
-//! consistent store.
+//! consistent store. They take at most half of its time.
 
 use std::net::TcpListener;
 use std::sync::Arc;
 
+use portcullis_admin::admission::certificate_files::CertificateFiles;
+use portcullis_admin::admission::{self, Admission, ReviewRequest, judge};
+use portcullis_base::clock::now;
+use portcullis_ca::webhook::WebhookIdentity;
+use portcullis_compile::Compiled;
+use portcullis_net::control_port::{Stop, stopped};
+use portcullis_settings::Settings;
+use portcullis_store::Store;
+use portcullis_store::annotations::AnnotationOptions;
+use portcullis_tls::services::ServiceTls;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep_until};
 
-use super::{Cluster, Control};
-use crate::admission::certificate_files::CertificateFiles;
-use crate::admission::{self, Admission, Review, ReviewRequest, ReviewResult, judge};
-use crate::ca::webhook::WebhookIdentity;
-use crate::clock::now;
-use crate::compile::Compiled;
-use crate::control_port::{Stop, stopped};
-use crate::settings::Settings;
-use crate::store::Store;
-use crate::tls::services::ServiceTls;
+use super::{Cluster, Control, port_thread};
 
 /// Disabled without a socket.
 pub(super) struct Webhook {
@@ -24,14 +26,36 @@ pub(super) struct Webhook {
     listener: Option<TcpListener>,
     task: Option<JoinHandle<()>>,
     stop: watch::Sender<bool>,
-    pub questions: mpsc::Receiver<ReviewRequest>,
+    reviews: mpsc::Receiver<ReviewRequest>,
+    /// No review starts before this time.
+    paused_until: Instant,
     sender: mpsc::Sender<ReviewRequest>,
 }
 
 impl Webhook {
     pub fn new(listener: Option<TcpListener>) -> Self {
         let (sender, reviews) = admission::review_channel();
-        Self { listener, task: None, stop: watch::channel(false).0, questions: reviews, sender }
+        Self {
+            listener,
+            task: None,
+            stop: watch::channel(false).0,
+            reviews,
+            paused_until: Instant::now(),
+            sender,
+        }
+    }
+
+    /// Cancel-safe.
+    pub async fn next(&mut self) -> Option<ReviewRequest> {
+        if self.paused_until > Instant::now() {
+            sleep_until(self.paused_until).await;
+        }
+        self.reviews.recv().await
+    }
+
+    /// Leaves as much time to changes as the review since `started` took.
+    pub fn pause(&mut self, started: Instant) {
+        self.paused_until = Instant::now() + started.elapsed();
     }
 
     /// Accepts no further connections, and passes the reviews of open ones to `answer` until they have closed.
@@ -41,7 +65,7 @@ impl Webhook {
         loop {
             tokio::select! {
                 _ = &mut task => return,
-                Some(review) = self.questions.recv() => answer(review),
+                Some(review) = self.reviews.recv() => answer(review),
             }
         }
     }
@@ -49,12 +73,11 @@ impl Webhook {
 
 impl Control {
     /// Starts the webhook if there are a socket and an API server.
-    pub(super) fn start_webhook(&mut self) -> anyhow::Result<()> {
+    pub(super) fn start_webhook(&mut self) {
         let (Some(listener), Some(cluster)) = (self.webhook.listener.take(), &self.cluster) else {
-            return Ok(());
+            return;
         };
         let Cluster { api, outbox } = cluster;
-        let listener = tokio::net::TcpListener::from_std(listener)?;
         let (settings, namespace) = (self.followers.settings.subscribe(), outbox.namespace().to_owned());
         let certificate = match CertificateFiles::new(&self.settings) {
             Some(certificate_files) => Certificate::CertificateFiles(certificate_files),
@@ -64,26 +87,24 @@ impl Control {
             }
         };
         let (reviews, stop) = (self.webhook.sender.clone(), self.webhook.stop.subscribe());
-        self.webhook.task = Some(tokio::task::spawn_local(serve(listener, certificate, reviews, stop)));
-        Ok(())
+        let options = AnnotationOptions::new(&self.settings);
+        self.webhook.task =
+            Some(tokio::task::spawn_local(serve(listener, certificate, options, reviews, stop)));
     }
 }
 
 /// Reviews an Ingress without changing the configuration.
 pub(super) fn answer(
     review: ReviewRequest,
-    is_ready: bool,
     store: &mut Store,
     compiled: &Compiled,
     settings: &Arc<Settings>,
 ) {
-    let result = match Review::parse(&review.body) {
-        _ if !is_ready => ReviewResult::NotReady,
-        Err(error) => ReviewResult::Malformed(error),
-        Ok(review) => ReviewResult::Review(review.answer(&judge(&review, store, compiled, settings, now()))),
-    };
-    // Fails if the request timed out.
-    let _ = review.result.send(result);
+    // It is closed if the request timed out.
+    if !review.decision.is_closed() {
+        let _mark = portcullis_base::crash_marks::mark_foreign_work();
+        let _ = review.decision.send(judge(review.candidate, store, compiled, settings, now()));
+    }
 }
 
 /// Source of the webhook's certificate.
@@ -110,8 +131,9 @@ impl Certificate {
 
 /// Serves the webhook and renews its certificate. Clients wait until there is one.
 async fn serve(
-    listener: tokio::net::TcpListener,
+    listener: TcpListener,
     mut certificate: Certificate,
+    annotation_options: AnnotationOptions,
     reviews: mpsc::Sender<ReviewRequest>,
     mut stop: Stop,
 ) {
@@ -119,12 +141,17 @@ async fn serve(
         tls = certificate.first() => tls,
         () = stopped(&mut stop) => return,
     };
-    let admission = Admission { listener, tls, stop: stop.clone() };
+    let drain = stop.clone();
+    let run = move |listener| Admission { listener, tls, annotation_options, stop: drain }.run(reviews);
+    let drained = match port_thread::spawn("webhook", listener, run) {
+        Ok(drained) => drained,
+        Err(error) => return tracing::error!(%error, "cannot start the admission webhook"),
+    };
     let renew = async {
         tokio::select! {
             () = certificate.keep() => {}
             () = stopped(&mut stop) => {}
         }
     };
-    tokio::join!(admission.run(reviews), renew);
+    let _ = tokio::join!(drained, renew);
 }

@@ -5,20 +5,24 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use anyhow::Context;
+use portcullis_net::drain::Closing;
+use portcullis_net::files::FileLimit;
+use portcullis_net::quic::EndpointSocket;
+use portcullis_proxy::exchange::limiter::Limiter;
+use portcullis_proxy::exchange::password_cache::PasswordCache;
+use portcullis_proxy::exchange::spool::Spool;
+use portcullis_proxy::worker::{
+    self, ApiServerAddresses, Command, ListenerKind, WorkerListener, WorkerParts, meter,
+};
+use portcullis_snapshot::shared::Shared;
+use portcullis_telemetry::access_log::AccessLogs;
+use portcullis_telemetry::route_stats;
+use portcullis_telemetry::untrusted_peers::UntrustedPeers;
+use portcullis_telemetry::worker_stats::WorkerStats;
+use portcullis_tls::client::{ClientTls, MeshTls};
 use tokio::sync::mpsc;
 
 use super::sockets;
-use crate::net::drain::Closing;
-use crate::net::quic::EndpointSocket;
-use crate::proxy::exchange::limiter::Limiter;
-use crate::proxy::exchange::password_cache::PasswordCache;
-use crate::proxy::worker::{self, ApiServerAddresses, Command, ListenerKind, WorkerListener, WorkerParts};
-use crate::snapshot::shared::Shared;
-use crate::telemetry::access_log::AccessLogs;
-use crate::telemetry::route_stats;
-use crate::telemetry::untrusted_peers::UntrustedPeers;
-use crate::telemetry::worker_stats::WorkerStats;
-use crate::tls::client::{ClientTls, MeshTls};
 
 pub(super) struct Workers {
     /// Sockets by worker; empty after the start.
@@ -70,8 +74,14 @@ impl Workers {
 
     /// Does nothing after the first call. `quic` has, for each address, one socket per worker.
     pub fn start(&mut self, mut quic: Vec<Vec<EndpointSocket>>) -> anyhow::Result<()> {
+        if self.listeners.is_empty() {
+            return Ok(());
+        }
+        let memory = meter::start(self.shared.clone(), self.stats.clone())?;
+        let files = FileLimit::of_process().of_worker(self.stats.len());
         // All sockets listen before the first worker starts, so that connections to any of them are accepted soon.
         self.listeners.iter().try_for_each(|listeners| sockets::start(listeners))?;
+        let spool = Arc::new(Spool::default());
         for (index, (listeners, stats)) in self.listeners.drain(..).zip(&self.stats).enumerate() {
             let (sender, commands) = mpsc::unbounded_channel();
             for listener in listeners {
@@ -87,9 +97,12 @@ impl Workers {
                 shared: self.shared.clone(),
                 stats: stats.clone(),
                 access_log: self.access_logs.for_worker(),
+                files,
+                memory: memory.clone(),
                 limiter: self.limiter.clone(),
                 password_cache: self.password_cache.clone(),
                 untrusted_peers: self.untrusted_peers.clone(),
+                spool: spool.clone(),
                 // As in ingress-nginx, backend certificates are only verified if an annotation requires it.
                 upstream_tls: ClientTls::unverified(),
                 mesh_tls: self.mesh_tls.clone(),

@@ -11,37 +11,35 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use portcullis_base::causes::with_causes;
+use portcullis_base::clock::now;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::pod::PodIdentity;
+use portcullis_base::text;
+use portcullis_ca::accounts::{AccountOptions, ENABLE_BY_DEFAULT};
+use portcullis_ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
+use portcullis_ca::authority::TtlPolicy;
+use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::controller::ControllerOptions;
+use portcullis_ca::distribution::RootConfigMaps;
+use portcullis_ca::hosts::HostOptions;
+use portcullis_ca::identity::{self, CustomDnsNames};
+use portcullis_ca::instance::{CaProblem, Instance, InstanceOptions, lower_thread_priority};
+use portcullis_ca::key::KeyAlgorithm;
+use portcullis_ca::metrics::Metrics;
+use portcullis_ca::renewal::GracePeriod;
+use portcullis_ca::roots::RootOptions;
+use portcullis_ca::signing_ca::CaSource;
+use portcullis_ca::store::any::AnyStore;
+use portcullis_ca::store::directory::DirectoryStore;
+use portcullis_ca::store::kubernetes::KubernetesStore;
+use portcullis_net::control_port::{Stop, stopped};
+use portcullis_net::listen;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
+use portcullis_tls::own_identity::{OwnIdentity, SavedIdentity};
+use portcullis_tls::spiffe::SpiffeId;
 use tokio::sync::watch;
-
-use crate::api_server;
-use crate::ca::accounts::{AccountOptions, ENABLE_BY_DEFAULT};
-use crate::ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
-use crate::ca::authority::TtlPolicy;
-use crate::ca::bundle::RootBundle;
-use crate::ca::controller::ControllerOptions;
-use crate::ca::distribution::RootConfigMaps;
-use crate::ca::hosts::HostOptions;
-use crate::ca::identity::{self, CustomDnsNames};
-use crate::ca::instance::{CaProblem, Instance, InstanceOptions, lower_thread_priority};
-use crate::ca::key::KeyAlgorithm;
-use crate::ca::metrics::Metrics;
-use crate::ca::renewal::GracePeriod;
-use crate::ca::roots::RootOptions;
-use crate::ca::signing_ca::CaSource;
-use crate::ca::store::any::AnyStore;
-use crate::ca::store::directory::DirectoryStore;
-use crate::ca::store::kubernetes::KubernetesStore;
-use crate::clock::now;
-use crate::control_port::{Stop, stopped};
-use crate::diagnostics::{Diagnostic, Severity};
-use crate::net::listen;
-use crate::pod::PodIdentity;
-use crate::settings::Settings;
-use crate::settings::choices::Source;
-use crate::telemetry::causes::with_causes;
-use crate::text;
-use crate::tls::own_identity::{OwnIdentity, SavedIdentity};
-use crate::tls::spiffe::SpiffeId;
 
 /// Delay after a failed start.
 const RETRY: Duration = Duration::from_secs(30);
@@ -210,7 +208,7 @@ fn diagnostic(reason: &'static str, state: &str) -> Diagnostic {
 async fn store(settings: &Settings) -> anyhow::Result<AnyStore> {
     Ok(match settings.source {
         Source::Kubernetes => AnyStore::Kubernetes(KubernetesStore::new(
-            api_server::connect(settings.kubeconfig.as_deref()).await?,
+            portcullis_kube::connect(settings.kubeconfig.as_deref()).await?,
         )),
         Source::Directory => {
             let state = settings.state_dir.clone().context("no state directory")?;
@@ -258,6 +256,7 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
     };
     let trusted = settings.ca_trusted_node_accounts.iter();
     Ok(InstanceOptions {
+        max_connections: portcullis_net::files::FileLimit::of_process().of_ca(),
         controller: ControllerOptions {
             root: RootOptions {
                 storage_namespace,

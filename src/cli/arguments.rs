@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use crate::settings::flags::INGRESS_NGINX_DEFAULTS;
+use portcullis_settings::flags::INGRESS_NGINX_DEFAULTS;
 
 /// The executable of ingress-nginx. Its flags follow, and its defaults apply.
 pub(super) const CONTROLLER: &str = "/nginx-ingress-controller";

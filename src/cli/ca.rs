@@ -20,22 +20,21 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args, Subcommand, ValueEnum};
+use portcullis_base::text;
+use portcullis_ca::authority::Authority;
+use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::distribution::RootConfigMaps;
+use portcullis_ca::identity;
+use portcullis_ca::key::KeyAlgorithm;
+use portcullis_ca::roots::{self, RootOptions, SelfSignedRoot};
+use portcullis_ca::signing_ca::{self, CaSource};
+use portcullis_ca::store::any::AnyStore;
+use portcullis_ca::store::directory::DirectoryStore;
+use portcullis_ca::store::kubernetes::KubernetesStore;
+use portcullis_settings::value::parse_duration_up_to;
 use time::OffsetDateTime;
 
 use self::output::Printer;
-use crate::api_server;
-use crate::ca::authority::Authority;
-use crate::ca::bundle::RootBundle;
-use crate::ca::distribution::RootConfigMaps;
-use crate::ca::identity;
-use crate::ca::key::KeyAlgorithm;
-use crate::ca::roots::{self, RootOptions, SelfSignedRoot};
-use crate::ca::signing_ca::{self, CaSource};
-use crate::ca::store::any::AnyStore;
-use crate::ca::store::directory::DirectoryStore;
-use crate::ca::store::kubernetes::KubernetesStore;
-use crate::settings::value::parse_duration_up_to;
-use crate::text;
 
 #[derive(Args)]
 pub struct CaArgs {
@@ -196,7 +195,7 @@ impl Context {
         let store = match common.source {
             Source::Directory => AnyStore::Directory(DirectoryStore::new(common.state_dir, common.manifests)),
             Source::Kubernetes => AnyStore::Kubernetes(KubernetesStore::new(
-                api_server::connect(common.kubeconfig.as_deref()).await?,
+                portcullis_kube::connect(common.kubeconfig.as_deref()).await?,
             )),
         };
         let ca_source = common.ca_dir.map_or(CaSource::Store, CaSource::Directory);

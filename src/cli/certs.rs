@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use portcullis_base::clock;
 use serde::Deserialize;
 use serde_json::Value;
 use time::OffsetDateTime;
@@ -10,7 +11,6 @@ use time::format_description::well_known::Rfc3339;
 
 use super::admin::AdminArgs;
 use super::table::{Cell, Table, Tone, colors};
-use crate::clock;
 
 /// List the certificates of a running gateway
 #[derive(Args, Clone, Debug)]

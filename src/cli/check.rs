@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_settings::load::{Inputs, LoadError, Loaded, Notice};
+use portcullis_settings::value::Raw;
 use serde::Serialize;
 
 use super::examine::{Examined, examine};
 use super::table::{Tone, colored, colors};
-use crate::diagnostics::{Diagnostic, Severity};
-use crate::settings::load::{Inputs, LoadError, Loaded, Notice};
-use crate::settings::value::Raw;
 
 /// Validate manifests and print problems
 #[derive(Debug, Args)]
@@ -177,8 +177,9 @@ fn counted(number: usize, noun: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_settings::Settings;
+
     use super::*;
-    use crate::settings::Settings;
 
     #[test]
     fn text_is_grouped_by_file_and_aligned() {

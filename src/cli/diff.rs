@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use portcullis_settings::field::display;
+use portcullis_settings::load::{ConfigMapSettings, Inputs, LoadError};
+use portcullis_settings::{Class, SettingChange, Settings};
 use serde::Serialize;
 
-use crate::settings::field::display;
-use crate::settings::load::{ConfigMapSettings, Inputs, LoadError};
-use crate::settings::{Class, SettingChange, Settings};
 use objects::{Folder, ObjectChange};
 
 /// Compare two settings files or two folders of manifests
@@ -208,6 +208,6 @@ fn shown(value: &serde_json::Value) -> String {
 fn effect(class: Class) -> String {
     match class {
         Class::Dynamic => "applied in place".into(),
-        Class::Restart(reason) => format!("needs a new worker generation: {reason}"),
+        Class::Restart(reason) => format!("needs a new generation: {reason}"),
     }
 }

@@ -3,18 +3,18 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_compile::{Compiled, compile};
+use portcullis_settings::Settings;
+use portcullis_sources::Batch;
+use portcullis_sources::directory::Directory;
+use portcullis_sources::origins::Origins;
+use portcullis_store::annotations::AnnotationOptions;
+use portcullis_store::annotations::misplaced::wrong_object;
+use portcullis_store::objects::{Ingress, Object};
+use portcullis_store::{Event, Store};
+use portcullis_tls::tickets::Tickets;
 use time::OffsetDateTime;
-
-use crate::annotations::misplaced::wrong_object;
-use crate::compile::{Compiled, compile};
-use crate::diagnostics::{Diagnostic, ObjectRef};
-use crate::settings::Settings;
-use crate::sources::Batch;
-use crate::sources::directory::Directory;
-use crate::sources::origins::Origins;
-use crate::store::objects::{Ingress, Object};
-use crate::store::{Event, Store};
-use crate::tls::tickets::Tickets;
 
 pub(super) struct Examined {
     /// Number of objects.
@@ -37,7 +37,7 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
     let mut origins = Origins::default();
     batch.origins.into_iter().for_each(|origin| origins.apply(origin));
     let (mut ingresses, mut misplaced) = (Vec::new(), Vec::new());
-    let mut store = Store::with_annotations_prefix(&settings.annotations_prefix)
+    let mut store = Store::with_annotation_options(AnnotationOptions::new(&settings))
         .with_services(settings.tcp_services_configmap.clone(), settings.udp_services_configmap.clone());
     for event in batch.events {
         match &event {

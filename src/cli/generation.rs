@@ -1,20 +1,20 @@
-//! `portcullis generation`: a worker generation, started by `serve` only.
+//! `portcullis generation`: a generation, started by `serve` only.
 
 use std::process::ExitCode;
 use std::rc::Rc;
 
 use clap::Args;
+use portcullis_base::causes::with_causes;
+use portcullis_settings::Settings;
+use portcullis_settings::flags::ServeArgs;
+use portcullis_settings::load::{LoadError, Loaded};
+use portcullis_telemetry::logging::Logging;
 
 use crate::app::{self, NoManifests};
-use crate::settings::Settings;
-use crate::settings::flags::ServeArgs;
-use crate::settings::load::{LoadError, Loaded};
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{FromGeneration, Start};
-use crate::telemetry::causes::with_causes;
-use crate::telemetry::logging::Logging;
 
-/// Run one worker generation; started by serve
+/// Run one generation; started by serve
 #[derive(Args, Clone, Debug)]
 pub struct GenerationArgs {
     #[command(flatten)]

@@ -2,8 +2,12 @@
 //!
 //! Annotations are read by the same code as in the gateway. `differences` lists behavior that differs by design.
 
+mod alike;
+mod causes;
 mod chart;
+mod closures;
 mod compare;
+mod compatibility;
 mod controller;
 mod differences;
 mod gateway_api;
@@ -12,7 +16,10 @@ mod installation;
 mod policies;
 mod report;
 mod served;
-mod verdicts;
+mod settings;
+mod unread;
+mod variables;
+mod verdict;
 
 use std::fs::File;
 use std::io::Write;
@@ -21,24 +28,24 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_sources::foreign_policies;
+use portcullis_store::annotations::misplaced;
 use tokio::task::LocalSet;
 
 use super::diff::print;
-use super::examine::{Examined, examine_batch};
+use super::examine::Examined;
 use super::table::colors;
-use crate::annotations::misplaced;
-use crate::api_server;
-use crate::diagnostics::{Diagnostic, Severity};
-use crate::sources::foreign_policies;
 use chart::Values;
+use compatibility::Judge;
 use input::Input;
 use installation::Installation;
 use report::Report;
 
 /// Report what changes for the Ingresses of ingress-nginx
 ///
-/// Exits with 1 if an Ingress is refused: some of its requests get 503, or one of its paths has no route. With --to,
-/// exits with 1 if a host is not converted.
+/// Exits with 1 if an Ingress or a setting is refused, or if a part of the input cannot be read. With --to, exits with 1
+/// if a host is not converted, or if the conversion causes an error.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct MigrateArgs {
@@ -103,34 +110,27 @@ impl MigrateArgs {
         let is_unenforced =
             |it: &&Diagnostic| [misplaced::REASON, foreign_policies::REASON].contains(&it.reason);
         let unenforced: Vec<_> = examined.diagnostics.iter().filter(is_unenforced).cloned().collect();
+        let unread = unread::unread(&examined, self.values.as_deref());
         if self.convert.to.is_some() {
             unenforced.iter().for_each(|it| eprintln!("warning: {it}"));
-            return self.convert.run(&examined);
+            return self.convert.run(examined, &unread);
         }
-        let ingresses = verdicts::judge(&examined);
-        if let skipped @ 1.. = examined.ingresses.len() - ingresses.len() {
-            let class = &installation.settings.ingress_class;
-            eprintln!(
-                "note: Ingresses without the class {class:?} are skipped ({skipped}): see --ingress-class"
-            );
-        }
-        let is_general = |it: &Diagnostic| it.object.is_none() && it.severity == Severity::Error;
-        let general = examined.diagnostics.into_iter().filter(is_general);
-        let (of_settings, unread): (Vec<_>, _) = general.partition(|it| it.reason == "InvalidSetting");
-        let report =
-            Report::new(ingresses, [installation.differences, of_settings].concat(), unread, unenforced);
+        let Installation { controller, mut differences, .. } = installation;
+        differences.extend(settings::of_objects(&examined));
+        let verdicts = Judge::new(&examined, &controller, &differences).all();
+        let report = Report::new(verdicts, differences, unread, unenforced);
         print(&match self.output {
             Output::Text => report.to_text(colors()),
             Output::Markdown => report.to_markdown(),
             Output::Json => serde_json::to_string_pretty(&report)? + "\n",
         })?;
-        Ok(if report.is_refused() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+        Ok(if report.is_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
 
     async fn read(&self) -> anyhow::Result<(Installation, Examined)> {
         let values = self.values.as_deref().map(Values::read).transpose()?;
         let input = if self.cluster {
-            Input::Cluster(api_server::connect(self.kubeconfig.as_deref()).await?)
+            Input::Cluster(portcullis_kube::connect(self.kubeconfig.as_deref()).await?)
         } else {
             Input::folders(self.paths.clone())
         };
@@ -140,8 +140,7 @@ impl MigrateArgs {
             Input::Cluster(api) => policies::in_cluster(api).await,
             Input::Folders { .. } => Vec::new(),
         };
-        let mut examined =
-            examine_batch(input.objects(&installation.settings).await?, installation.settings.clone())?;
+        let mut examined = installation.examine(input).await?;
         examined.diagnostics.extend(policies);
         Ok((installation, examined))
     }

@@ -13,14 +13,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand, ValueEnum};
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_compile::policies::{Mesh, Policies, compile_policies};
+use portcullis_snapshot::policies::STATIC_STRICT;
+use portcullis_store::objects::{ObjectName, policy_document};
 use serde_json::{Value, json};
 
 use self::input::Documents;
 use self::workload::WorkloadArgs;
-use crate::compile::policies::{Mesh, Policies, compile_policies};
-use crate::diagnostics::{Diagnostic, Severity};
-use crate::snapshot::policies::STATIC_STRICT;
-use crate::store::objects::{ObjectName, document};
 
 /// Compile, evaluate and explain mTLS policies.
 #[derive(Args, Debug)]
@@ -120,9 +120,9 @@ fn print_documents(args: &CompileArgs, output: Output) -> anyhow::Result<ExitCod
     });
     let printed = printed.map(|policy| &**policy);
     match output {
-        Output::Text => print(&document::to_yaml(printed)?)?,
+        Output::Text => print(&policy_document::to_yaml(printed)?)?,
         Output::Json => {
-            let printed: Vec<_> = printed.map(document::to_value).collect();
+            let printed: Vec<_> = printed.map(policy_document::to_value).collect();
             print_json(json!({ "policies": printed }), &documents, &policies)?;
         }
     }

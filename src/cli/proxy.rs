@@ -10,17 +10,17 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, value_parser};
+use portcullis_base::causes::with_causes;
+use portcullis_base::names::domains::{is_for_development, is_within};
+use portcullis_base::state_files;
+use portcullis_settings::Settings;
+use portcullis_sources::local_ca::{self, LocalCa};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Signal, getpid, kill_process};
 
 use super::serve::Serve;
 use super::trust::TrustArgs;
-use crate::local_ca::{self, LocalCa};
-use crate::names::domains::{is_for_development, is_within};
-use crate::settings::Settings;
-use crate::state_files;
-use crate::telemetry::causes::with_causes;
 use site::Site;
 
 /// Serve hosts over HTTPS and forward their requests, without any configuration file

@@ -1,4 +1,4 @@
-//! `portcullis restart`: starts a new worker generation of a running gateway and waits for it.
+//! `portcullis restart`: starts a new generation of a running gateway and waits for it.
 //!
 //! The admin port is read-only. It provides the process ID for a signal, so the operating system checks the
 //! permission.
@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::admin::AdminArgs;
 use super::fields::number;
 
-/// Start a new worker generation of the gateway on this machine
+/// Start a new generation of the gateway on this machine
 ///
 /// It takes over the sockets when it is ready, without losing connections, and applies settings that require a restart
 /// and an updated executable. Exits with 1 if the new generation fails; the old one then continues.
@@ -94,7 +94,7 @@ fn send_hangup(supervisor: u64, generation: u64) -> Result<(), RestartError> {
         .map_err(|error| RestartError::Signal { pid: supervisor, source: error.into() })
 }
 
-/// The parent of a local process, if that is a worker generation.
+/// The parent of a local process, if that is a generation.
 fn supervisor_of(pid: u64) -> Option<u64> {
     let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     command.split(|byte| *byte == 0).find(|argument| *argument == b"generation")?;

@@ -5,12 +5,12 @@ use std::process::ExitCode;
 use std::rc::Rc;
 
 use clap::Parser;
+use portcullis_base::causes::with_causes;
+use portcullis_settings::flags::ServeArgs;
+use portcullis_telemetry::logging::Logging;
 
 use super::arguments::arguments;
-use crate::settings::flags::ServeArgs;
 use crate::supervisor;
-use crate::telemetry::causes::with_causes;
-use crate::telemetry::logging::Logging;
 
 /// Run the gateway
 #[derive(Parser, Clone, Debug)]
@@ -21,7 +21,7 @@ pub struct Serve {
 }
 
 impl Serve {
-    /// Runs until the gateway exits. The worker generation reports invalid settings; all errors are logged.
+    /// Runs until the gateway exits. The generation reports invalid settings; all errors are logged.
     ///
     /// # Errors
     /// Logging cannot be initialized.
@@ -35,7 +35,7 @@ impl Serve {
     }
 
     fn supervise(self, arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
-        // Only for the log format. The worker generation reports invalid settings.
+        // Only for the log format. The generation reports invalid settings.
         let inputs = self.args.inputs(std::env::vars_os());
         let settings = inputs.load().map_or_else(|_| inputs.log_settings(), |loaded| loaded.settings);
         let logging = Rc::new(Logging::start(&settings)?);

@@ -58,7 +58,7 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
         let mut widths = [0; COLUMNS];
         for row in &self.rows {
             for (width, cell) in widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.text.chars().count());
+                *width = (*width).max(cell.text.chars().take(MAX_WIDTH).count());
             }
         }
         let mut out = String::new();
@@ -68,6 +68,9 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
         out
     }
 }
+
+/// Longer cells shift only their own row.
+const MAX_WIDTH: usize = 200;
 
 fn write_row(out: &mut String, row: &[Cell], widths: &[usize], colors: bool) {
     let mut gap = 0;

@@ -5,7 +5,7 @@
 //! Keys are named by creation time, so that they sort by age. They are never printed.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use clap::{Args, Subcommand, value_parser};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ObjectMeta, PostParams};
+use portcullis_base::state_files;
+use portcullis_kube::ApiError;
+use portcullis_store::objects::{ObjectName, TICKET_KEYS_TYPE, is_label, is_subdomain};
 use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
-
-use crate::api_server::{self, ApiError};
-use crate::store::objects::{ObjectName, TICKET_KEYS_TYPE, is_label, is_subdomain};
 
 /// Size of a key in bytes.
 const KEY_SIZE: usize = 80;
@@ -104,7 +104,7 @@ impl RotateArgs {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(TicketsError::Runtime)?;
         runtime.block_on(async {
-            let client = api_server::connect(self.kubeconfig.as_deref()).await?.client().clone();
+            let client = portcullis_kube::connect(self.kubeconfig.as_deref()).await?.client().clone();
             let secrets: Api<Secret> = Api::namespaced(client, &self.secret.namespace);
             let before = secrets.get_opt(&self.secret.name).await.map_err(Box::new)?;
             let after = self.rotated(before.clone())?;
@@ -137,13 +137,11 @@ impl RotateArgs {
         };
         let after = self.rotated(before)?;
         let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
-        // The directory source ignores hidden files. Only the owner can read the file.
-        let mut next = tempfile::Builder::new()
-            .prefix(".tickets-")
-            .tempfile_in(folder.unwrap_or(Path::new(".")))
-            .map_err(failed)?;
-        serde_json::to_writer_pretty(&mut next, &after).map_err(|error| failed(error.into()))?;
-        next.write_all(b"\n").and_then(|()| next.as_file().sync_all()).map_err(failed)?;
+        let mut json = serde_json::to_vec_pretty(&after).map_err(|error| failed(error.into()))?;
+        json.push(b'\n');
+        // The directory source ignores hidden files.
+        let next =
+            state_files::stage_in(folder.unwrap_or(Path::new(".")), ".tickets-", &json).map_err(failed)?;
         next.persist(file).map_err(|error| failed(error.error))?;
         Ok(after)
     }

@@ -8,10 +8,10 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::{Args, ValueEnum};
+use portcullis_base::causes::with_causes;
+use portcullis_base::state_files;
+use portcullis_sources::local_ca::{DOMAINS, LocalCa};
 
-use crate::local_ca::{DOMAINS, LocalCa};
-use crate::state_files;
-use crate::telemetry::causes::with_causes;
 use stores::{Step, TrustStore};
 
 /// Install the root certificate of the local CA in the trust stores of the system and of browsers

@@ -6,6 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use portcullis_base::state_files;
 use tempfile::TempDir;
 
 use super::ca::{CertificateAndKey, DemoCa, KeyType};
@@ -83,9 +84,10 @@ impl DemoFiles {
 
     /// Replaces the file atomically.
     fn write_secret(&self, name: &str, pair: &CertificateAndKey) -> io::Result<()> {
-        let staged = self.folder.path().join(name);
-        fs::write(&staged, secret(name, pair))?;
-        fs::rename(staged, self.manifests().join("secrets").join(name).with_extension("yaml"))
+        let draft = self.folder.path().join(name);
+        let staged = state_files::stage_unsynced_at(&draft, 0o666, secret(name, pair).as_bytes())?;
+        staged.persist(self.manifests().join("secrets").join(name).with_extension("yaml"))?;
+        Ok(())
     }
 }
 

@@ -12,14 +12,14 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use portcullis_base::causes::with_causes;
+use portcullis_tls::client::{Alpn, BackendTlsStream, ClientTls, Roots};
 use rustls_pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::files::{BOTH, FILES, ROTATED, RSA, WILD};
-use crate::telemetry::causes::with_causes;
-use crate::tls::client::{Alpn, BackendTlsStream, ClientTls, Roots};
 
 #[derive(Default)]
 pub struct LoadStats {

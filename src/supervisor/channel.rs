@@ -1,4 +1,4 @@
-//! Message channel between the supervisor and a worker generation: a pair of connected Unix sockets that preserve
+//! Message channel between the supervisor and a generation: a pair of connected Unix sockets that preserve
 //! message boundaries (`SOCK_SEQPACKET`) and pass file descriptors.
 //!
 //! Each message is one JSON document. A message that is too long for the socket is written to anonymous memory, whose

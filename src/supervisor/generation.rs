@@ -1,8 +1,10 @@
-//! A worker generation, from the supervisor's side: its process, its channel and what it has reported.
+//! A generation, from the supervisor's side: its process, its channel and what it has reported.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 
+use portcullis_base::crash_marks::Exit;
+use portcullis_settings::Settings;
 use rustix::process::{Pid, Signal, WaitStatus, kill_process};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -10,10 +12,10 @@ use tokio::time::Instant;
 use super::channel::{AsyncChannel, Channel, ChannelError, MAX_DESCRIPTORS};
 use super::handover_state::HandoverState;
 use super::lifecycle::Ended;
+use super::marks_file::MarksFile;
 use super::messages::{FromGeneration, SocketRequest, Start, ToGeneration};
 use super::progress::SharedProgress;
 use super::quic_sockets::Lease;
-use crate::settings::Settings;
 
 #[derive(Debug)]
 pub struct Generation {
@@ -21,6 +23,7 @@ pub struct Generation {
     channel: Rc<AsyncChannel>,
     /// Written by the generation, read by the supervisor.
     pub progress: SharedProgress,
+    pub marks: Option<MarksFile>,
     /// The sockets it requested.
     pub listeners: Vec<SocketRequest>,
     /// The settings it runs with, once reported.
@@ -63,6 +66,7 @@ impl Generation {
             pid,
             channel,
             progress,
+            marks: None,
             listeners: Vec::new(),
             settings: None,
             waiting_for: None,
@@ -137,6 +141,16 @@ impl Generation {
             && let Some(pid) = pid
         {
             let _ = kill_process(pid, Signal::KILL);
+        }
+    }
+
+    /// What its exit says about the objects that it was applying, unless the supervisor killed it.
+    pub fn exit_kind(&self) -> Exit {
+        let faults = [Signal::ABORT, Signal::SEGV, Signal::BUS, Signal::ILL].map(Signal::as_raw);
+        match self.exit.and_then(WaitStatus::terminating_signal) {
+            Some(signal) if faults.contains(&signal) => Exit::Fault,
+            Some(_) => Exit::Killed,
+            None => Exit::Intended,
         }
     }
 

@@ -1,4 +1,4 @@
-//! State machine of the worker generations: which one starts, serves, drains or is killed. It takes events and returns
+//! State machine of the generations: which one starts, serves, drains or is killed. It takes events and returns
 //! actions, which the supervisor executes.
 //!
 //! Invariants for every order of events: except at shutdown, no generation drains before another one accepts
@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::messages::GenerationState;
+use portcullis_telemetry::generations::GenerationState;
 
 /// After serving for this long, a crash does not count as repeated.
 const STABLE: Duration = Duration::from_secs(10);

@@ -1,10 +1,11 @@
-//! Connection of a worker generation to its supervisor. The generation requests sockets and reports its state; the
+//! Connection of a generation to its supervisor. The generation requests sockets and reports its state; the
 //! supervisor replies when to serve and when to drain.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 
+use portcullis_net::quic::EndpointSocket;
 use rustix::net::SocketType;
 use rustix::net::sockopt::socket_type;
 
@@ -12,7 +13,6 @@ use super::channel::{AsyncChannel, Channel, ChannelError, Received};
 use super::handover_state::HandoverState;
 use super::messages::{FromGeneration, SocketRequest, Start, ToGeneration};
 use super::progress::{Progress, SharedProgress};
-use crate::net::quic::EndpointSocket;
 
 #[derive(Debug)]
 pub struct Link {
@@ -115,7 +115,7 @@ impl Link {
 
     /// Sends state for the next generation, which replaces the state sent with the same message before. Returns
     /// whether it was sent.
-    pub fn send_state(&self, message: &FromGeneration, state: &HandoverState) -> bool {
+    pub fn send_state(&self, message: &FromGeneration, state: &impl AsFd) -> bool {
         let sent = self.channel.send(message, &[state.as_fd()]);
         sent.inspect_err(|error| tracing::debug!(%error, "cannot send state to the supervisor")).is_ok()
     }

@@ -1,4 +1,4 @@
-//! Messages between the supervisor and its worker generations.
+//! Messages between the supervisor and its generations.
 //!
 //! After an upgrade the two can have different versions. Unknown messages are ignored, missing fields have their
 //! default, and existing names never change their meaning.
@@ -7,12 +7,14 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use portcullis_base::crash_marks::Refusal;
+use portcullis_net::quic::GroupSecret;
+use portcullis_settings::{ChangeCounts, Settings};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
-pub use crate::net::drain::Closing;
-use crate::net::quic::GroupSecret;
-use crate::settings::{ChangeCounts, Settings};
+pub use portcullis_net::drain::Closing;
+pub use portcullis_telemetry::generations::{Crash, GenerationState, GenerationStatus};
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "says", rename_all = "kebab-case")]
@@ -42,6 +44,8 @@ pub enum FromGeneration {
     /// generation that serves.
     #[serde(rename = "learnt")]
     TrafficState,
+    /// Attached [`MarksFile`](super::marks_file::MarksFile) of this generation.
+    CrashMarks,
     /// Open connections while it drains.
     Draining { connections: u64 },
     /// It exits for this reason.
@@ -90,12 +94,15 @@ pub struct Start {
     /// The settings of the serving generation, from which a candidate takes values that are invalid now.
     pub in_force: Option<Box<Settings>>,
     pub tickets: Option<TicketKeys>,
-    /// Generation number of the last published snapshot, to continue from.
-    pub snapshot: u64,
+    /// Revision of the last published snapshot, to continue from.
+    #[serde(rename = "snapshot")]
+    pub revision: u64,
     /// Counts of the previous generations, to continue from.
     pub changes: ChangeCounts,
     /// Whether the supervisor replies to [`FromGeneration::ListenQuic`].
     pub has_quic: bool,
+    /// Versions of objects that earlier generations died of. `None`: it reads them from the state directory.
+    pub refusals: Option<Vec<Refusal>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -132,32 +139,6 @@ pub struct Status {
     pub last_restart_error: Option<String>,
     /// The last crash of a serving generation, even if it was replaced.
     pub last_crash: Option<Crash>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Crash {
-    pub reason: String,
-    /// Unix time in seconds.
-    pub at: i64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GenerationStatus {
-    pub generation: u64,
-    pub pid: u32,
-    pub state: GenerationState,
-    /// Open connections while it drains.
-    pub connections: Option<u64>,
-    /// Why it is not ready yet.
-    pub waiting_for: Option<String>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum GenerationState {
-    Starting,
-    Serving,
-    Draining,
 }
 
 /// Session ticket keys for the next generation, in base64. Never logged, and wiped when dropped.

@@ -1,4 +1,4 @@
-//! Progress of a worker generation, in memory that it shares with the supervisor. Updating it takes one write and
+//! Progress of a generation, in memory that it shares with the supervisor. Updating it takes one write and
 //! wakes no process; a message would cost as much as the rest of a small configuration change.
 //!
 //! The supervisor creates one for each generation, sends it with the start message, and reads it when the next
@@ -9,9 +9,8 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 
+use portcullis_settings::ChangeCounts;
 use rustix::fs::{MemfdFlags, ftruncate, memfd_create};
-
-use crate::settings::ChangeCounts;
 
 #[derive(Debug)]
 pub struct SharedProgress(File);
@@ -19,8 +18,8 @@ pub struct SharedProgress(File);
 /// Snapshots and configuration changes so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Generation number of the last published snapshot.
-    pub snapshot: u64,
+    /// Revision of the last published snapshot.
+    pub revision: u64,
     pub changes: ChangeCounts,
 }
 
@@ -39,7 +38,7 @@ impl SharedProgress {
 
     pub fn write(&self, entry: &Progress) -> io::Result<()> {
         let ChangeCounts { dynamic, restart, rejected } = entry.changes;
-        let numbers = [entry.snapshot, dynamic, restart, rejected];
+        let numbers = [entry.revision, dynamic, restart, rejected];
         let mut bytes = [0; SIZE];
         for (place, number) in bytes.chunks_exact_mut(8).zip(numbers) {
             place.copy_from_slice(&number.to_ne_bytes());
@@ -65,14 +64,14 @@ impl SharedProgress {
         if self.0.read_at(numbers.as_flattened_mut(), 0)? < MIN_SIZE {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let [snapshot, dynamic, restart, rejected] = numbers.map(u64::from_ne_bytes);
-        Ok(Progress { snapshot, changes: ChangeCounts { dynamic, restart, rejected } })
+        let [revision, dynamic, restart, rejected] = numbers.map(u64::from_ne_bytes);
+        Ok(Progress { revision, changes: ChangeCounts { dynamic, restart, rejected } })
     }
 }
 
 impl Progress {
     pub fn max(self, other: Self) -> Self {
-        Self { snapshot: self.snapshot.max(other.snapshot), changes: self.changes.max(other.changes) }
+        Self { revision: self.revision.max(other.revision), changes: self.changes.max(other.changes) }
     }
 }
 
@@ -97,10 +96,10 @@ mod tests {
         let ours = SharedProgress::new().unwrap();
         let theirs = SharedProgress::from(ours.as_fd().try_clone_to_owned().unwrap());
         assert_eq!(ours.read().unwrap(), Progress::default());
-        for snapshot in [1, u64::MAX] {
+        for revision in [1, u64::MAX] {
             let entry = Progress {
-                snapshot,
-                changes: ChangeCounts { dynamic: snapshot / 2, restart: 2, rejected: 1 },
+                revision,
+                changes: ChangeCounts { dynamic: revision / 2, restart: 2, rejected: 1 },
             };
             theirs.write(&entry).unwrap();
             assert_eq!(ours.read().unwrap(), entry);
@@ -109,8 +108,8 @@ mod tests {
 
     #[test]
     fn max_takes_the_larger_of_each_number() {
-        let entry = |snapshot, dynamic, restart| Progress {
-            snapshot,
+        let entry = |revision, dynamic, restart| Progress {
+            revision,
             changes: ChangeCounts { dynamic, restart, rejected: restart },
         };
         assert_eq!(entry(5, 1, 9).max(entry(4, 8, 2)), entry(5, 8, 9));
@@ -123,7 +122,7 @@ mod tests {
         older.0.write_all_at(&[1; 16], 0).unwrap();
         let number = u64::from_ne_bytes([1; 8]);
         let changes = ChangeCounts { dynamic: number, ..ChangeCounts::default() };
-        assert_eq!(older.read().unwrap(), Progress { snapshot: number, changes });
+        assert_eq!(older.read().unwrap(), Progress { revision: number, changes });
     }
 
     #[test]

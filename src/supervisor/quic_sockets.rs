@@ -7,7 +7,7 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::ops::Range;
 
-use crate::net::quic::{GroupSecret, steering};
+use portcullis_net::quic::{GroupSecret, steering};
 
 #[derive(Debug, Default)]
 pub struct QuicSockets {
@@ -109,8 +109,9 @@ fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_net::testing::{eventually, ports};
+
     use super::*;
-    use crate::testing::{eventually, ports};
 
     #[test]
     fn sockets_are_reused_and_a_replacement_gets_those_of_the_crashed_generation() {

@@ -11,11 +11,11 @@
 
 use std::net::{SocketAddr, TcpListener};
 
+use portcullis_net::listen::{bind, claim, reserve, start};
+use portcullis_net::socket_activation::ActivatedSocket;
 use rustix::net::sockopt::{socket_acceptconn, socket_reuseport};
 
 use super::messages::{Port, SocketRequest};
-use crate::net::listen::{bind, claim, reserve, start};
-use crate::net::socket_activation::ActivatedSocket;
 
 #[derive(Debug, Default)]
 pub struct Sockets {
@@ -182,8 +182,9 @@ fn is_for(activated: &ActivatedSocket, wanted: &SocketRequest) -> bool {
 mod tests {
     use std::net::{Ipv4Addr, TcpStream};
 
+    use portcullis_net::listen::start;
+
     use super::*;
-    use crate::net::listen::start;
 
     fn listener(port: Port, address: SocketAddr, sockets: usize) -> SocketRequest {
         SocketRequest { port, address, sockets }

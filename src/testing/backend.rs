@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use portcullis_certs::testing::certificates::{Authority, PemPair};
+use portcullis_net::testing::eventually;
+use portcullis_proxy::testing::message::Request;
+use portcullis_tls::testing::wire::{Wire, mutual_server_config, server_config};
 use rustls::ServerConfig;
-
-use super::certificates::{Authority, PemPair};
-use super::eventually;
-use super::message::Request;
-use super::wire::{Wire, mutual_server_config, server_config};
 
 /// Whether the connection stays open after the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

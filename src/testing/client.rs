@@ -3,8 +3,8 @@
 use std::io;
 use std::net::{SocketAddr, TcpStream};
 
-use super::message::Response;
-use super::wire::Wire;
+use portcullis_proxy::testing::message::Response;
+use portcullis_tls::testing::wire::Wire;
 
 pub struct Client {
     pub wire: Wire,

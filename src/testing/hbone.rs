@@ -9,17 +9,16 @@ use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
 use http::{Method, Request, Uri, Version};
+use portcullis_certs::testing::certificates::PemPair;
+use portcullis_net::testing::TEST_TIMEOUT;
+use portcullis_proxy::testing::http2::receive_body;
+use portcullis_tls::testing::wire::{client_config, mutual_config};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-
-use super::TEST_TIMEOUT;
-use super::certificates::PemPair;
-use super::http2::receive_body;
-use super::wire::{client_config, mutual_config};
 
 pub struct NodeProxy {
     pub sender: SendRequest<Bytes>,
@@ -96,7 +95,7 @@ impl ConnectResponse {
         let upload = async {
             let mut buffer = BytesMut::with_capacity(64 * 1024);
             while reader.read_buf(&mut buffer).await.ok()? > 0 {
-                super::grpc::send(&mut self.send, buffer.split().freeze()).await.ok()?;
+                portcullis_proxy::testing::grpc::send(&mut self.send, buffer.split().freeze()).await.ok()?;
             }
             self.send.send_data(Bytes::new(), true).ok()
         };

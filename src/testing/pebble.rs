@@ -1,18 +1,17 @@
 //! The ACME test server Pebble on loopback, with a DNS server that resolves every name to 127.0.0.1.
 
 use std::fs::{self, File};
-use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command};
 
+use portcullis_base::pem;
+use portcullis_certs::testing::certificates::Authority;
+use portcullis_net::testing::{eventually, ports};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::certificates::Authority;
 use super::client::Client;
-use super::{eventually, ports};
-use crate::pem;
 
 pub struct Pebble {
     programs: PathBuf,
@@ -23,22 +22,15 @@ pub struct Pebble {
 }
 
 impl Pebble {
-    /// Reserves the address. Returns `None` if Pebble is not built beside `target_tmp`, except in CI.
-    pub fn new(target_tmp: &str) -> Option<Self> {
-        let programs = Path::new(target_tmp).with_file_name("pebble");
-        if !programs.join("pebble").exists() {
-            assert!(std::env::var_os("CI").is_none(), "Pebble is missing: run e2e/pebble/build.sh");
-            // Not captured by the test harness.
-            let _ = writeln!(std::io::stderr(), "ACME test skipped: run e2e/pebble/build.sh");
-            return None;
-        }
+    /// Reserves the address. `programs` is the folder with Pebble and its DNS server.
+    pub fn new(programs: PathBuf) -> Self {
         let (folder, authority) = (tempfile::tempdir().expect("a folder"), Authority::new("pebble"));
         let pair = authority.leaf(&["localhost"]).issue();
         for (name, text) in [("roots", authority.pem()), ("crt", pair.leaf_pem), ("key", pair.key_pem)] {
             fs::write(folder.path().join(name), text).expect("a file");
         }
         let [address, management] = ports::free_addresses();
-        Some(Self { programs, folder, address, management, processes: Vec::new() })
+        Self { programs, folder, address, management, processes: Vec::new() }
     }
 
     pub fn directory(&self) -> String {

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::net::{TcpStream, ToSocketAddrs};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use portcullis_certs::testing::certificates::PemPair;
+use portcullis_proxy::http2::hpack::{Decoder, Field};
+use portcullis_proxy::testing::frames::{self, Frame, Frames};
+use portcullis_tls::testing::wire::{Wire, client_config, mutual_config};
 use serde::Deserialize;
-
-use super::certificates::PemPair;
-use super::frames::{self, Frame, Frames};
-use super::wire::{Wire, client_config, mutual_config};
-use crate::http2::hpack::{Decoder, Field};
 
 const TLS_HANDSHAKE: u8 = 22;
 

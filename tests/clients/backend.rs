@@ -24,7 +24,7 @@ pub struct Backend {
 impl Backend {
     /// `folder` contains certificate chain and private key.
     pub fn start(folder: &Path) -> Self {
-        let mut command = Command::new(programs::go().expect("Go is installed").join("backend"));
+        let mut command = Command::new(programs::go().join("backend"));
         command.arg("-certificate").arg(folder.join("tls.crt")).arg("-key").arg(folder.join("tls.key"));
         command.args(["-scripts", &source("js")]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();

@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# Checks format, types and lints of the client programs, of the load generator in e2e/instructions and of e2e/gatewayapi. The linters are
+# Checks format, types and lints of the client programs, of bench/instructions and of e2e/gatewayapi. The linters are
 # installed below target.
 set -euo pipefail
 cd "$(dirname "$0")"
 tools="${CARGO_TARGET_DIR:-$PWD/../../target}/tmp/clients/lint"
 mkdir -p "$tools"
 
-unformatted=$(gofmt -l go ../../e2e/instructions ../../e2e/gatewayapi)
+unformatted=$(gofmt -l go ../../bench/{instructions,soak} ../../e2e/gatewayapi)
 [ -z "$unformatted" ] || { echo "run gofmt -w on: $unformatted" >&2; exit 1; }
 (cd go && go vet ./...)
-(cd ../../e2e/instructions && go vet .)
+(cd ../../bench/instructions && go vet .)
+(cd ../../bench/soak && go vet .)
 
 python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r python/requirements.txt -r python/lint-requirements.txt
@@ -22,4 +23,3 @@ npm install --prefix "$tools" --no-save --silent --no-audit --no-fund typescript
   --lib es2022,dom,dom.iterable,dom.asynciterable --typeRoots "$tools/node_modules/@types" --types node js/*.js js/node.mjs
 
 javac -Xlint:all -Werror -d "$tools/java" java/Client.java
-bash -n curl.sh

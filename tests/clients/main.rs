@@ -2,8 +2,7 @@
 //! rotation and a restart. Content is verified, and no request may fail.
 //!
 //! Each test runs the gateway with default limits, the backend `go/backend` and a client program, which prints failed
-//! scenarios.
-//! Missing programs skip the test, except in CI. `CLIENTS_DIRECT=1` tests the clients without the gateway.
+//! scenarios. `CLIENTS_DIRECT=1` tests the clients without the gateway.
 
 #[allow(dead_code)]
 #[path = "../it/restart/gateway.rs"]
@@ -11,6 +10,8 @@ mod gateway;
 
 mod backend;
 mod programs;
+#[path = "../support/required.rs"]
+mod required;
 mod site;
 
 use std::path::Path;
@@ -36,79 +37,79 @@ fn run_at(site: Site, program: impl AsRef<Path>, arguments: &[String]) {
 }
 
 #[test]
+#[ignore = "requires Go: cargo xtask test clients"]
 fn go_net_http() {
-    let Some(programs) = programs::go() else { return };
-    run(programs.join("http"), &[]);
+    run(programs::go().join("http"), &[]);
 }
 
 #[test]
+#[ignore = "requires Go: cargo xtask test clients"]
 fn grpc_go() {
-    let Some(programs) = programs::go() else { return };
-    run(programs.join("grpc"), &[]);
+    run(programs::go().join("grpc"), &[]);
 }
 
 #[test]
+#[ignore = "requires Go and Node: cargo xtask test clients"]
 fn node() {
-    let Some([_, node]) = programs::find(["go", "node"]) else { return };
-    run(node, &[source("js/node.mjs")]);
+    run(required::program("node", "nodejs"), &[source("js/node.mjs")]);
 }
 
 #[test]
+#[ignore = "requires Go and Python: cargo xtask test clients"]
 fn python_httpx() {
-    let Some([_, python]) = programs::find(["go", "python3"]) else { return };
-    run(programs::python_environment(&python), &[source("python/client.py")]);
+    run(programs::python(), &[source("python/client.py")]);
 }
 
 #[test]
+#[ignore = "requires Go and Java: cargo xtask test clients"]
 fn java_http_client() {
-    let Some([_, java]) = programs::find(["go", "java"]) else { return };
-    run(java, &[source("java/Client.java")]);
+    run(required::program("java", "default-jdk-headless"), &[source("java/Client.java")]);
 }
 
 #[test]
+#[ignore = "requires Go: cargo xtask test clients"]
 fn curl() {
-    let Some([_, bash, _]) = programs::find(["go", "bash", "curl"]) else { return };
-    run(bash, &[source("curl.sh")]);
+    run("bash", &[source("curl.sh")]);
 }
 
 #[test]
+#[ignore = "requires Go: cargo xtask test clients"]
 fn http3_quic_go() {
-    let Some(programs) = programs::go() else { return };
-    run_at(Site::with_http3(), programs.join("http"), &["-http3".into()]);
+    run_at(Site::with_http3(), programs::go().join("http"), &["-http3".into()]);
 }
 
 #[test]
+#[ignore = "requires Go and Python: cargo xtask test clients"]
 fn http3_libcurl_and_aioquic() {
-    let Some([_, python]) = programs::find(["go", "python3"]) else { return };
-    run_at(Site::with_http3(), programs::python_environment(&python), &[source("python/http3.py")]);
+    run_at(Site::with_http3(), programs::python(), &[source("python/http3.py")]);
 }
 
 #[test]
+#[ignore = "requires Go and Chromium: cargo xtask test clients"]
 fn http3_chromium() {
-    let Some([_, chromium]) = programs::find(["go", "chromium"]) else { return };
     let site = Site::with_http3();
     let flags = [&force_quic(&site), ONLY_LOCALHOST];
-    browse(&chromium, site, "/page?protocol=h3", &flags);
+    browse(site, "/page?protocol=h3", &flags);
 }
 
 #[test]
+#[ignore = "requires Go and Chromium: cargo xtask test clients"]
 fn chromium() {
-    let Some([_, chromium]) = programs::find(["go", "chromium"]) else { return };
-    browse(&chromium, Site::start(), "/page?protocol=h2", &["--disable-quic"]);
+    browse(Site::start(), "/page?protocol=h2", &["--disable-quic"]);
 }
 
 #[test]
+#[ignore = "requires Go and Chromium: cargo xtask test clients"]
 fn http3_chromium_websockets() {
-    let Some([_, chromium]) = programs::find(["go", "chromium"]) else { return };
     let site = Site::for_websockets();
     let flags = [&force_quic(&site), ONLY_LOCALHOST, "--enable-features=EnableWebsocketsOverHttp3"];
-    assert_websockets(&browse(&chromium, site, "/websockets", &flags), "HTTP/3.0");
+    assert_websockets(&browse(site, "/websockets", &flags), "HTTP/3.0");
 }
 
 #[test]
+#[ignore = "requires Go and Chromium: cargo xtask test clients"]
 fn chromium_websockets() {
-    let Some([_, chromium]) = programs::find(["go", "chromium"]) else { return };
-    let log = browse(&chromium, Site::for_websockets(), "/websockets", &["--disable-quic", ONLY_LOCALHOST]);
+    let log = browse(Site::for_websockets(), "/websockets", &["--disable-quic", ONLY_LOCALHOST]);
     assert_websockets(&log, "HTTP/2.0");
     assert!(log.contains("misdirected"), "Chromium did not reuse its connection for the other host:\n{log}");
 }
@@ -138,8 +139,8 @@ fn force_quic(site: &Site) -> String {
 }
 
 /// Returns the access log.
-fn browse(chromium: &Path, site: Site, page: &str, flags: &[&str]) -> String {
-    let mut browser = Command::new(chromium);
+fn browse(site: Site, page: &str, flags: &[&str]) -> String {
+    let mut browser = Command::new(required::program("chromium", "chromium"));
     browser.args(["--headless", "--disable-gpu", "--no-first-run", "--disable-sync"]).args(flags);
     browser.args(["--disable-background-networking", "--disable-component-update"]);
     browser.arg(format!("--user-data-dir={}", site.file("profile").display()));

@@ -136,7 +136,7 @@ impl Site {
         fs::read_to_string(self.folder.path().join("access.log")).unwrap()
     }
 
-    /// Replaces certificates and restarts workers, which clients must not notice.
+    /// Replaces certificates and starts new generations, which clients must not notice.
     fn change(&mut self) {
         let mut generation = self.gateway.serving();
         for workers in ["3", "2"] {

@@ -6,15 +6,16 @@ use portcullis::testing::pebble::{Pebble, served};
 use serde_json::json;
 
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::rights::{RBAC, kubeconfig};
 use super::secrets::ingress;
+use super::{eventually, required};
 
 #[test]
+#[ignore = "requires a control plane and Pebble: cargo xtask test cluster"]
 fn replicas_order_once_with_the_provided_permissions() {
-    let Some(mut pebble) = Pebble::new(env!("CARGO_TARGET_TMPDIR")) else { return };
-    let Some(plane) = ControlPlane::start() else { return };
+    let mut pebble = Pebble::new(required::tool_folder("pebble"));
+    let plane = ControlPlane::start();
     plane.namespace("portcullis");
     plane.apply(RBAC);
     let (settings, kubeconfig) = (plane.path().join("acme.yaml"), kubeconfig(&plane, "portcullis"));

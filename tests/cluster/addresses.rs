@@ -9,8 +9,9 @@ use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_name_of_the_own_machine_is_refused_when_connecting() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     // Unlike `localhost`, this name shows only after resolution where it leads.
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_lowercase();
     let server = TcpBackend::serve(TcpListener::bind((&*name, 0)).unwrap(), drop);

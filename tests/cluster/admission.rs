@@ -38,8 +38,9 @@ fn plain(name: &str, host: &str) -> String {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn rejects_conflicts_and_returns_warnings() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("portcullis");
     plane.apply(RBAC);
     plane.namespace("admission");
@@ -88,8 +89,9 @@ fn rejects_conflicts_and_returns_warnings() {
 }
 
 #[test]
-fn open_connections_get_a_verdict_after_a_restart_and_after_sigterm() {
-    let Some(plane) = ControlPlane::start() else { return };
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn open_connections_get_a_decision_after_a_restart_and_after_sigterm() {
+    let plane = ControlPlane::start();
     plane.namespace("portcullis");
     plane.apply(RBAC);
     plane.namespace("admission");

@@ -34,19 +34,19 @@ struct Cluster {
     address: String,
 }
 
-fn cluster() -> Option<&'static Cluster> {
-    static CLUSTER: OnceLock<Option<Cluster>> = OnceLock::new();
+fn cluster() -> &'static Cluster {
+    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     let start = || {
-        let plane = ControlPlane::start()?;
+        let plane = ControlPlane::start();
         plane.namespace("istio-system");
         plane.apply(RBAC);
         let kubeconfig = kubeconfig(&plane);
         let agents = ["--trusted-node-accounts", "nodes/agent,mesh/ztunnel"];
         let service = Service::start(&plane, &kubeconfig, &agents);
         let address = service.address.clone();
-        Some(Cluster { plane, kubeconfig, service, address })
+        Cluster { plane, kubeconfig, service, address }
     };
-    CLUSTER.get_or_init(start).as_ref()
+    CLUSTER.get_or_init(start)
 }
 
 /// A kubeconfig for the CA's own ServiceAccount.
@@ -160,9 +160,10 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn concurrent_starts_get_the_same_root() {
     // In its own control plane, because its root would replace that of other tests in all namespaces.
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("race");
     let admin = plane.kubeconfig();
     let start = || command(&admin, &["--storage-namespace=race", "init"]).stdout(Stdio::piped()).spawn();
@@ -189,8 +190,9 @@ fn concurrent_starts_get_the_same_root() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn roots_are_distributed_to_all_namespaces_and_manual_edits_reverted() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = cluster();
     let map = "istio-ca-root-cert";
     cluster.plane.namespace("roots");
     let good = |map: &Value| map["data"]["root-cert.pem"].as_str().is_some_and(|pem| pem.contains("BEGIN"));
@@ -209,8 +211,9 @@ fn roots_are_distributed_to_all_namespaces_and_manual_edits_reverted() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_bundle_of_istiod_stays_if_it_has_the_renewed_root() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let kubeconfig = plane.kubeconfig();
     let run = |namespace: &str, verb| {
         json(&command(&kubeconfig, &["--storage-namespace", namespace, verb]).output().unwrap());
@@ -236,8 +239,9 @@ fn a_bundle_of_istiod_stays_if_it_has_the_renewed_root() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn secrets_are_created_and_deleted_with_their_accounts() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = cluster();
     cluster.plane.namespace("accounts");
     cluster.account("accounts", "web");
     let first = cluster.expect("accounts", "secret", "istio.web", |_| true);
@@ -265,8 +269,9 @@ fn secrets_are_created_and_deleted_with_their_accounts() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn only_tokens_for_the_ca_get_a_certificate() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = cluster();
     cluster.plane.namespace("callers");
     cluster.account("callers", "web");
     let token = cluster.token("callers", "web", &["--audience=istio-ca"]);
@@ -294,8 +299,9 @@ fn only_tokens_for_the_ca_get_a_certificate() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_node_agent_gets_certificates_only_for_workloads_on_its_node() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = cluster();
     let pod = |namespace: &str, account: &str, node: &str| {
         cluster.plane.apply(&format!(
             "apiVersion: v1\nkind: Pod\nmetadata: {{ namespace: {namespace}, name: {account} }}\n\
@@ -324,8 +330,9 @@ fn a_node_agent_gets_certificates_only_for_workloads_on_its_node() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn another_replica_becomes_leader_when_the_leader_stops() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("istio-system");
     plane.apply(RBAC);
     let kubeconfig = kubeconfig(&plane);
@@ -348,8 +355,9 @@ fn another_replica_becomes_leader_when_the_leader_stops() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_plugged_in_ca_in_a_secret_signs_and_an_incomplete_one_is_an_error() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = cluster();
     let admin = cluster.plane.kubeconfig();
     let issued = |namespace: &str| {
         let storage = format!("--storage-namespace={namespace}");
@@ -386,8 +394,9 @@ fn a_plugged_in_ca_in_a_secret_signs_and_an_incomplete_one_is_an_error() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_gateway_issues_host_certificates_with_a_plugged_in_ca() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let authority = Authority::new();
     plane.namespace("istio-system");
     plane.namespace("hosts");

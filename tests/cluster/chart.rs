@@ -1,12 +1,9 @@
-//! The Helm chart without a cluster, with values files for ingress-nginx in `tests/ingress-nginx`. `e2e/helm/build.sh`
-//! builds Helm.
+//! The Helm chart without a cluster, with values files for ingress-nginx in `tests/ingress-nginx`.
 
 use std::fmt::Write as _;
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::sync::Once;
 
 use clap::Parser;
 use portcullis::diagnostics::Severity;
@@ -15,23 +12,13 @@ use portcullis::settings::load::{ConfigMapSettings, Notice, report};
 use portcullis::store::objects::ObjectName;
 use serde_json::Value;
 
+mod pods;
 mod releases;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Returns `None` if Helm has not been built, except in CI.
-pub fn helm() -> Option<PathBuf> {
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or(Path::new(ROOT).join("target"), PathBuf::from);
-    let helm = target.join("helm/helm");
-    if helm.exists() {
-        return Some(helm);
-    }
-    assert!(std::env::var_os("CI").is_none(), "no Helm in {}: run e2e/helm/build.sh", helm.display());
-    static SKIP_NOTICE: Once = Once::new();
-    SKIP_NOTICE.call_once(|| {
-        let _ = writeln!(std::io::stderr(), "tests of the chart skipped: run e2e/helm/build.sh");
-    });
-    None
+pub fn helm() -> PathBuf {
+    crate::required::tool("helm")
 }
 
 /// Runs Helm with the chart and `values`. `defaults` adds those of ingress-nginx.
@@ -106,10 +93,11 @@ fn differences(helm: &Path, values: &str) -> Vec<String> {
     notes.chain(notices.map(|notice| notice.to_string())).collect()
 }
 
-/// `PORTCULLIS_UPDATE_GOLDEN=1 cargo test --test cluster chart` rewrites the expected text.
+/// `cargo xtask generate chart` rewrites the expected text.
 #[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn values_that_work_unedited() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let folder = format!("{ROOT}/tests/ingress-nginx");
     let text = fs::read_to_string(format!("{folder}/chart-values.yaml")).unwrap();
     let files: Vec<_> = text.split("\n---\n").skip(1).collect();
@@ -134,8 +122,9 @@ fn values_that_work_unedited() {
 }
 
 #[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn values_without_an_effect_are_named_after_the_installation() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     for (values, expected) in [
         ("{}", &[][..]),
         ("contoller: {}", &["contoller is unknown and ignored"]),
@@ -164,8 +153,9 @@ fn values_without_an_effect_are_named_after_the_installation() {
 }
 
 #[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn http3_adds_udp_ports() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let with_udp = |values: &str| {
         let manifests =
             rendered(&helm, &format!("controller: {{networkPolicy: {{enabled: true}}, {values}}}"));
@@ -180,8 +170,9 @@ fn http3_adds_udp_ports() {
 }
 
 #[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn kubectl_selects_the_gateway_before_extra_containers() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let manifests = rendered(&helm, "controller: {extraContainers: [{name: sidecar, image: sidecar}]}");
     let position = |name| manifests.find(&format!("name: {name}\n")).unwrap();
     assert!(position("controller") < position("sidecar"));
@@ -189,8 +180,9 @@ fn kubectl_selects_the_gateway_before_extra_containers() {
 
 /// `helm upgrade --reuse-values` renders the templates without the defaults that were added since the installation.
 #[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn renders_without_newer_defaults() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let values = "{ca: null, mesh: null, defaultBackend: null, \
                   controller: {service: {targetPorts: null, external: null, internal: null}, gatewayClassResource: null, scope: {enabled: true}}}";
     assert!(rendered(&helm, values).contains("targetPort: https"));

@@ -28,8 +28,9 @@ fn class(name: &str, controller: &str) -> String {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn selects_classes_by_controller() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("classes");
     plane.apply(&Backend::start("classes").manifest("classes", "web"));
     plane.apply(&class("classes-ours", "portcullis.dev/ingress-controller"));
@@ -71,8 +72,9 @@ fn selects_classes_by_controller() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn flags_select_the_ingresses_of_ingress_nginx() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("takeover");
     plane.apply(&Backend::start("takeover").manifest("takeover", "web"));
     plane.apply(&class("takeover-nginx", "k8s.io/ingress-nginx"));
@@ -93,8 +95,9 @@ fn flags_select_the_ingresses_of_ingress_nginx() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn watches_only_the_selected_namespace() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     for namespace in ["scope-in", "scope-out"] {
         plane.namespace(namespace);
         plane.apply(&Backend::start("scope").manifest(namespace, "web"));

@@ -32,8 +32,9 @@ fn expect(gateway: &Gateway, pair: Option<&[String; 2]>, expected: &str) {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn watches_secrets_of_other_types_by_name() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("partners");
     let (server, one, two) = (Authority::new(), Authority::new(), Authority::new());
     plane.apply(&Backend::start("partners").manifest("partners", "web"));

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Once, OnceLock};
+use std::sync::OnceLock;
 
 use portcullis::testing::ports;
 use rustix::process::{Pid, Signal, kill_process};
@@ -34,34 +34,24 @@ pub struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Shared by all tests. Returns `None` if it has not been built, except in CI.
-    pub fn shared() -> Option<&'static Self> {
-        static SHARED: OnceLock<Option<ControlPlane>> = OnceLock::new();
-        SHARED.get_or_init(Self::start).as_ref()
+    /// Shared by all tests.
+    pub fn shared() -> &'static Self {
+        static SHARED: OnceLock<ControlPlane> = OnceLock::new();
+        SHARED.get_or_init(Self::start)
     }
 
     /// Starts a separate control plane.
-    pub fn start() -> Option<Self> {
+    pub fn start() -> Self {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let init = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/controlplane/init.sh");
+        let init = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/tools/controlplane/init.sh");
         let ports @ [_, _, api_port] = ports::free();
         let output =
             Command::new(init).arg(dir.path()).args(ports.map(|port| port.to_string())).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
-        if error.contains("run e2e/controlplane/build.sh") {
-            assert!(std::env::var_os("CI").is_none(), "{error}");
-            static SKIP_NOTICE: Once = Once::new();
-            // Not captured by the test harness.
-            SKIP_NOTICE.call_once(|| {
-                let _ = writeln!(std::io::stderr(), "cluster tests skipped: {}", error.trim());
-            });
-            return None;
-        }
-        assert!(output.status.success(), "{error}");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let mut plane = Self { dir, api_port, etcd: None, api_server: None };
         plane.start_etcd();
         plane.start_api_server();
-        Some(plane)
+        plane
     }
 
     pub fn start_etcd(&mut self) {

@@ -173,8 +173,9 @@ spec:
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn equals_a_newly_started_gateway_in_a_cluster() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     NAMESPACES.iter().for_each(|namespace| plane.namespace(namespace));
     let settings = plane.path().join("settings.yaml");
     fs::write(&settings, "secret-grace-period: 1s\n").unwrap();

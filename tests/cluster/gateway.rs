@@ -150,8 +150,8 @@ impl Gateway {
         Client::tls(self.https_address(), sni).wire.certificate()
     }
 
-    /// Process ID of the worker generation.
-    pub fn worker(&self) -> i32 {
+    /// Process ID of the generation.
+    pub fn generation_pid(&self) -> i32 {
         i32::try_from(self.admin_json("/api/v1/status")["pid"].as_i64().unwrap()).unwrap()
     }
 
@@ -271,13 +271,13 @@ impl Gateway {
 
     /// Kills all processes at once.
     pub fn crash(&mut self) {
-        let worker = Pid::from_raw(self.worker()).unwrap();
+        let generation = Pid::from_raw(self.generation_pid()).unwrap();
         let _ = self.child.kill();
-        let _ = kill_process(worker, Signal::KILL);
+        let _ = kill_process(generation, Signal::KILL);
         let _ = self.child.wait();
     }
 
-    /// Stops or continues the workers.
+    /// Stops or continues the generation.
     pub fn freeze(&self, pids: &[i32], frozen: bool) {
         let signal = if frozen { Signal::STOP } else { Signal::CONT };
         for pid in pids {

@@ -26,8 +26,8 @@ pub fn apply_crds(plane: &ControlPlane) {
 }
 
 /// Installs the CRDs, the chart with these settings, and the GatewayClass.
-fn plane(settings: &str) -> Option<ControlPlane> {
-    let (helm, plane) = (helm()?, ControlPlane::start()?);
+pub fn plane(settings: &str) -> ControlPlane {
+    let (helm, plane) = (helm(), ControlPlane::start());
     apply_crds(&plane);
     plane.namespace("portcullis");
     let values = format!(
@@ -36,22 +36,22 @@ fn plane(settings: &str) -> Option<ControlPlane> {
     plane.apply(&rendered(&helm, &values));
     let class = object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller");
     eventually("the class", || plane.try_apply(&class));
-    Some(plane)
+    plane
 }
 
 /// `metadata` starts with the name; both are flow mappings.
-fn object(kind: &str, metadata: &str, spec: &str) -> String {
+pub fn object(kind: &str, metadata: &str, spec: &str) -> String {
     format!(
         "---\napiVersion: gateway.networking.k8s.io/v1\nkind: {kind}\nmetadata: {{name: {metadata}}}\nspec: {{{spec}}}\n"
     )
 }
 
-fn get(plane: &ControlPlane, objects: &str, path: &str) -> String {
+pub fn get(plane: &ControlPlane, objects: &str, path: &str) -> String {
     let output = format!("-o=jsonpath={path}");
     plane.kubectl(&["get", &output].into_iter().chain(objects.split(' ')).collect::<Vec<_>>())
 }
 
-fn expect(plane: &ControlPlane, objects: &str, path: &str, expected: &str) {
+pub fn expect(plane: &ControlPlane, objects: &str, path: &str, expected: &str) {
     eventually(path, || match get(plane, objects, path) {
         actual if actual == expected => Ok(()),
         actual => Err(format!("{objects}: {actual:?} instead of {expected:?}")),
@@ -59,8 +59,9 @@ fn expect(plane: &ControlPlane, objects: &str, path: &str, expected: &str) {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
-    let Some(plane) = plane("gateway-addresses: service") else { return };
+    let plane = plane("gateway-addresses: service");
     let backends = ["one", "two"].map(|name| (name, Backend::start(name)));
     let http = "{name: http, protocol: HTTP, port: 80}";
     let gateway = |name, listeners: &str| {
@@ -130,8 +131,9 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
 
 /// The test acts as cert-manager: it creates the HTTPRoute of a solver, then the Secret.
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn listeners_get_their_certificates_through_http01_challenges() {
-    let Some(plane) = plane("gateway-ports: '5432, 53:5353/udp'") else { return };
+    let plane = plane("gateway-ports: '5432, 53:5353/udp'");
     expect(&plane, "service portcullis -n portcullis", "{.spec.ports[*].targetPort}", "http https 5432 5353");
     let (web, solver, authority) = (Backend::start("web"), Backend::start("solver"), Authority::new());
     plane.apply(&web.manifest("default", "web"));
@@ -187,8 +189,9 @@ fn listeners_get_their_certificates_through_http01_challenges() {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_api_server_accepts_converted_ingresses() {
-    let Some(plane) = plane("") else { return };
+    let plane = plane("");
     let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
     command.args(["migrate", "--to", "gateway-api", &format!("{ROOT}/tests/ingress-nginx/ingresses.yaml")]);
     let converted = String::from_utf8(command.output().unwrap().stdout).unwrap();

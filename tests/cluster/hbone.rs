@@ -38,8 +38,8 @@ struct Mesh {
 }
 
 impl Mesh {
-    fn start(pod_annotation: &str) -> Option<Self> {
-        let plane = ControlPlane::start()?;
+    fn start(pod_annotation: &str) -> Self {
+        let plane = ControlPlane::start();
         for namespace in ["istio-system", "ingress", "mesh"] {
             plane.namespace(namespace);
         }
@@ -62,7 +62,7 @@ impl Mesh {
             Gateway::start(&plane.kubeconfig(), &[&settings(&plane, port, "ingress/istio.gateway")]);
         let tunnels = (Ipv4Addr::LOCALHOST, port).into();
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        Some(Self { gateway, _ca: ca, plane, runtime, tunnels, web, echo })
+        Self { gateway, _ca: ca, plane, runtime, tunnels, web, echo }
     }
 
     /// Certificate of an account in namespace `mesh`.
@@ -132,8 +132,9 @@ impl Mesh {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn tunnels_follow_policy_changes() {
-    let Some(mesh) = Mesh::start("") else { return };
+    let mesh = Mesh::start("");
     let (client, other) = (mesh.identity("client"), mesh.identity("web"));
     let (_connection, mut tunnel) = mesh.expect(&client, 200);
     mesh.echoes(&mut tunnel, "there and back");
@@ -168,8 +169,9 @@ fn tunnels_follow_policy_changes() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn connects_to_pods_through_their_node_proxy() {
-    let Some(mesh) = Mesh::start("ambient.istio.io/redirection: enabled") else { return };
+    let mesh = Mesh::start("ambient.istio.io/redirection: enabled");
     // Without a node proxy, the pod is not contacted directly.
     mesh.gateway.expect_http(HOST, 502);
     let client = mesh.identity("client");

@@ -35,8 +35,9 @@ webhooks:
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn starts_with_the_arguments_of_ingress_nginx() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let authority = Authority::new();
     let pair = authority.issue("stock.example.com");
     plane.namespace("ingress-nginx");
@@ -81,8 +82,9 @@ fn starts_with_the_arguments_of_ingress_nginx() {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn migrate_reads_a_cluster_and_writes_values_that_install() {
-    let (Some(plane), Some(helm)) = (ControlPlane::start(), helm()) else { return };
+    let (plane, helm) = (ControlPlane::start(), helm());
     plane.namespace("edge");
     plane.apply(include_str!("../ingress-nginx/installation.yaml"));
     let old = "controller: { addHeaders: { X-Frame-Options: DENY } }\n\

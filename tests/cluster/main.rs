@@ -1,13 +1,14 @@
 //! Tests with a real API server and kubectl.
 //!
-//! `e2e/controlplane/build.sh` builds the control plane. Without it the tests are skipped, except in CI. Tests share
-//! one control plane and use separate namespaces, except for those that stop it.
+//! Tests share one control plane and use separate namespaces, except for those that stop it.
 
 mod backend;
 mod balancer;
 mod certificates;
 mod control_plane;
 mod gateway;
+#[path = "../support/required.rs"]
+mod required;
 
 mod acme;
 mod addresses;
@@ -19,6 +20,7 @@ mod client_certificates;
 mod conformance;
 mod differential;
 mod gateway_api;
+mod gateway_status;
 mod hbone;
 mod ingress_nginx;
 mod object_cache;

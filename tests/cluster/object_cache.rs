@@ -41,8 +41,9 @@ fn stale(gateway: &Gateway) -> [bool; 2] {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn starts_from_the_cache_without_an_api_server() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     let authority = Authority::new();
     let hosts = ["typed.example.com", "named.example.com", "later.example.com"];
     let [typed, named, later] = hosts.map(|host| authority.issue(host));
@@ -130,8 +131,9 @@ fn starts_from_the_cache_without_an_api_server() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_cache_can_be_disabled() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let authority = Authority::new();
     let pair = authority.issue("unkept.example.com");
     plane.namespace("unkept");
@@ -164,8 +166,9 @@ fn the_cache_can_be_disabled() {
 
 /// With permissions for one namespace, IngressClasses are not readable. The policy kinds do not exist.
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn unreadable_kinds_do_not_block_a_start_from_the_cache() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     plane.namespace("portcullis");
     plane.apply(RBAC);
     plane.kubectl(&["delete", "clusterrolebinding", "portcullis"]);

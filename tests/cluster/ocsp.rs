@@ -26,8 +26,9 @@ fn pem(der: &[u8]) -> String {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn revoked_certificates_cause_an_event() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("revoked");
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, Manner::Revoked, Duration::ZERO);

@@ -33,8 +33,9 @@ fn wait_until_up(gateway: &Gateway, up: bool) {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn serves_during_an_api_server_outage() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     let authority = Authority::new();
     let (first, second) = (authority.issue("first.example.com"), authority.issue("second.example.com"));
     plane.namespace("outage");
@@ -69,8 +70,9 @@ fn serves_during_an_api_server_outage() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn detects_a_restored_backup() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     plane.namespace("backup");
     let authority = Authority::new();
     let (kept, lost) = (authority.issue("kept.example.com"), authority.issue("lost.example.com"));
@@ -101,8 +103,9 @@ fn detects_a_restored_backup() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn serves_while_the_api_server_hangs() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("frozen");
     let authority = Authority::new();
     let (before, after) = (authority.issue("before.example.com"), authority.issue("after.example.com"));
@@ -121,8 +124,9 @@ fn serves_while_the_api_server_hangs() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn waits_for_the_api_server_at_the_start() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     plane.namespace("early");
     let authority = Authority::new();
     let pair = authority.issue("early.example.com");
@@ -142,8 +146,9 @@ fn waits_for_the_api_server_at_the_start() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn closes_hanging_connections() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("hung");
     let authority = Authority::new();
     let (before, after) =
@@ -169,8 +174,9 @@ fn closes_hanging_connections() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn recovers_from_an_expired_watch() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("slow");
     plane.apply(&Backend::start("slow").manifest("slow", "web"));
     let route = |path: &str| {
@@ -203,8 +209,9 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_control_plane_that_cannot_start_fails_with_its_logs() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     plane.kill_api_server();
     let _taken = std::net::TcpListener::bind(("127.0.0.1", plane.api_port)).unwrap();
     let failure = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| plane.start_api_server()));

@@ -45,8 +45,8 @@ struct Mesh {
 }
 
 impl Mesh {
-    fn start() -> Option<Self> {
-        let plane = ControlPlane::start()?;
+    fn start() -> Self {
+        let plane = ControlPlane::start();
         let roots = Authority::new();
         let backend = Backend::start("mesh");
         plane.namespace("mesh");
@@ -65,13 +65,13 @@ impl Mesh {
         apply_pod(&plane, "portcullis.dev/authorization-policies: mesh/nothing", backend.address());
         let [port] = ports::free();
         let gateway = Gateway::start(&plane.kubeconfig(), &[&format!("--mesh-port={port}")]);
-        Some(Self { plane, gateway, port, web: roots.issue_workload(WEB) })
+        Self { plane, gateway, port, web: roots.issue_workload(WEB) }
     }
 
-    fn with_policies() -> Option<Self> {
-        let mesh = Self::start()?;
+    fn with_policies() -> Self {
+        let mesh = Self::start();
         apply_crds(&mesh.plane);
-        Some(mesh)
+        mesh
     }
 
     fn policy(&self, kind: &str, name: &str, spec: &str) {
@@ -120,8 +120,9 @@ impl Mesh {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn enforces_policies_while_their_kinds_exist() {
-    let Some(mut mesh) = Mesh::start() else { return };
+    let mut mesh = Mesh::start();
     mesh.expect(200, 200);
     assert_eq!(mesh.gateway.status()["policies"]["dangling"], 0);
     let diagnostics = mesh.gateway.general_diagnostics();
@@ -184,8 +185,9 @@ fn enforces_policies_while_their_kinds_exist() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn writes_conditions_of_policies() {
-    let Some(mesh) = Mesh::with_policies() else { return };
+    let mesh = Mesh::with_policies();
     mesh.policy("AuthorizationPolicy", "plain", "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }");
     mesh.policy(
         "AuthorizationPolicy",
@@ -225,8 +227,9 @@ fn writes_conditions_of_policies() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn keeps_conditions_of_other_controllers() {
-    let Some(mesh) = Mesh::with_policies() else { return };
+    let mesh = Mesh::with_policies();
     mesh.policy("AuthorizationPolicy", "theirs", "{ rules: [{}] }");
     mesh.expect_condition("theirs", "True Accepted 1 attached to ztunnel");
     let theirs = r#"{"status":{"conditions":[{"type":"ZtunnelAccepted","status":"True","reason":"Accepted","message":"theirs"}]}}"#;

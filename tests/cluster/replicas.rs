@@ -51,8 +51,9 @@ fn resume(from: SocketAddr, to: SocketAddr, host: &str, folder: &Path) -> Handsh
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn sessions_are_resumed_across_replicas_and_rotations() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("tickets");
     let authority = Authority::new();
     let host = "tickets.example.com";
@@ -109,8 +110,9 @@ fn sessions_are_resumed_across_replicas_and_rotations() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn another_replica_takes_over_from_a_lost_leader() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("leader");
     plane.apply(&Backend::start("leader").manifest("leader", "web"));
     plane.apply(&ingress("leader", "web", "leader.example.com", "tls"));
@@ -132,8 +134,9 @@ fn another_replica_takes_over_from_a_lost_leader() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn replicas_serve_without_an_api_server() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     plane.namespace("away");
     let authority = Authority::new();
     let (pair, late) = (authority.issue("away.example.com"), authority.issue("late.example.com"));
@@ -171,8 +174,9 @@ fn replicas_serve_without_an_api_server() {
 /// Like a Deployment with `maxUnavailable: 0` and a `preStop` delay: the new pod is ready before the old one is
 /// removed from the load balancer and stopped.
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_rolling_replacement_of_all_replicas_fails_no_request() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("rolling");
     let authority = Authority::new();
     let host = "rolling.example.com";

@@ -37,13 +37,13 @@ fn permit(plane: &ControlPlane, names: &[&str]) {
     plane.kubectl_with(&["replace", "-f", "-"], &role.to_string());
 }
 
-fn plane() -> Option<ControlPlane> {
-    let plane = ControlPlane::start()?;
+fn plane() -> ControlPlane {
+    let plane = ControlPlane::start();
     plane.namespace("portcullis");
     plane.namespace("edge");
     plane.apply(RBAC);
     plane.apply(OBJECTS);
-    Some(plane)
+    plane
 }
 
 /// Waits until the gateway reports the error of `name`, and has given up on `optional`, an unreadable object that
@@ -65,8 +65,9 @@ fn expect_waiting(gateway: &Gateway, name: &str, optional: Option<&str>) {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_replica_waits_for_each_config_map_that_restricts() {
-    let Some(plane) = plane() else { return };
+    let plane = plane();
     permit(&plane, &["none"]);
     let [mesh] = ports::free();
     let mesh = format!("--mesh-port={mesh}");
@@ -87,8 +88,9 @@ fn a_replica_waits_for_each_config_map_that_restricts() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_cache_tells_a_missing_config_map_from_an_unread_one() {
-    let Some(mut plane) = plane() else { return };
+    let mut plane = plane();
     permit(&plane, &["missing", "tcp"]);
     let config = kubeconfig(&plane, "portcullis");
     let state = tempfile::tempdir_in(plane.path()).unwrap();
@@ -119,8 +121,9 @@ fn the_cache_tells_a_missing_config_map_from_an_unread_one() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn migrate_warns_of_a_policy_of_another_implementation() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.apply(
         "---\n{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
           metadata: {name: securitypolicies.gateway.envoyproxy.io},

@@ -37,8 +37,9 @@ pub fn kubeconfig_of(plane: &ControlPlane, namespace: &str, account: &str) -> Pa
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn reloads_credentials_from_disk() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     let authority = Authority::new();
     let pair = authority.issue_for(&["before.example.com", "after.example.com"]);
     plane.namespace("portcullis");
@@ -65,8 +66,9 @@ fn reloads_credentials_from_disk() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_provided_permissions_are_sufficient() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let authority = Authority::new();
     let pair = authority.issue("rights.example.com");
     plane.namespace("portcullis");
@@ -86,8 +88,11 @@ fn the_provided_permissions_are_sufficient() {
     let flags = ["--publish-status-address=203.0.113.7", &format!("--mesh-port={mesh}")];
     let gateway = Gateway::start(&config, &flags);
     gateway.expect_https(&authority, "rights.example.com", &pair.certificate);
-    let diagnostics = gateway.admin_json("/api/v1/diagnostics").to_string();
-    assert!(!diagnostics.contains("NotWatched"), "{diagnostics}");
+    // The API server answers 429 while it initializes the storage of a new CRD.
+    eventually("a kind is not watched", || {
+        let diagnostics = gateway.admin_json("/api/v1/diagnostics").to_string();
+        if diagnostics.contains("NotWatched") { Err(diagnostics) } else { Ok(()) }
+    });
 
     eventually("no status, and so no Lease", || {
         let address = "jsonpath={.status.loadBalancer.ingress[*].ip}";
@@ -110,8 +115,9 @@ fn the_provided_permissions_are_sufficient() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn uses_permissions_granted_later() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("portcullis");
     plane.apply(RBAC);
     let written = ["ingresses/status", "authorizationpolicies/status", "events"];
@@ -168,8 +174,9 @@ fn uses_permissions_granted_later() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn reports_a_missing_permission_for_the_lease() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("portcullis");
     plane.apply(RBAC);
     let config = kubeconfig(&plane, "portcullis");
@@ -183,8 +190,9 @@ fn reports_a_missing_permission_for_the_lease() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn keeps_serving_after_losing_permissions() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let authority = Authority::new();
     let (pair, renewed) = (authority.issue("revoked.example.com"), authority.issue("revoked.example.com"));
     plane.namespace("portcullis");

@@ -13,8 +13,9 @@ use super::secrets::{create_secret, ingress};
 use super::within;
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn reloads_token_and_ca_from_files() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     let authority = Authority::new();
     let (before, after) = (authority.issue("before.example.com"), authority.issue("after.example.com"));
     plane.namespace("portcullis");

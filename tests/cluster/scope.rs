@@ -28,8 +28,9 @@ spec:
 const OURS: &str = "ingressClassName: portcullis";
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn selects_namespaces_by_label() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     for namespace in ["selected-in", "selected-out"] {
         plane.namespace(namespace);
         plane.apply(&Backend::start("selected").manifest(namespace, "web"));
@@ -60,8 +61,9 @@ fn selects_namespaces_by_label() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn reports_an_invalid_selector() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     let gateway = Gateway::start_only(&plane.kubeconfig(), &["--watch-namespace-selector=a=b=c"]);
     eventually("the invalid selector is not reported", || match gateway.admin("/readyz")? {
         answer if answer.status == 503 && answer.body.contains("namespaces (found '=', expected") => Ok(()),
@@ -70,8 +72,9 @@ fn reports_an_invalid_selector() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn can_select_classes_by_name_and_ingresses_without_a_class() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("by-name");
     plane.apply(&Backend::start("by-name").manifest("by-name", "web"));
     plane.apply(
@@ -96,8 +99,9 @@ fn can_select_classes_by_name_and_ingresses_without_a_class() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn watches_a_default_certificate_set_later() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     for namespace in ["default-web", "default-certs"] {
         plane.namespace(namespace);
     }

@@ -38,8 +38,9 @@ pub fn rotate_secret(plane: &ControlPlane, namespace: &str, name: &str, pair: &P
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn objects_may_come_in_any_order() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("orders");
     let authority = Authority::new();
     let backend = Backend::start("orders");
@@ -66,8 +67,9 @@ fn objects_may_come_in_any_order() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_rotation_loses_no_handshake() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("rotation");
     let authority = Authority::new();
     let host = "rotation.example.com";
@@ -101,8 +103,9 @@ fn a_rotation_loses_no_handshake() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_recreated_secret_is_always_served() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("anew");
     let authority = Authority::new();
     let host = "anew.example.com";
@@ -128,8 +131,9 @@ fn a_recreated_secret_is_always_served() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn an_invalid_secret_does_not_affect_others() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("kinds");
     let authority = Authority::new();
     let (opaque, neighbour) = (authority.issue("opaque.example.com"), authority.issue("fine.example.com"));

@@ -27,8 +27,9 @@ fn events(plane: &ControlPlane, reason: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_config_map_can_change_listeners() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let authority = Authority::new();
     let pair = authority.issue("settings.example.com");
     let expect = |gateway: &Gateway| {
@@ -84,7 +85,7 @@ fn the_config_map_can_change_listeners() {
     let pending = events(&plane, "RestartPending");
     let expected = format!(
         "ConfigMap/gateway: https-port: the change from \"{first}\" to \"{second}\" takes effect with the \
-         next worker generation: listeners are opened before workers start"
+         next generation: listeners are opened before workers start"
     );
     assert_eq!(pending, [expected]);
     let invalid = "ConfigMap/gateway: hsts: \"maybe\" is not true or false. The last value stays in use.";
@@ -92,8 +93,9 @@ fn the_config_map_can_change_listeners() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn settings_survive_a_crash_without_the_api_server() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     plane.namespace("settings");
     configure(&plane, "{ hsts-max-age: '77', server-tokens: 'true' }");
     let state = tempfile::tempdir_in(plane.path()).unwrap();
@@ -153,8 +155,9 @@ fn expect_generation(gateway: &Gateway, number: u64) {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn restarts_once_for_a_changed_setting() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("settings");
     set(plane, "settings", "pem-namespace: one, log-level: debug");
     let flags = ["--watch-namespace=settings", "--configmap=settings/settings"];
@@ -175,8 +178,9 @@ fn restarts_once_for_a_changed_setting() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn reports_unenforced_restrictions() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("refused");
     set(plane, "refused", "http-snippet: evil");
     let flags = ["--watch-namespace=refused", "--configmap=refused/settings"];

@@ -41,12 +41,12 @@ spec:
 }
 
 /// Server-side dry runs require the namespace `portcullis`.
-fn plane() -> Option<ControlPlane> {
-    let plane = ControlPlane::start()?;
+fn plane() -> ControlPlane {
+    let plane = ControlPlane::start();
     plane.kubectl(&["apply", "-f", &format!("{ROOT}/config/kubernetes/namespace.yaml")]);
     plane.apply(&["ServiceMonitor", "PrometheusRule"].map(operator_kind).concat());
     plane.kubectl(&["wait", "--for=condition=Established", "crd", "--all", "--timeout=60s"]);
-    Some(plane)
+    plane
 }
 
 /// Returns the resulting objects. Unknown fields are errors.
@@ -136,8 +136,9 @@ fn rotate_as_shipped(plane: &ControlPlane, job: &Value) {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_kustomization_is_accepted_and_its_arguments_run() {
-    let Some(plane) = plane() else { return };
+    let plane = plane();
     let rendered = plane.kubectl(&["kustomize", &format!("{ROOT}/config/kubernetes")]);
     let objects = dry_run(&plane, &rendered);
     for kind in [
@@ -168,8 +169,9 @@ fn the_kustomization_is_accepted_and_its_arguments_run() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_optional_manifests_are_accepted() {
-    let Some(plane) = plane() else { return };
+    let plane = plane();
     let folder = Path::new(ROOT).join("config/kubernetes/optional");
     let mut seen = Vec::new();
     for file in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
@@ -219,8 +221,9 @@ imagePullSecrets: [{ name: registry }]
 ];
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_chart_is_accepted_with_the_values_of_ingress_nginx() {
-    let (Some(helm), Some(plane)) = (helm(), plane()) else { return };
+    let (helm, plane) = (helm(), plane());
     for values in VALUES {
         let objects = dry_run(&plane, &rendered(&helm, values));
         let kind = if values.contains("DaemonSet") { "DaemonSet" } else { "Deployment" };
@@ -248,8 +251,9 @@ fn the_chart_is_accepted_with_the_values_of_ingress_nginx() {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn an_upgrade_warns_of_merged_ports_and_the_named_flag_repairs_them() {
-    let (Some(helm), Some(plane)) = (helm(), plane()) else { return };
+    let (helm, plane) = (helm(), plane());
     let warned = |flag, values| {
         let output = deployed(&helm, &plane.kubeconfig(), flag, values);
         let (_, warning) = output.split_once("WARNING").unwrap_or_default();
@@ -274,8 +278,9 @@ fn an_upgrade_warns_of_merged_ports_and_the_named_flag_repairs_them() {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_chart_and_the_kustomization_agree() {
-    let (Some(helm), Some(plane)) = (helm(), plane()) else { return };
+    let (helm, plane) = (helm(), plane());
     let chart = dry_run(&plane, &rendered(&helm, "{}"));
     let base = dry_run(&plane, &plane.kubectl(&["kustomize", &format!("{ROOT}/config/kubernetes")]));
     for kind in ["ClusterRole", "Role"] {
@@ -308,8 +313,9 @@ fn the_chart_and_the_kustomization_agree() {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
-    let (Some(helm), Some(plane)) = (helm(), plane()) else { return };
+    let (helm, plane) = (helm(), plane());
     plane.namespace("only");
     let everywhere = ("{ enabled: false }", &[][..]);
     let one_namespace =
@@ -345,8 +351,9 @@ fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn webhook_and_status_work_in_a_single_namespace() {
-    let (Some(helm), Some(plane)) = (helm(), plane()) else { return };
+    let (helm, plane) = (helm(), plane());
     plane.namespace("only");
     plane.namespace("edge");
     plane.apply(

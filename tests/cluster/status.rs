@@ -23,8 +23,9 @@ fn is_leader(gateway: &Gateway) -> bool {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn one_replica_writes_the_status_and_another_takes_over() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("status");
     plane.apply(&Backend::start("status").manifest("status", "web"));
     plane.apply(&ingress("status", "web", "status.example.com", "tls"));
@@ -53,8 +54,9 @@ fn one_replica_writes_the_status_and_another_takes_over() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_addresses_of_a_service_are_published() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("publish");
     plane.apply(
         "apiVersion: v1\nkind: Service\nmetadata: { namespace: publish, name: edge }\n\
@@ -83,8 +85,9 @@ fn pod_on_node(plane: &ControlPlane, pod: &str, node: &str, last: u8) {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn publishes_node_addresses_by_default() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("nodes");
     pod_on_node(&plane, "gateway-1", "node-1", 1);
     pod_on_node(&plane, "gateway-2", "node-2", 2);
@@ -100,8 +103,9 @@ fn publishes_node_addresses_by_default() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_last_replica_can_clear_the_status() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("nodes");
     pod_on_node(&plane, "gateway-1", "node-1", 1);
     pod_on_node(&plane, "gateway-2", "node-2", 2);
@@ -125,8 +129,9 @@ fn the_last_replica_can_clear_the_status() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_diagnostic_causes_one_event() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("events");
     plane.apply(&ingress("events", "web", "events.example.com", "nowhere"));
     let count = || {
@@ -152,8 +157,9 @@ fn a_diagnostic_causes_one_event() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn recreated_objects_have_their_own_events() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     plane.namespace("anew");
     let manifest = ingress("anew", "web", "anew.example.com", "nowhere");
     let _gateway = Gateway::start(&plane.kubeconfig(), &[]);

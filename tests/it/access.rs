@@ -6,7 +6,7 @@ use portcullis::testing::certificates::Authority;
 use portcullis::testing::eventually;
 
 use crate::gateway::{Gateway, Setup};
-use crate::manifests::Ingress;
+use crate::manifests::{Ingress, service};
 
 /// Trusts the addresses in `X-Forwarded-For`.
 const TRUST: [&str; 2] = ["use-forwarded-headers: true", "proxy-real-ip-cidr: [127.0.0.0/8]"];
@@ -195,4 +195,15 @@ fn a_client_cannot_invalidate_the_address_that_a_trusted_proxy_appends() {
             [b"GET / HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: ", chain, b"\r\n\r\n"].concat();
         assert_eq!(gateway.client().ask(request).status, 403, "{}", chain.escape_ascii());
     }
+}
+
+#[test]
+fn a_restriction_that_is_written_as_a_list_closes_its_routes() {
+    let backend = Backend::echo();
+    let ingress = "apiVersion: networking.k8s.io/v1\nkind: Ingress\n\
+        metadata: {name: web, annotations: {portcullis.dev/whitelist-source-range: [192.0.2.1]}}\n\
+        spec: {rules: [{host: a.example}], defaultBackend: {service: {name: web, port: {number: 80}}}}";
+    let gateway =
+        Setup::new().manifest(format!("{}\n---\n{ingress}", service("web", &[backend.address()]))).start();
+    assert_eq!(gateway.client().get("a.example", "/").status, 503);
 }

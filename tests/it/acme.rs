@@ -14,9 +14,10 @@ use serde_json::json;
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
 use crate::proxy_command::curl;
+use crate::required;
 
-fn pebble() -> Option<Pebble> {
-    Pebble::new(env!("CARGO_TARGET_TMPDIR"))
+fn pebble() -> Pebble {
+    Pebble::new(required::tool_folder("pebble"))
 }
 
 fn setup(pebble: &Pebble) -> Setup {
@@ -56,8 +57,9 @@ fn reported(gateway: &Gateway, text: &str) {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn http_01_passes_access_control_and_certificates_survive_a_restart() {
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let backend = Backend::echo();
     let gateway =
         setup(&pebble).setting("acme-challenges: http-01").service("web", &[backend.address()]).start();
@@ -79,8 +81,9 @@ fn http_01_passes_access_control_and_certificates_survive_a_restart() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn tls_alpn_01_follows_if_the_http_port_is_closed() {
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let gateway = setup(&pebble).start();
     pebble.start(refusing_address(), gateway.https, json!({}));
     add(&gateway, "a.example");
@@ -93,8 +96,9 @@ fn tls_alpn_01_follows_if_the_http_port_is_closed() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn failures_are_explained_and_affect_no_other_host() {
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let own = Authority::new("own").leaf(&["*.own.example"]).issue();
     let gateway = setup(&pebble).named("own.pem", &(own.certificates_pem() + &own.key_pem)).start();
     pebble.start(gateway.http, gateway.https, json!({ "domainBlocklist": ["blocked.example"] }));
@@ -114,8 +118,9 @@ fn failures_are_explained_and_affect_no_other_host() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn renewal_follows_the_window_of_the_ca() {
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let gateway = setup(&pebble).start();
     pebble.start(gateway.http, gateway.https, json!({}));
     add(&gateway, "a.example");
@@ -127,8 +132,9 @@ fn renewal_follows_the_window_of_the_ca() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn a_certificate_is_renewed_by_its_lifetime_even_if_the_ca_lost_the_account() {
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let gateway = setup(&pebble).start();
     pebble.start(gateway.http, gateway.https, json!({ "profiles": { "default": { "validityPeriod": 18 } } }));
     add(&gateway, "a.example");
@@ -139,8 +145,9 @@ fn a_certificate_is_renewed_by_its_lifetime_even_if_the_ca_lost_the_account() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn replicas_answer_challenges_of_each_other_and_order_once() {
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let state = tempfile::tempdir().unwrap();
     let [reached, a, b] = [(); 3].map(|()| sharing(&pebble, state.path()).start());
     pebble.start(reached.http, reached.https, json!({}));
@@ -151,8 +158,9 @@ fn replicas_answer_challenges_of_each_other_and_order_once() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn a_restart_resumes_an_order_without_waiting_for_its_lease() {
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let gateway = setup(&pebble).start();
     pebble.start(gateway.http, gateway.https, json!({}));
     add(&gateway, "a.example");
@@ -162,8 +170,9 @@ fn a_restart_resumes_an_order_without_waiting_for_its_lease() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn on_demand_orders_only_for_configured_hosts_with_a_handshake() {
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let setup = setup(&pebble).setting("acme-on-demand: true");
     let gateway = setup.ingress(&ingress("idle.example")).ingress(&ingress("visited.example")).start();
     pebble.start(gateway.http, gateway.https, json!({}));
@@ -174,9 +183,10 @@ fn on_demand_orders_only_for_configured_hosts_with_a_handshake() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn a_domain_moves_to_an_account_with_external_binding() {
     const KEY: &str = "c2hhcmVkLXdpdGgtdGhlLXRlc3Qtc2VydmVyLW9ubHk";
-    let (Some(mut public), Some(mut private)) = (pebble(), pebble()) else { return };
+    let (mut public, mut private) = (pebble(), pebble());
     let gateway = setup(&public).start();
     public.start(gateway.http, gateway.https, json!({}));
     let binding = json!({ "externalAccountBindingRequired": true, "externalAccountMACKeys": { "kid": KEY } });
@@ -199,9 +209,10 @@ fn a_domain_moves_to_an_account_with_external_binding() {
 }
 
 #[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn a_damaged_state_is_reported_without_its_content_and_not_overwritten() {
     const DAMAGED: &str = r#"{"hosts": "confidential"}"#;
-    let Some(mut pebble) = pebble() else { return };
+    let mut pebble = pebble();
     let state = tempfile::tempdir().unwrap();
     let file = state.path().join("acme/state");
     fs::create_dir(state.path().join("acme")).unwrap();

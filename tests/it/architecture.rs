@@ -1,254 +1,205 @@
-//! Rules for imports between modules.
+//! Rules for imports between crates and modules. Each rule is also run with a change that breaks it.
 
 mod imports;
+mod public_paths;
+mod workspace;
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
 
 use portcullis::settings::schema::FIELDS;
 
-/// Forbidden imports of the data plane.
-const FORBIDDEN: &[(&str, &[&str])] = &[
-    ("src/http2", CONTROL_PLANE),
-    ("src/http3", CONTROL_PLANE),
-    ("src/http_exchange", CONTROL_PLANE),
-    ("src/names", CONTROL_PLANE),
-    ("src/node", CONTROL_PLANE),
-    ("src/pem", CONTROL_PLANE),
-    ("src/net", CONTROL_PLANE),
-    ("src/proxy", CONTROL_PLANE),
-    ("src/snapshot", CONTROL_PLANE),
-    ("src/telemetry", CONTROL_PLANE),
-    ("src/tls", CONTROL_PLANE),
-    ("src/http2", &["proxy", "snapshot", "tls"]),
-    ("src/http3", &["proxy", "snapshot", "tls"]),
-    ("src/http_exchange", &["proxy"]),
-    ("src/names", &["proxy"]),
-    ("src/net", &["proxy", "snapshot", "tls"]),
-    ("src/proxy/pipeline", &["proxy::worker"]),
-    ("src/proxy/client", &["proxy::pipeline", "proxy::upstream", "proxy::worker"]),
-    ("src/proxy/upstream", &["proxy::client", "proxy::pipeline", "proxy::worker"]),
-    ("src/proxy/exchange", &["proxy::client", "proxy::pipeline", "proxy::upstream", "proxy::worker"]),
-    ("src/snapshot", &["proxy"]),
-    ("src/telemetry", &["proxy"]),
-    ("src/tls", &["proxy"]),
-    ("src/annotations", &["app", "admin", "admission", "cli", "compile", "proxy", "sources", "status"]),
-    ("src/routes", &["app", "admin", "admission", "cli", "compile", "proxy", "sources", "status"]),
-    ("src/compile", &["app", "admin", "admission", "cli", "proxy", "sources", "status", "supervisor"]),
-    (
-        "src/store",
-        &["app", "admin", "admission", "cli", "compile", "proxy", "sources", "status", "supervisor"],
-    ),
-    (
-        "src/api_server",
-        &["app", "admin", "admission", "ca", "cli", "compile", "proxy", "sources", "status", "store"],
-    ),
-    ("src/ca", &["app", "admin", "admission", "cli", "compile", "proxy", "sources", "status", "supervisor"]),
-    ("src/sources", &["app", "admin", "admission", "cli", "compile", "proxy", "status", "supervisor"]),
-];
-const CONTROL_PLANE: &[&str] = &[
-    "admin",
-    "admission",
-    "annotations",
-    "api_server",
-    "app",
-    "ca",
-    "cli",
-    "compile",
-    "demo",
-    "sources",
-    "status",
-    "store",
-    "supervisor",
+use self::workspace::{PROGRAM, Workspace, is_within};
+
+/// A crate may import those in its row, and all that they may import.
+const LAYERS: &[(&str, &[&str])] = &[
+    ("base", &[]),
+    ("net", &[]),
+    ("kube", &["base"]),
+    ("certs", &["base"]),
+    ("settings", &["base"]),
+    ("tls", &["certs", "net", "settings"]),
+    ("telemetry", &["settings"]),
+    ("snapshot", &["tls", "telemetry"]),
+    ("proxy", &["snapshot"]),
+    ("store", &["snapshot"]),
+    ("compile", &["store"]),
+    ("sources", &["store", "kube"]),
+    ("ca", &["store", "kube"]),
+    ("admin", &["compile", "proxy", "kube"]),
+    (PROGRAM, &["admin", "ca", "sources"]),
 ];
 
+/// Modules of `proxy`, and the others that they must not import.
+const PROXY_LAYERS: &[(&str, &[&str])] = &[
+    ("http2", &["client", "exchange", "http3", "layer4", "pipeline", "upstream", "worker"]),
+    ("http3", &["client", "exchange", "layer4", "pipeline", "upstream", "worker"]),
+    ("exchange", &["client", "pipeline", "upstream", "worker"]),
+    ("client", &["pipeline", "upstream", "worker"]),
+    ("upstream", &["client", "pipeline", "worker"]),
+    ("pipeline", &["worker"]),
+];
+
+/// `rule` returns violations. It must find none, and at least one after each of `changes`.
+#[track_caller]
+fn check(rule: impl Fn(&Workspace) -> Vec<String>, changes: &[fn(&mut Workspace)]) {
+    let workspace = Workspace::read();
+    let violations = rule(&workspace);
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+    for (number, change) in changes.iter().enumerate() {
+        let mut broken = workspace.clone();
+        change(&mut broken);
+        assert!(!rule(&broken).is_empty(), "the rule misses change {number}");
+    }
+}
+
+fn may_import(name: &str, other: &str) -> bool {
+    let row = LAYERS.iter().filter(|(known, _)| *known == name).flat_map(|(_, lower)| *lower);
+    row.into_iter().any(|lower| *lower == other || may_import(lower, other))
+}
+
 #[test]
-fn the_data_plane_does_not_import_the_control_plane() {
-    let mut found = Vec::new();
-    for (part, forbidden) in FORBIDDEN {
-        for file in sources(part) {
-            let text = fs::read_to_string(&file).unwrap();
-            for (number, line) in
-                text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"))
-            {
-                for module in forbidden.iter().filter(|module| names(line, module)) {
-                    found.push(format!("{}:{} names {module}", file.display(), number + 1));
-                }
-            }
+fn crates_import_only_those_below_them() {
+    let is_upward = |name: &str, dependency: &str| {
+        dependency.strip_prefix("portcullis-").is_some_and(|other| !may_import(name, other))
+    };
+    check(
+        |workspace| workspace.dependencies_where(is_upward),
+        &[|it| it.depend("proxy", "portcullis-store"), |it| it.depend("admin", "portcullis-ca")],
+    );
+}
+
+#[test]
+fn outside_crates_stay_in_their_layer() {
+    let is_misplaced = |name: &str, dependency: &str| match dependency {
+        "rustls" | "tokio-rustls" => !["certs", "tls"].contains(&name),
+        "h2" | "hyper" | "tonic" => name == "tls",
+        "tokio" | "tracing" => name == "compile",
+        _ => false,
+    };
+    check(
+        |workspace| workspace.dependencies_where(is_misplaced),
+        &[|it| it.depend("proxy", "rustls"), |it| it.depend("tls", "h2"), |it| it.depend("compile", "tokio")],
+    );
+}
+
+#[test]
+fn the_modules_of_the_proxy_import_only_those_below_them() {
+    let rule = |workspace: &Workspace| {
+        let mut found = Vec::new();
+        for (module, imported) in imports::of(workspace) {
+            let within = |module: &str, part: &str| is_within(module, &format!("proxy::{part}"));
+            let rows = PROXY_LAYERS.iter().filter(|(part, _)| within(&module, part));
+            let forbidden: Vec<_> = rows.flat_map(|(_, forbidden)| *forbidden).collect();
+            let upward = imported.iter().filter(|other| forbidden.iter().any(|part| within(other, part)));
+            found.extend(upward.map(|other| format!("{module} imports {other}")));
         }
-    }
-    assert!(found.is_empty(), "{}", found.join("\n"));
+        found
+    };
+    check(rule, &[|it| it.add("proxy::upstream::pool", "use crate::pipeline::Pipeline;")]);
 }
 
 #[test]
-fn the_data_plane_has_no_import_cycles() {
-    let imports = imports::read();
-    assert!(imports["proxy::worker"].contains("proxy::upstream"), "imports are found");
-    let is_large =
-        |cycle: &BTreeSet<String>| cycle.len() > 5 && cycle.iter().any(|module| module.starts_with("proxy"));
-    let large: Vec<_> = imports::cycles(&imports).into_iter().filter(is_large).collect();
-    assert!(large.is_empty(), "{large:#?}");
-}
-
-/// Modules that may import the workload CA, which is optional.
-const NAMES_CA: &[&str] = &["app", "ca", "cli", "demo"];
-
-#[test]
-fn only_modules_that_start_the_workload_ca_name_it() {
-    let found: Vec<_> = sources("src")
-        .into_iter()
-        .filter(|file| {
-            let module = file.components().nth(1).unwrap().as_os_str().to_str().unwrap();
-            !NAMES_CA.contains(&module.trim_end_matches(".rs"))
-        })
-        .filter(|file| {
-            let text = fs::read_to_string(file).unwrap();
-            let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
-            code.into_iter().any(|line| names(line, "ca"))
-        })
-        .collect();
-    assert!(found.is_empty(), "{found:?}");
-}
-
-#[test]
-fn the_workload_ca_shares_only_object_types_with_the_store() {
-    for file in sources("src/ca") {
-        let text = fs::read_to_string(&file).unwrap().replace("crate::store::objects", "");
-        assert!(!text.lines().any(|line| names(line, "store")), "{}", file.display());
-    }
-}
-
-fn names(line: &str, module: &str) -> bool {
-    let path = format!("crate::{module}");
-    let rest = line.find(&path).map(|at| &line[at + path.len()..]);
-    rest.is_some_and(|rest| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_'))
+fn the_http_servers_know_neither_routes_nor_tls() {
+    let rule = |workspace: &Workspace| {
+        let names_them = |code: &str| code.contains("portcullis_snapshot") || code.contains("portcullis_tls");
+        ["proxy::http2", "proxy::http3"].map(|part| workspace.modules_where(part, names_them)).concat()
+    };
+    check(rule, &[|it| it.add("proxy::http3::qpack", "use portcullis_tls::policy::TlsPolicy;")]);
 }
 
 /// Only a file may use what its parent modules define.
 #[test]
 fn no_modules_import_each_other() {
-    // Annotation tables write to one type, which consists of types from their topics.
-    let is_annotation = |module: &str| module.starts_with("annotations::");
-    let mut imports = imports::read();
-    for (module, named) in &mut imports {
-        named.retain(|other| {
-            let is_parent = module.starts_with(&format!("{other}::"));
-            !(is_parent || is_annotation(module) && is_annotation(other))
-        });
-    }
-    let cycles = imports::cycles(&imports);
-    assert!(cycles.is_empty(), "{cycles:#?}");
+    let rule = |workspace: &Workspace| {
+        let mut imports = imports::of(workspace);
+        for (module, named) in &mut imports {
+            named.retain(|other| !is_within(module, other));
+        }
+        imports::cycles(&imports)
+    };
+    check(rule, &[|it| it.add("certs::keys", "use crate::map::CertificateMap;")]);
 }
 
 #[test]
-fn no_parts_of_the_crate_import_each_other() {
-    let part_of = |module: &String| module.split("::").next().unwrap_or_default().to_owned();
-    let mut parts = imports::Imports::new();
-    for (module, named) in imports::read() {
-        let others = named.iter().map(part_of).filter(|part| *part != part_of(&module));
-        parts.entry(part_of(&module)).or_default().extend(others);
-    }
-    assert!(parts["proxy"].contains("snapshot"), "imports are found");
-    let cycles = imports::cycles(&parts);
-    assert!(cycles.is_empty(), "{cycles:#?}");
+fn no_parts_of_the_program_import_each_other() {
+    let rule = |workspace: &Workspace| {
+        let part_of = |module: &String| module.split("::").nth(1).unwrap_or_default().to_owned();
+        let mut parts = imports::Imports::new();
+        for (module, named) in imports::of(workspace).iter().filter(|(it, _)| is_within(it, PROGRAM)) {
+            let others = named.iter().map(part_of).filter(|part| *part != part_of(module));
+            parts.entry(part_of(module)).or_default().extend(others);
+        }
+        imports::cycles(&parts)
+    };
+    check(rule, &[|it| it.add("portcullis::supervisor", "use crate::cli::serve::Serve;")]);
 }
 
 #[test]
-fn every_setting_is_used() {
-    let read: String = sources("src")
-        .iter()
-        .filter(|file| !file.starts_with("src/settings") || file.ends_with("replacements.rs"))
-        .map(|file| fs::read_to_string(file).unwrap())
-        .collect();
-    let unread: Vec<_> = FIELDS
-        .iter()
-        .filter(|field| {
-            let name = format!(".{}", field.key.replace('-', "_"));
-            let ends = |rest: &str| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
-            !read.match_indices(&name).any(|(at, _)| ends(&read[at + name.len()..]))
-        })
-        .map(|field| field.key)
-        .collect();
-    assert!(unread.is_empty(), "without effect: {unread:?}");
+fn the_workload_ca_shares_only_objects_and_their_parsers_with_the_store() {
+    let is_shared = |path: &str| ["annotations", "manifest", "objects"].iter().any(|it| is_within(path, it));
+    let names_more = |code: &str| {
+        let paths = imports::paths(code);
+        paths.iter().filter_map(|path| path.strip_prefix("portcullis_store::")).any(|path| !is_shared(path))
+    };
+    check(
+        |workspace| workspace.modules_where("ca", names_more),
+        &[|it| it.add("ca::hosts", "use portcullis_store::Store;")],
+    );
 }
 
 /// `routes` translates all kinds of objects with routes, so that `compile` needs no code for each of them.
 #[test]
 fn compile_does_not_import_ingresses() {
-    let imports_ingress = |text: &str| {
-        let imports = text.split("\nuse crate::store::objects::").skip(1);
-        let names =
-            imports.filter_map(|rest| rest.split(';').next()).flat_map(|list| list.split([',', '{', '}']));
-        names.map(str::trim).any(|name| name == "Ingress")
+    let imports_ingress =
+        |code: &str| imports::paths(code).iter().any(|path| path == "portcullis_store::objects::Ingress");
+    check(
+        |workspace| workspace.modules_where("compile", imports_ingress),
+        &[|it| it.add("compile::hosts", "use portcullis_store::objects::{Ingress, Kind};")],
+    );
+}
+
+#[test]
+fn only_net_may_be_unsafe() {
+    let rule = |workspace: &Workspace| {
+        let mut found = workspace.modules_where("", |code| code.contains("unsafe_code"));
+        found.retain(|module| !is_within(module, "net"));
+        let unlinted = workspace.manifests.iter().filter(|(_, it)| !it.contains("[lints]\nworkspace = true"));
+        found.extend(unlinted.map(|(name, _)| format!("{name} lacks the lints of the workspace")));
+        found
     };
-    assert!(imports_ingress("\nuse crate::store::objects::{Ingress, Kind};"), "the check finds an import");
-    let found: Vec<_> = sources("src/compile")
-        .into_iter()
-        .filter(|file| imports_ingress(&fs::read_to_string(file).unwrap()))
-        .collect();
-    assert!(found.is_empty(), "{found:?}");
+    check(
+        rule,
+        &[|it| it.add("proxy", "#![allow(unsafe_code)]"), |it| it.manifests.get_mut("ca").unwrap().clear()],
+    );
 }
 
 #[test]
-fn only_net_is_unsafe() {
-    let unsafe_elsewhere: Vec<_> = sources("src")
-        .into_iter()
-        .filter(|file| !file.starts_with("src/net"))
-        .filter(|file| {
-            let text = fs::read_to_string(file).unwrap();
-            text.lines().any(|line| {
-                line.contains("unsafe {") || line.contains("unsafe fn") || line.contains("unsafe impl")
-            })
-        })
-        .collect();
-    assert!(unsafe_elsewhere.is_empty(), "{unsafe_elsewhere:?}");
+fn every_setting_is_used() {
+    let rule = |workspace: &Workspace| {
+        let users = workspace
+            .modules
+            .iter()
+            .filter(|(module, _)| !is_within(module, "settings") || *module == "settings::replacements");
+        let after_dots = users.flat_map(|(_, code)| code.split('.').skip(1));
+        let fields: BTreeSet<_> = after_dots
+            .filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next())
+            .collect();
+        let unread = FIELDS.iter().filter(|field| !fields.contains(&*field.key.replace('-', "_")));
+        unread.map(|field| format!("{} has no effect", field.key)).collect()
+    };
+    check(rule, &[|it| it.modules.retain(|_, code| !code.contains(".ocsp_timeout"))]);
 }
 
+/// Otherwise `cargo xtask test CRATE` would build dependencies again, with other features.
 #[test]
-fn only_tls_names_rustls() {
-    let elsewhere: Vec<_> = sources("src")
-        .into_iter()
-        .filter(|file| !file.starts_with("src/tls") && !file.starts_with("src/testing"))
-        .filter(|file| fs::read_to_string(file).unwrap().contains("rustls::"))
-        .collect();
-    assert!(elsewhere.is_empty(), "{elsewhere:?}");
-}
-
-#[test]
-fn tls_serves_no_http() {
-    let served: Vec<_> = sources("src/tls")
-        .into_iter()
-        .filter(|file| {
-            ["hyper", "h2::", "tonic"].iter().any(|name| fs::read_to_string(file).unwrap().contains(name))
-        })
-        .collect();
-    assert!(served.is_empty(), "{served:?}");
-}
-
-/// Returns the Rust files of `src/PART.rs` and `src/PART/`, without tests.
-fn sources(part: &str) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    let single = PathBuf::from(format!("{part}.rs"));
-    if single.is_file() {
-        files.push(single);
-    }
-    let mut folders = vec![PathBuf::from(part)];
-    while let Some(folder) = folders.pop() {
-        let Ok(entries) = fs::read_dir(&folder) else { continue };
-        for path in entries.map(|entry| entry.unwrap().path()) {
-            match path {
-                path if is_test(&path) => {}
-                path if path.is_dir() => folders.push(path),
-                path if path.extension().is_some_and(|extension| extension == "rs") => files.push(path),
-                _ => {}
-            }
-        }
-    }
-    assert!(!files.is_empty(), "{part} has no sources");
-    files
-}
-
-fn is_test(path: &Path) -> bool {
-    path.file_stem().is_some_and(|stem| stem == "tests" || stem == "testing")
+fn the_features_package_lists_every_outside_crate() {
+    let rule = |workspace: &Workspace| {
+        let listed: Vec<_> = workspace::keys(&workspace.features, "[dependencies]").collect();
+        workspace::keys(&workspace.manifests[PROGRAM], "[workspace.dependencies]")
+            .filter(|name| !name.starts_with("portcullis-") && !name.starts_with("tikv-jemalloc"))
+            .filter(|name| !listed.contains(name))
+            .map(|name| format!("add {name} to xtask/features/Cargo.toml"))
+            .collect()
+    };
+    check(rule, &[|it| it.features = it.features.replace("\nserde.", "\n#")]);
 }

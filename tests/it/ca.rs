@@ -252,6 +252,7 @@ fn a_missing_plugged_in_ca_is_not_replaced_by_a_self_signed_root() {
 }
 
 #[test]
+#[ignore = "requires Python: cargo xtask test it"]
 fn the_csr_command_requests_and_renews_a_certificate() {
     let state = State::new();
     let _python = Python::run(&["issuer"], state.folder.path(), &[]);
@@ -272,6 +273,7 @@ fn the_csr_command_requests_and_renews_a_certificate() {
 }
 
 #[test]
+#[ignore = "requires Python: cargo xtask test it"]
 fn a_generated_python_client_gets_certificates() {
     let state = State::new();
     Python::run(&["issuer"], state.folder.path(), &[]);
@@ -375,7 +377,8 @@ impl Python {
             let complete = folder.join("complete");
             if !complete.exists() {
                 let requirements = root.join("e2e/ca/requirements.txt");
-                Self::must(Command::new("python3").args(["-m", "venv"]).arg(&folder));
+                let python = crate::required::program("python3", "python3 python3-venv");
+                Self::must(Command::new(python).args(["-m", "venv"]).arg(&folder));
                 let mut install = Command::new(folder.join("bin/pip"));
                 Self::must(install.args(["install", "--quiet", "--requirement"]).arg(requirements));
                 std::fs::write(complete, "").unwrap();
@@ -386,9 +389,7 @@ impl Python {
     }
 
     fn must(command: &mut Command) {
-        let output = command
-            .output()
-            .unwrap_or_else(|error| panic!("{command:?} (install python3 and its venv): {error}"));
+        let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
 }

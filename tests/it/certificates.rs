@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::tls::keys::Algorithm;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::site::{Answer, Hello, Plan, Site, bound, eventually, ingress, pair, secret};
 
@@ -68,16 +69,16 @@ fn last_good_certificates_survive_a_restart() {
     });
 
     let supervisor = site.status()["supervisor"].as_u64().unwrap();
-    let replaced = |signal: &str, process: Option<u64>| {
-        let before = site.worker().expect("a generation serves");
-        let process = process.unwrap_or(before).to_string();
-        assert!(Command::new("kill").args([signal, &process]).status().unwrap().success());
-        eventually("another generation", || site.worker().is_some_and(|worker| worker != before));
+    let replaced = |signal: Signal, process: Option<u64>| {
+        let before = site.generation_pid().expect("a generation serves");
+        let process = process.unwrap_or(before).try_into().unwrap();
+        kill_process(Pid::from_raw(process).unwrap(), signal).unwrap();
+        eventually("another generation", || site.generation_pid().is_some_and(|pid| pid != before));
     };
-    for (signal, process) in [("-KILL", None), ("-HUP", Some(supervisor)), ("-KILL", None)] {
+    for (signal, process) in [(Signal::KILL, None), (Signal::HUP, Some(supervisor)), (Signal::KILL, None)] {
         replaced(signal, process);
         for (name, serial) in [("a.test", 0x21), ("gone.test", 0x22), ("unknown.test", 0x24)] {
-            assert_eq!(site.served(name), Some(serial), "{name} after {signal}\n{}", site.log());
+            assert_eq!(site.served(name), Some(serial), "{name} after {signal:?}\n{}", site.log());
         }
         assert!(site.reasons().iter().any(|reason| reason == "KeyMismatch"));
     }
@@ -85,7 +86,7 @@ fn last_good_certificates_survive_a_restart() {
     // The new generation accepts a corrected Secret.
     site.write_secret("a", &pair(0x23, &["a.test"]));
     site.until_served("a.test", 0x23);
-    replaced("-KILL", None);
+    replaced(Signal::KILL, None);
     assert_eq!(site.served("a.test"), Some(0x23));
     assert_eq!(site.served("gone.test"), Some(0x22));
     assert!(!site.log().contains("PRIVATE KEY"));
@@ -530,25 +531,25 @@ fn rules_without_a_host_use_the_default_certificate() {
 #[test]
 fn irrelevant_changes_create_no_snapshot() {
     let site = Plan::new().file("a.yaml", bound("a", "a.test")).secret("a", &pair(1, &["a.test"])).start();
-    let before = site.generation();
+    let before = site.revision();
     let text = fs::read_to_string(site.path("a.yaml")).unwrap();
     site.write("a.yaml", text + "# a comment\n");
     site.write("note.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: note}\ndata: {a: b}\n");
     site.write_secret("a", &pair(2, &["a.test"]));
     site.until_served("a.test", 2);
-    assert_eq!(site.generation(), before + 1, "the Secret alone");
+    assert_eq!(site.revision(), before + 1, "the Secret alone");
 }
 
 #[test]
 fn unsupported_protections_close_the_route() {
     let annotated = ingress("a", "a.test", &[]).replace(
         "metadata: {name: a,",
-        "metadata: {annotations: {nginx.ingress.kubernetes.io/enable-modsecurity: \"true\"}, name: a,",
+        "metadata: {annotations: {nginx.ingress.kubernetes.io/global-rate-limit: \"true\"}, name: a,",
     );
     let site = Plan::new().file("a.yaml", annotated).file("b.yaml", ingress("b", "b.test", &[])).start();
     let (status, body) = site.get("a.test", "/");
     assert_eq!(status, 503);
-    assert!(body.contains("enable-modsecurity"), "{body}");
+    assert!(body.contains("global-rate-limit"), "{body}");
     assert_eq!(site.get("b.test", "/").0, 200);
     site.write("a.yaml", ingress("a", "a.test", &[]));
     eventually("the open route", || site.get("a.test", "/").0 == 200);

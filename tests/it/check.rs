@@ -1,5 +1,5 @@
 //! `portcullis check` with the folders in `tests/golden/check`. To update the expected output, run
-//! `PORTCULLIS_UPDATE_GOLDEN=1 cargo test --test it check`.
+//! `cargo xtask generate outputs`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -13,8 +13,10 @@ fn tests_in(folder: &Path) -> BTreeSet<String> {
         }
         let text = fs::read_to_string(&entry).unwrap();
         let mut lines = text.lines().map(str::trim);
-        while lines.by_ref().any(|line| line == "#[test]") {
-            let function = lines.next().and_then(|line| line.strip_prefix("fn ")).expect("a function");
+        while lines.by_ref().any(|line| line == "#[test]" || line.starts_with("#[tokio::test")) {
+            let function = lines
+                .find_map(|line| line.trim_start_matches("async ").strip_prefix("fn "))
+                .expect("a function");
             names.insert(function.split('(').next().unwrap().to_owned());
         }
     }
@@ -41,6 +43,15 @@ fn named_tests_exist() {
     let unnamed: Vec<_> = tests.difference(&named).filter(is_row).collect();
     assert!(unnamed.is_empty(), "tests of rows that the page does not name: {unnamed:?}");
     assert!(tests.iter().filter(is_row).count() > 20);
+}
+
+#[test]
+fn named_integration_tests_exist() {
+    let (text, tests) = (fs::read_to_string("e2e/COVERAGE.md").unwrap(), tests_in(Path::new("tests/it")));
+    for name in text.split("`tests/it` `").skip(1).filter_map(|rest| rest.split('`').next()) {
+        let is_file = Path::new(&format!("tests/it/{name}.rs")).exists();
+        assert!(is_file || tests.contains(name.rsplit("::").next().unwrap()), "named, but no test: {name}");
+    }
 }
 
 #[test]

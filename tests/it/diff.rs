@@ -103,8 +103,8 @@ fn settings_with_changes_of_both_classes() {
     assert_eq!(answer.code(), Some(3), "{}", answer.error());
     insta::assert_snapshot!(answer.out(), @r"
     WHAT           CHANGE                       CLASS    EFFECT
-    http-port      80 -> 8080                   restart  needs a new worker generation: listeners are opened before workers start
-    state-dir      /state -> (none)             restart  needs a new worker generation: the state directory is read only at startup
+    http-port      80 -> 8080                   restart  needs a new generation: listeners are opened before workers start
+    state-dir      /state -> (none)             restart  needs a new generation: the state directory is read only at startup
     log-level      info -> debug                dynamic  applied in place
     ssl-protocols  TLSv1.2, TLSv1.3 -> TLSv1.3  dynamic  applied in place
     keep-alive     75s -> 500ms                 dynamic  applied in place

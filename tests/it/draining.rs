@@ -49,6 +49,21 @@ fn finishes_in_flight_requests() {
     assert_eq!(gateway.wait().code(), Some(0));
 }
 
+#[test]
+fn a_restart_keeps_idle_connections_longer_than_a_shutdown() {
+    let backend = Backend::echo();
+    let gateway = Gateway::before(&backend);
+    let (mut used, mut unused) = (gateway.client(), gateway.client());
+    for client in [&mut used, &mut unused] {
+        client.get("a.example", "/");
+    }
+    gateway.hang_up();
+    eventually("the drain", || gateway.log().contains("draining connections"));
+    thread::sleep(Duration::from_secs(3));
+    assert_eq!(used.get("a.example", "/").field("connection"), Some("close"));
+    unused.assert_closed();
+}
+
 #[tokio::test]
 async fn sends_goaway_and_finishes_streams() {
     let (backend, open) = gated();

@@ -27,6 +27,7 @@ pub struct Setup {
     files: usize,
     address: &'static str,
     manifests: PathBuf,
+    open_files: Option<u64>,
 }
 
 impl Setup {
@@ -35,7 +36,7 @@ impl Setup {
         let manifests = folder.path().join("manifests");
         fs::create_dir(&manifests).unwrap();
         let settings = "workers: 1\nlog-level: debug\n".into();
-        Self { folder, settings, files: 0, address: "127.0.0.1", manifests }
+        Self { folder, settings, files: 0, address: "127.0.0.1", manifests, open_files: None }
     }
 
     /// Value of `--manifests`. Default: `manifests` in the working directory.
@@ -52,6 +53,11 @@ impl Setup {
 
     pub fn setting(mut self, line: &str) -> Self {
         self.settings += &format!("{line}\n");
+        self
+    }
+
+    pub fn open_files(mut self, limit: u64) -> Self {
+        self.open_files = Some(limit);
         self
     }
 
@@ -98,7 +104,12 @@ impl Setup {
         fs::write(&settings, &self.settings).unwrap();
         let ports = ports::free();
         let log = self.folder.path().join("log");
-        let process = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+        let program = env!("CARGO_BIN_EXE_portcullis");
+        let mut command = Command::new(if self.open_files.is_some() { "sh" } else { program });
+        if let Some(limit) = self.open_files {
+            command.args(["-c", &format!(r#"ulimit -n {limit} && exec "$0" "$@""#), program]);
+        }
+        let process = command
             .arg("serve")
             .arg("--settings")
             .arg(settings)
@@ -235,6 +246,14 @@ impl Gateway {
         status.unwrap()
     }
 
+    /// Process IDs of the supervisor and its only generation.
+    pub fn processes(&self) -> [rustix::process::Pid; 2] {
+        let supervisor = self.process.id();
+        let children = fs::read_to_string(format!("/proc/{supervisor}/task/{supervisor}/children")).unwrap();
+        let generation = rustix::process::Pid::from_raw(children.trim().parse().unwrap()).unwrap();
+        [rustix::process::Pid::from_child(&self.process), generation]
+    }
+
     /// Resident memory in KiB.
     pub fn resident(&self) -> usize {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
@@ -309,6 +328,8 @@ impl Gateway {
             client.send("PROXY UNKNOWN\r\n");
         }
         client.get("readiness.invalid", "/");
+        // Returns once the probes report that too.
+        self.admin("/api/v1/status");
     }
 }
 

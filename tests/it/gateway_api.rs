@@ -1,10 +1,13 @@
 //! Objects of the Gateway API in a folder of manifests, beside Ingresses.
 
 mod annotations;
+mod filters;
 mod incremental;
 mod listeners;
 mod migration;
+mod protocols;
 mod rules;
+mod sessions;
 
 use std::net::{SocketAddr, TcpStream};
 
@@ -240,7 +243,7 @@ fn a_solver_takes_only_its_challenge_from_a_route_without_hostnames() {
 #[test]
 fn the_documentation_lists_the_supported_features() {
     use portcullis::compile::gateways::features::SUPPORTED;
-    const MARKER: &str = "<!-- Generated: PORTCULLIS_UPDATE_DOCS=1 cargo test --test it gateway_api -->\n\n";
+    const MARKER: &str = "<!-- Generated: cargo xtask generate pages -->\n\n";
     assert!(SUPPORTED.is_sorted() && SUPPORTED.len() <= 64, "the API requires both");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/gateway-api.md");
     let written = std::fs::read_to_string(path).unwrap();

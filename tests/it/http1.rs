@@ -412,6 +412,7 @@ fn logs_and_counts_malformed_requests() {
         ("GET / HTTP/3.0\r\nHost: a.example\r\n\r\n", 505, "bad_version"),
         (&format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(40_000)), 414, "target_too_long"),
         (&format!("GET / HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(70_000)), 431, "head_too_large"),
+        (&format!("GET / HTTP/1.1\r\n{}\r\n", "X: 1\r\n".repeat(101)), 431, "too_many_fields"),
     ] {
         assert_eq!(gateway.client().ask(request).status, status, "{reason}");
         let line = format!(r#""status":{status},"#);

@@ -309,15 +309,19 @@ fn slow_http2_backend(go: tokio::sync::oneshot::Receiver<()>) -> (SocketAddr, Re
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let (tcp, _) = listener.accept().unwrap();
-            tcp.set_nonblocking(true).unwrap();
-            let tcp = tokio::net::TcpStream::from_std(tcp).unwrap();
-            let mut connection = h2::server::Builder::new()
-                .data_frame_budget(BUDGET)
-                .handshake::<_, bytes::Bytes>(tcp)
-                .await
-                .unwrap();
-            let (request, _respond) = connection.accept().await.unwrap().unwrap();
+            // A client of another test can still try the port, from a server that had it before.
+            let (mut connection, request, _respond) = loop {
+                let (tcp, _) = listener.accept().unwrap();
+                tcp.set_nonblocking(true).unwrap();
+                let tcp = tokio::net::TcpStream::from_std(tcp).unwrap();
+                let handshake =
+                    h2::server::Builder::new().data_frame_budget(BUDGET).handshake::<_, bytes::Bytes>(tcp);
+                if let Ok(mut connection) = handshake.await
+                    && let Some(Ok((request, respond))) = connection.accept().await
+                {
+                    break (connection, request, respond);
+                }
+            };
             tokio::spawn(async move { while connection.accept().await.is_some() {} });
             let _ = go.await;
             let (mut body, mut length) = (request.into_body(), 0);

@@ -98,6 +98,7 @@ fn versions_are_consistent() {
 
 /// Container runtimes start users other than root with permitted, but not effective capabilities.
 #[test]
+#[ignore = "requires root and iproute2: cargo xtask test it"]
 fn binds_low_ports_with_a_permitted_capability() {
     let right = CapabilitySet::NET_BIND_SERVICE;
     let network = Network::new(&["gateway"]);

@@ -42,7 +42,7 @@ fn differences(config_map: &str) -> Vec<(String, String)> {
     found["diagnostics"].as_array().unwrap().iter().filter(differs).map(line).collect()
 }
 
-/// `PORTCULLIS_UPDATE_GOLDEN=1 cargo test --test it ingress_nginx` rewrites the expected text.
+/// `cargo xtask generate outputs` rewrites the expected text.
 #[test]
 fn config_maps_that_work_unedited() {
     let text = fs::read_to_string(format!("{FOLDER}/config-maps.yaml")).unwrap();

@@ -64,10 +64,7 @@ fn logs_changes_of_the_settings_file() {
 
     site.set("workers", "1");
     site.until_reason("RestartPending");
-    until_logged(
-        &site,
-        &["WARN", "RestartPending", "field=\"workers\"", "settings.yaml", "next worker generation"],
-    );
+    until_logged(&site, &["WARN", "RestartPending", "field=\"workers\"", "settings.yaml", "next generation"]);
     assert!(lines(&site, &["setting changed", "workers"]).is_empty(), "it is still 2: {}", site.log());
 
     site.set("hsts", "maybe");

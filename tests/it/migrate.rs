@@ -12,6 +12,9 @@ use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
 use serde_json::{Value, json};
 
+mod side_by_side;
+mod verdicts;
+
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ingress-nginx");
 
 const FOR_INGRESS_NGINX: [&str; 4] =
@@ -138,7 +141,7 @@ fn differences(ingresses: &[Value]) -> BTreeMap<String, Vec<String>> {
     differences
 }
 
-/// `PORTCULLIS_UPDATE_GOLDEN=1 cargo test --test it migrate` writes the expected texts again.
+/// `cargo xtask generate outputs` writes the expected texts again.
 fn is_golden(file: &Path, found: &str) {
     if std::env::var_os("PORTCULLIS_UPDATE_GOLDEN").is_some() {
         fs::write(file, found).unwrap();

@@ -8,6 +8,8 @@ use std::thread;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use crate::required;
+
 static NETWORKS: AtomicUsize = AtomicUsize::new(0);
 
 /// Machine N, starting at 1, has the addresses 10.77.0.N and fd77::N. The first one is also the switch.
@@ -67,6 +69,8 @@ impl Drop for Network {
 }
 
 fn ip(arguments: &str) {
-    let output = Command::new("ip").args(arguments.split(' ')).output().expect("ip, of iproute2");
-    assert!(output.status.success(), "ip {arguments}: {}", String::from_utf8_lossy(&output.stderr));
+    let output =
+        Command::new(required::program("ip", "iproute2")).args(arguments.split(' ')).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "ip {arguments} (run this test as root): {error}");
 }

@@ -1,7 +1,6 @@
 //! A login through oauth2-proxy, with the manifests of `docs/external-authentication.md`. curl is the browser.
 
 use std::net::TcpStream;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use aws_lc_rs::rand::SystemRandom;
@@ -15,16 +14,7 @@ use portcullis::testing::{eventually, ports};
 use serde_json::{Value, json};
 
 use crate::gateway::Setup;
-
-fn program() -> Option<PathBuf> {
-    let program = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).with_file_name("oauth2-proxy/oauth2-proxy");
-    if program.exists() {
-        return Some(program);
-    }
-    assert!(std::env::var_os("CI").is_none(), "oauth2-proxy is missing: run e2e/oauth2-proxy/build.sh");
-    eprintln!("skipped: run e2e/oauth2-proxy/build.sh");
-    None
-}
+use crate::required;
 
 fn id_token(key: &EcdsaKeyPair, issuer: &str) -> String {
     let claims = json!({
@@ -78,9 +68,10 @@ impl Drop for Process {
 }
 
 #[test]
+#[ignore = "requires oauth2-proxy: cargo xtask test it"]
 fn a_browser_logs_in_and_returns_to_its_page() {
     const HOST: &str = "shop.example.com";
-    let Some(program) = program() else { return };
+    let program = required::tool("oauth2-proxy");
     let (provider, shop) = (provider(), Backend::echo());
     let [address] = ports::free_addresses();
     let mut proxy = Command::new(program);

@@ -1,7 +1,6 @@
 //! `portcullis proxy` and `portcullis trust`, with a temporary home directory and its trust stores.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -168,27 +167,23 @@ fn trust_asks_before_it_changes_a_store() {
 }
 
 #[test]
+#[ignore = "requires certutil: cargo xtask test it"]
 fn trust_changes_the_databases_of_browsers() {
     let home = Home::new();
     let databases = [".pki/nssdb", ".mozilla/firefox/a b.default"].map(|name| home.path(name));
+    let program = crate::required::program("certutil", "libnss3-tools");
     let certutil = |database: &Path, arguments: &[&str]| {
-        Command::new("certutil").args(arguments).arg("-d").arg(database).output()
+        Command::new(&program).args(arguments).arg("-d").arg(database).output().unwrap()
     };
     for database in &databases {
         fs::create_dir_all(database).unwrap();
-        if certutil(database, &["-N", "--empty-password"])
-            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
-        {
-            assert!(std::env::var_os("CI").is_none(), "certutil is not installed");
-            let _ = writeln!(std::io::stderr(), "trust test skipped: certutil is not installed");
-            return;
-        }
+        assert!(certutil(database, &["-N", "--empty-password"]).status.success());
     }
     for (flags, roots) in [("--yes", 1), ("--yes", 1), ("--yes --remove", 0), ("--remove", 0)] {
         let output = home.run(&format!("trust --only browsers {flags}"), "");
         assert!(output.status.success(), "{output:?}");
         for database in &databases {
-            let list = String::from_utf8(certutil(database, &["-L"]).unwrap().stdout).unwrap();
+            let list = String::from_utf8(certutil(database, &["-L"]).stdout).unwrap();
             assert_eq!(list.matches("C,,").count(), roots, "{flags}: {list}");
         }
     }

@@ -226,8 +226,8 @@ fn large_settings_survive_a_crash() {
 fn a_kill_at_any_moment_of_a_handover_leaves_a_serving_gateway() {
     let mut gateway = Plan::new(backend::start()).start();
     for (round, workers) in (0..12u64).zip(["3", "2"].into_iter().cycle()) {
-        let serving = gateway.serving();
-        let (_, old) = in_state(&gateway.status().unwrap(), "serving")[0];
+        let status = gateway.until("a generation serves", |status| !in_state(status, "serving").is_empty());
+        let (serving, old) = in_state(&status, "serving")[0];
         gateway.set("workers", workers);
         // Covers the whole handover. At first the new generation is killed, then the old one.
         sleep(Duration::from_millis(150 + 40 * (round / 2)));

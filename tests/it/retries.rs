@@ -166,7 +166,9 @@ async fn graceful_goaways_do_not_use_up_the_attempts_but_are_limited() {
         let mut client = gateway.http2("a.example").await;
         let mut responses = Vec::new();
         for _ in 0..if accepted > 0 { BURST } else { 3 * BURST } {
-            let (response, mut upload) = client.begin(post("a.example", "/"), false).await.unwrap();
+            let mut request = post("a.example", "/");
+            request.headers_mut().insert("content-length", 4.into());
+            let (response, mut upload) = client.begin(request, false).await.unwrap();
             upload.send_data("body".into(), true).unwrap();
             responses.push(response);
         }

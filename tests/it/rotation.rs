@@ -51,11 +51,11 @@ async fn rotations_under_load_cause_no_errors() {
     // Memory use must not grow after the first rotations.
     let warm = count / 4;
     rotate(&site, FIRST + 1..=FIRST + warm, issue).await;
-    let (memory, generation) = (site.resident(), site.generation());
+    let (memory, revision) = (site.resident(), site.revision());
     rotate(&site, FIRST + warm + 1..=FIRST + count, issue).await;
     let grown = site.resident().saturating_sub(memory);
     assert!(grown < 16 * 1024, "{grown} KiB more after {} rotations", count - warm);
-    assert_eq!(site.generation(), generation + count - warm, "a generation for each, and no other");
+    assert_eq!(site.revision(), revision + count - warm, "a revision for each, and no other");
 
     tally.stop.store(true, Ordering::Relaxed);
     for client in load {

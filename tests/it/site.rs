@@ -135,12 +135,12 @@ impl Site {
     }
 
     /// Process ID of the responding generation.
-    pub fn worker(&self) -> Option<u64> {
+    pub fn generation_pid(&self) -> Option<u64> {
         let (_, body) = get(self.admin, "admin", "/api/v1/status")?;
         serde_json::from_str::<Value>(&body).ok()?["pid"].as_u64()
     }
 
-    pub fn generation(&self) -> u64 {
+    pub fn revision(&self) -> u64 {
         self.status()["generation"].as_u64().unwrap()
     }
 

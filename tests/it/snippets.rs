@@ -1,5 +1,10 @@
 //! `server-snippet` and `configuration-snippet`: answers, rewrites and access rules.
 
+mod bodies;
+mod locations;
+mod tls;
+mod variables;
+
 use portcullis::testing::backend::Backend;
 
 use crate::gateway::{Gateway, Setup};
@@ -8,6 +13,10 @@ use crate::manifests::Ingress;
 fn ingress(name: &str, annotation: &str, snippet: &str) -> Ingress {
     let snippet = snippet.replace('\\', "\\\\").replace('"', "\\\"");
     Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web").annotation(annotation, &snippet)
+}
+
+fn serve(backend: &Backend, ingress: Ingress) -> Setup {
+    Setup::new().service("web", &[backend.address()]).ingress(&ingress)
 }
 
 /// The status, and the body or the location of a redirect.
@@ -91,4 +100,21 @@ fn the_settings_have_snippets_for_all_hosts_and_routes() {
     assert_eq!(answer(&gateway, "a.example", "/private/x", "").0, 403);
     assert_eq!(answer(&gateway, "a.example", "/", "").0, 200);
     assert_eq!(backend.only_request().field("x-edge"), Some("1"));
+}
+
+#[test]
+fn limits_of_a_route_are_its_own() {
+    let backend = Backend::echo();
+    let gateway =
+        serve(&backend, ingress("a", "configuration-snippet", "client_max_body_size 2; charset utf-8;"))
+            .ingress(&ingress("b", "server-snippet", "client_max_body_size 2; server_tokens off;"))
+            .start();
+    let status = |host| {
+        gateway
+            .client()
+            .ask(format!("POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: 3\r\n\r\nabc"))
+            .status
+    };
+    assert_eq!((status("a.example"), status("b.example")), (413, 200));
+    assert!(gateway.admin("/api/v1/diagnostics").contains("have no effect: charset."));
 }

@@ -273,6 +273,8 @@ fn tls_1_2_cipher_suites_select_the_certificate() {
     signs(&["-tls1_2", rsa[0], rsa[1]], "RSA-PSS");
     signs(&["-tls1_2", ecdsa[0], ecdsa[1]], "ECDSA");
     signs(&["-tls1_2", "-cipher", "ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES128-GCM-SHA256"], "ECDSA");
+    signs(&["-tls1_2", "-groups", "P-384"], "RSA-PSS");
+    signs(&["-tls1_3", "-groups", "P-384"], "ECDSA");
     signs(&rsa, "ECDSA");
     site.set("ssl-protocols", "TLSv1.2");
     eventually("TLS 1.2 alone", || !site.openssl(&["-servername", "dual.test", "-tls1_3"]).done);

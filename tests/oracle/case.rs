@@ -13,6 +13,9 @@ pub const USERS: &str = "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=";
 /// Identifies the request of the client in everything that the services receive.
 pub const STEP: &str = "x-step";
 
+/// With this header line, the body of a POST has no length.
+pub const CHUNKED: &str = "Transfer-Encoding: chunked";
+
 pub type Map = BTreeMap<String, String>;
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -61,6 +64,10 @@ pub struct Request {
     pub step: String,
     pub method: String,
     pub host: String,
+    /// Of the TLS connection.
+    pub server_name: Option<String>,
+    /// The owner of the client certificate.
+    pub certificate: Option<String>,
     pub target: String,
     pub fields: Vec<(String, String)>,
     pub body: &'static str,
@@ -98,10 +105,13 @@ impl Case {
         let (method, target) = parts.next().and_then(|it| it.split_once(' ')).expect("method and target");
         let step = format!("{}.{index}", self.number);
         let mut host = self.host("app");
+        let (mut server_name, mut certificate) = (None, None);
         let mut fields = vec![(STEP.to_owned(), step.clone())];
         for (name, value) in parts.map(field) {
             match value.split_once(' ') {
                 _ if name == "Host" => host = self.host(value),
+                _ if name == "Server-Name" => server_name = Some(value.into()),
+                _ if name == "Certificate" => certificate = Some(value.into()),
                 Some((scheme, login)) if scheme.eq_ignore_ascii_case("basic") && login.contains(':') => {
                     fields.push((name.into(), format!("{scheme} {}", BASE64_STANDARD.encode(login))));
                 }
@@ -109,10 +119,20 @@ impl Case {
             }
         }
         let body = if method == "POST" { "a=1" } else { "" };
-        if !body.is_empty() {
+        if !body.is_empty() && !line.contains(CHUNKED) {
             fields.push(("Content-Length".into(), body.len().to_string()));
         }
-        Request { line: line.into(), step, method: method.into(), host, target: target.into(), fields, body }
+        Request {
+            line: line.into(),
+            step,
+            method: method.into(),
+            host,
+            server_name,
+            certificate,
+            target: target.into(),
+            fields,
+            body,
+        }
     }
 }
 

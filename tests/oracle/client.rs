@@ -6,7 +6,8 @@ use portcullis::testing::client::Client;
 use portcullis::testing::http2::Http2;
 use portcullis::testing::message::Response;
 
-use crate::case::{Case, Request};
+use crate::case::{CHUNKED, Case, Request};
+use crate::certificates::CERTIFICATES;
 use crate::servers::Ports;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -29,13 +30,16 @@ pub fn send(case: &Case, protocol: Protocol, ports: Ports) -> Vec<Reply> {
         let mut connections = HashMap::new();
         let mut replies = Vec::new();
         for request in case.requests() {
-            let mut connection = match connections.remove(&request.host) {
-                Some(connection) => connection,
-                None => Http2::connect(ports.https, &request.host).await,
+            let name = request.server_name.as_ref().unwrap_or(&request.host);
+            let key = (name.clone(), request.certificate.clone());
+            let mut connection = match (connections.remove(&key), &request.certificate) {
+                (Some(connection), _) => connection,
+                (None, Some(owner)) => Http2::mutual(ports.https, name, CERTIFICATES.of_client(owner)).await,
+                (None, None) => Http2::connect(ports.https, name).await,
             };
             let reply = connection.ask(http2_head(&request, protocol), request.body, None).await;
             if reply.is_ok() {
-                connections.insert(request.host, connection);
+                connections.insert(key, connection);
             }
             replies.push(reply.map_err(|error| error.to_string()));
         }
@@ -46,6 +50,10 @@ pub fn send(case: &Case, protocol: Protocol, ports: Ports) -> Vec<Reply> {
 fn http1(request: &Request, ports: Ports) -> Reply {
     let Request { method, target, host, body, .. } = request;
     let fields: String = request.fields.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    let body = match request.line.contains(CHUNKED) {
+        true => format!("{:x}\r\n{body}\r\n0\r\n\r\n", body.len()),
+        false => body.to_string(),
+    };
     let mut client = Client::plain(ports.http);
     client.send(format!("{method} {target} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n{body}"));
     Response::read(&mut client.wire, method).ok_or("no response".into())
@@ -56,7 +64,7 @@ fn http2_head(request: &Request, protocol: Protocol) -> http::Request<()> {
     let mut head = http::Request::builder().method(method.as_str()).uri(format!("https://{host}{target}"));
     for (name, value) in &request.fields {
         head = match name.to_lowercase().as_str() {
-            "connection" | "upgrade" => head,
+            "connection" | "transfer-encoding" | "upgrade" => head,
             "cookie" if protocol == Protocol::Http2Crumbs => {
                 value.split("; ").fold(head, |head, cookie| head.header(name, cookie))
             }

@@ -4,10 +4,14 @@
 //! `docs/testing.md` describes the cases and the environment variables.
 
 mod case;
+mod certificates;
 mod client;
+mod coverage;
 mod manifests;
 mod outcome;
 mod random;
+#[path = "../support/required.rs"]
+mod required;
 mod servers;
 mod services;
 mod tolerated;
@@ -29,8 +33,9 @@ use servers::{Report, Server};
 use tolerated::{Context, TOLERATED};
 
 #[test]
+#[ignore = "requires nginx: cargo xtask test oracle"]
 fn written_cases() {
-    let Some(nginx) = servers::find_nginx() else { return };
+    let nginx = required::tool_folder("nginx");
     let filter = env::var("ORACLE_CASE").unwrap_or_default();
     let cases = case::written().into_iter().filter(|case| case.name.contains(&filter)).collect();
     let needed = compare(&nginx, cases);
@@ -39,8 +44,9 @@ fn written_cases() {
 }
 
 #[test]
+#[ignore = "requires nginx: cargo xtask test oracle"]
 fn random_combinations() {
-    let Some(nginx) = servers::find_nginx() else { return };
+    let nginx = required::tool_folder("nginx");
     let number = |name, default| env::var(name).map_or(default, |it| it.parse().expect("a number"));
     compare(&nginx, random::cases(number("ORACLE_SEED", 1), number("ORACLE_COUNT", 100)));
 }
@@ -101,4 +107,15 @@ fn run(
         outcome::collect(cases, of_nginx, &nginx.services),
         outcome::collect(cases, of_portcullis, &portcullis.services),
     ]
+}
+
+#[test]
+fn each_directive_of_the_manual_has_a_case() {
+    let manual = include_str!("../../docs/snippets.md");
+    let table = manual.split("## Directives").nth(1).unwrap().lines().skip_while(|it| !it.starts_with("| `"));
+    let first_cells = table.take_while(|it| !it.is_empty()).filter_map(|row| row.split('|').nth(1));
+    let names = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+    let cases = case::written();
+    let missing: Vec<_> = names.filter(|name| !cases.iter().any(|case| case.mentions(name))).collect();
+    assert_eq!(missing, [""; 0]);
 }

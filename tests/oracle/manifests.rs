@@ -5,6 +5,7 @@ use portcullis::testing::certificates::PemPair;
 use serde_json::{Value, json};
 
 use crate::case::{Case, Map, USERS, field};
+use crate::certificates::CERTIFICATES;
 use crate::services::{self, Services};
 
 pub const CONTROLLER: &str = "k8s.io/ingress-nginx";
@@ -17,6 +18,13 @@ pub fn all(cases: &[Case], services: &Services, site: &PemPair) -> String {
     for namespace in ["a", "b"] {
         objects.push(secret(namespace, "users", &[("auth", USERS)]));
         objects.push(secret(namespace, "site", &[("tls.crt", &site.leaf_pem), ("tls.key", &site.key_pem)]));
+        let (ca, ann) = (CERTIFICATES.authority.pem(), &CERTIFICATES.ann);
+        objects.push(secret(namespace, "ca", &[("ca.crt", &ca)]));
+        let client = [("ca.crt", &*ca), ("tls.crt", &ann.leaf_pem), ("tls.key", &ann.key_pem)];
+        objects.push(secret(namespace, "client", &client));
+        objects.push(secret(namespace, "user-map", &[USERS.split_once(':').unwrap()]));
+        let [idle, _] = service(namespace, services::IDLE, 1);
+        objects.push(idle);
         for name in services::NAMES {
             objects.extend(service(namespace, name, services.address(name).port()));
         }

@@ -12,7 +12,7 @@ use crate::services::{self, Services};
 /// Fields that describe one connection or one moment.
 const NOT_COMPARED: [&str; 5] = ["connection", "content-length", "date", "keep-alive", "transfer-encoding"];
 
-/// Values by receiver (`client` or a service) and part (`:status`, `:request`, `:body` or the name of a field).
+/// Values by receiver (`client` or a service) and part (`:status`, `:request`, `:framing`, `:body` or the name of a field).
 #[derive(Default)]
 pub struct Outcome(BTreeMap<(&'static str, String), Vec<String>>);
 
@@ -38,6 +38,15 @@ pub fn collect(cases: &[Case], replies: Vec<Vec<Reply>>, services: &Services) ->
             let outcome = it.field(STEP).and_then(|step| outcomes.get_mut(step));
             let outcome = outcome.unwrap_or_else(|| panic!("{service} got a request without {STEP}: {it:?}"));
             outcome.add(service, (":request", format!("{} {}", it.method, it.target)), &it.fields, &it.body);
+            if service == "backend" {
+                let chunked = it.field("transfer-encoding").unwrap_or_default();
+                outcome.add(
+                    service,
+                    (":framing", format!("{} {chunked}", it.version)),
+                    &Fields::default(),
+                    b"",
+                );
+            }
         }
     }
     outcomes
@@ -56,6 +65,9 @@ impl Outcome {
         for (part, mut value) in fields.chain(body).chain([(start.0.to_owned(), start.1)]) {
             if value.len() == 32 && value.bytes().all(|it| it.is_ascii_hexdigit()) {
                 value = "(random ID)".into();
+            }
+            if part == "expires" && !value.contains(" 1970 ") && !value.contains(" 2037 ") {
+                value = "(relative to now)".into();
             }
             if !NOT_COMPARED.contains(&part.as_str()) {
                 self.0.entry((receiver, part)).or_default().push(value);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command};
 
 use portcullis::testing::certificates::{Authority, PemPair};
@@ -14,6 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::case::{Case, DOMAIN, USERS};
+use crate::certificates::CERTIFICATES;
 use crate::services::Services;
 use crate::{manifests, translate};
 
@@ -32,17 +33,6 @@ pub struct Server {
     folder: TempDir,
 }
 
-/// Returns `None` if nginx is missing, except in CI.
-pub fn find_nginx() -> Option<PathBuf> {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("nginx");
-    if folder.join("nginx").exists() {
-        return Some(folder);
-    }
-    assert!(std::env::var_os("CI").is_none(), "nginx is missing: run e2e/nginx/build.sh");
-    eprintln!("skipped: run e2e/nginx/build.sh");
-    None
-}
-
 impl Server {
     pub fn nginx(installation: &Path, cases: &[Case]) -> Self {
         let [http, https] = ports::free_addresses();
@@ -59,6 +49,9 @@ impl Server {
             ("site.crt", &site.leaf_pem),
             ("site.key", &site.key_pem),
             ("users", USERS),
+            ("user-map", USERS),
+            ("ca.crt", &CERTIFICATES.authority.pem()),
+            ("client.pem", &(CERTIFICATES.ann.leaf_pem.clone() + &CERTIFICATES.ann.key_pem)),
         ]);
         let mut command = Command::new(installation.join("nginx"));
         command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder.path());

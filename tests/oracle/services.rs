@@ -8,8 +8,12 @@ use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::message::Request;
 
 use crate::case::{Case, STEP};
+use crate::certificates::CERTIFICATES;
 
-pub const NAMES: [&str; 4] = ["backend", "login", "mirror", "errors"];
+/// `secure` uses TLS, and `mutual` also requires a client certificate.
+pub const NAMES: [&str; 6] = ["backend", "login", "mirror", "errors", "secure", "mutual"];
+/// A Service without endpoints.
+pub const IDLE: &str = "idle";
 
 pub struct Services(BTreeMap<&'static str, Backend>);
 
@@ -18,9 +22,13 @@ impl Services {
         let cases: Arc<[Case]> = cases.into();
         let start = |name: &'static str| {
             let cases = cases.clone();
-            let backend = Backend::on_request(move |request, wire| {
-                wire.send(response(name, request, &cases)).map_or(After::Close, |()| After::KeepAlive)
-            });
+            let backend = match name {
+                "secure" => Backend::secured_echo(&CERTIFICATES.backend),
+                "mutual" => Backend::describing_tls(&CERTIFICATES.backend, Some(&CERTIFICATES.authority)),
+                _ => Backend::on_request(move |request, wire| {
+                    wire.send(response(name, request, &cases)).map_or(After::Close, |()| After::KeepAlive)
+                }),
+            };
             (name, backend)
         };
         Self(NAMES.map(start).into())
@@ -43,6 +51,7 @@ fn response(service: &str, request: &Request, cases: &[Case]) -> String {
     };
     let case = request.field(STEP).and_then(|step| cases.get(step.split_once('.')?.0.parse::<usize>().ok()?));
     lines.extend(case.and_then(|case| case.replies.get(service)).into_iter().flatten().cloned());
+    lines.extend(requested_redirect(service, request));
     let lines: String = lines.iter().map(|line| format!("{line}\r\n")).collect();
     let body = if request.method == "HEAD" { "" } else { service };
     let length = service.len();
@@ -54,6 +63,12 @@ fn response(service: &str, request: &Request, cases: &[Case]) -> String {
 /// `/status/404` gets 404.
 fn requested_status(request: &Request) -> Option<&str> {
     request.target.split_once("/status/")?.1.get(..3)
+}
+
+/// The backend sends `/accel/PATH` to `/PATH`.
+fn requested_redirect(service: &str, request: &Request) -> Option<String> {
+    let path = request.target.strip_prefix("/accel").filter(|_| service == "backend")?;
+    Some(format!("X-Accel-Redirect: {path}"))
 }
 
 /// Knows users by the cookie `session`, a bearer token, or the parameter `token`.

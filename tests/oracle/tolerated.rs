@@ -1,10 +1,13 @@
 //! The differences that are intended. Each names a row of `src/cli/migrate/differences.rs`, and counts only where
 //! `portcullis migrate` reports that row for the case.
 
+mod annotations;
+
 use std::collections::BTreeSet;
 
 use crate::case::{Case, DOMAIN, Request};
 use crate::outcome::{self, Difference, Outcome};
+use crate::services::IDLE;
 
 pub struct Context<'a> {
     pub case: &'a Case,
@@ -44,6 +47,7 @@ pub const TOLERATED: &[(&str, Covers)] = &[
     ("StricterLoginCache", stricter_login_cache),
     ("SignInOnlyForAuthUrl", sign_in_only_for_auth_url),
     ("SnippetRulesAddUp", snippet_rules_add_up),
+    ("LocationsOfSnippets", locations_of_snippets),
     ("VariableValues", variable_values),
     ("VariablesOfClient", variables_of_client),
     ("RulesOnEveryResponse", rules_on_every_response),
@@ -51,6 +55,12 @@ pub const TOLERATED: &[(&str, Covers)] = &[
     ("ErrorPageWithoutBody", error_page_without_body),
     ("ErrorPageForServerSnippet", error_page_for_server_snippet),
     ("CustomHeaderVariables", custom_header_variables),
+    ("AccelRedirect", annotations::accel_redirect),
+    ("CertificateFailureText", annotations::certificate_failure_text),
+    ("CertificateOverHttp", annotations::certificate_over_http),
+    ("CorsByGateway", annotations::cors_by_gateway),
+    ("ErrorPageWithoutRule", annotations::error_page_without_rule),
+    ("OtherTlsPolicy", annotations::other_tls_policy),
 ];
 
 /// Describes the differences that no row in `reported` covers, and adds the rows that cover one to `needed`.
@@ -109,7 +119,8 @@ fn repeated_fields(it: &Difference<'_>, at: &Context<'_>) -> bool {
     let from_login = at.case.replies.get("login").into_iter().flatten();
     let lines = from_login.filter(|line| line.to_lowercase().starts_with(it.part)).count();
     let lines_are_kept = lines > 1 && it.nginx == [it.portcullis.join(", ")];
-    let is_set = at.case.mentions(&format!("proxy_set_header {} ", it.part));
+    let is_set = at.case.mentions(&format!("proxy_set_header {} ", it.part))
+        || it.part == "x-request-id" && at.case.ingresses.iter().any(|it| it.service == IDLE);
     let is_identity = at.annotation("auth-response-headers").contains(it.part);
     let kept = if is_identity { it.nginx.first() } else { it.nginx.last() };
     let one_is_kept = is_set && it.nginx.len() > 1 && it.portcullis.iter().eq(kept);
@@ -179,6 +190,11 @@ fn snippet_rules_add_up(it: &Difference<'_>, at: &Context<'_>) -> bool {
             }
             _ => false,
         }
+}
+
+fn locations_of_snippets(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    let is_passed = at.annotation("server-snippet").contains("proxy_pass ");
+    is_passed && it.receiver == "backend" && it.nginx.is_empty() && is_about_client(it.part)
 }
 
 fn variable_values(it: &Difference<'_>, at: &Context<'_>) -> bool {

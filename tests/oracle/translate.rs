@@ -3,7 +3,12 @@
 //!
 //! This file describes ingress-nginx. Never adapt it to what Portcullis does.
 
-use std::collections::BTreeMap;
+mod backends;
+mod cors;
+mod limits;
+mod tls;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::case::{Case, Ingress, Map, field};
 use crate::servers::Ports;
@@ -11,8 +16,12 @@ use crate::services::Services;
 
 const COMMON: &str = include_str!("common.conf");
 
+/// The default of the setting `no-auth-locations`.
+const NO_AUTH: &str = "/.well-known/acme-challenge";
+/// An upstream of `common.conf`.
+const DEFAULT_BACKEND: &str = "default_backend";
+
 const TO_BACKEND: &[(&str, &str)] = &[
-    ("Connection", "$connection_upgrade"),
     ("Proxy", ""),
     ("Upgrade", "$http_upgrade"),
     ("X-Forwarded-For", "$remote_addr"),
@@ -53,7 +62,23 @@ const TO_ERROR_PAGE: &[(&str, &str)] = &[
 /// Returns the content of the `http` block.
 pub fn configuration(cases: &[Case], ports: Ports, services: &Services) -> String {
     let both = |case| [false, true].map(|is_https| servers(case, is_https, ports, services));
-    COMMON.to_owned() + &cases.iter().flat_map(both).collect::<String>()
+    // For `proxy_pass` in snippets, in place of DNS.
+    let upstream = |name| {
+        let address = services.address(name);
+        ["a", "b"]
+            .map(|it| format!("upstream {name}.{it}.svc.cluster.local {{ server {address}; }}\n"))
+            .concat()
+    };
+    let Ports { http, https } = ports;
+    let default = format!(
+        "server {{ listen {http} default_server; listen {https} ssl default_server; return 404; }}\n"
+    );
+    let zones: String = cases.iter().map(limits::zones).collect();
+    COMMON.to_owned()
+        + &default
+        + &crate::services::NAMES.map(upstream).concat()
+        + &zones
+        + &cases.iter().flat_map(both).collect::<String>()
 }
 
 /// Each scheme has its own servers, so that the redirect to HTTPS needs no `if`, which would displace those of snippets.
@@ -63,7 +88,10 @@ fn servers(case: &Case, is_https: bool, ports: Ports, services: &Services) -> St
     for (index, ingress) in case.ingresses.iter().enumerate() {
         hosts.entry(case.host(&ingress.host)).or_default().push(Route {
             name: case.ingress_name(index),
+            id: case.ingress_name(index),
             ingress,
+            path: &ingress.path,
+            service: Some(&ingress.service),
             unread: ingress.annotations.clone(),
             is_https,
             ports,
@@ -74,18 +102,32 @@ fn servers(case: &Case, is_https: bool, ports: Ports, services: &Services) -> St
     }
     let mut text = String::new();
     for (host, mut routes) in hosts {
+        if routes.iter().all(|it| it.path != "/") {
+            let oldest = routes[0].clone();
+            routes.push(Route { id: format!("{}-root", oldest.id), path: "/", service: None, ..oldest });
+        }
+        let aliases: BTreeSet<_> = routes.iter_mut().flat_map(|it| it.take_list("server-alias")).collect();
+        let names = aliases.into_iter().fold(host, |names, alias| format!("{names} {alias}"));
+        let tls = tls::of_server(&mut routes);
         let snippets: Vec<_> = routes.iter_mut().filter_map(|it| it.take("server-snippet")).collect();
         let oldest = snippets.first().map_or("", String::as_str);
-        let patterns = routes.iter().any(|it| it.unread.contains_key("rewrite-target"));
+        let patterns = routes.iter().any(Route::has_pattern);
         let routes: String = routes.into_iter().map(|it| it.translate(patterns)).collect();
-        text += &format!("server {{\nlisten {listen};\nserver_name {host};\n{oldest}\n{routes}}}\n");
+        text += &format!("server {{\nlisten {listen};\nserver_name {names};\n{tls}{oldest}\n{routes}}}\n");
     }
     text
 }
 
+#[derive(Clone)]
 struct Route<'a> {
+    /// Of the Ingress.
     name: String,
+    /// Part of the names of internal locations.
+    id: String,
     ingress: &'a Ingress,
+    path: &'a str,
+    /// `None` for the location `/` of a host without such a rule, which leads to the default backend.
+    service: Option<&'a str>,
     unread: Map,
     is_https: bool,
     ports: Ports,
@@ -100,26 +142,40 @@ impl Route<'_> {
     /// With `patterns`, all paths of the host are regular expressions. The order of the steps matters for the
     /// directives of the rewrite module, and for those that set the same field.
     fn translate(mut self, patterns: bool) -> String {
-        let Ingress { namespace, service, path, .. } = self.ingress;
+        let (namespace, service, path) =
+            (&self.ingress.namespace, self.service.unwrap_or_default(), self.path);
         self.add(format!("set $namespace {namespace}; set $ingress_name {};", self.name));
-        self.add(format!("set $service_name {service}; set $service_port 80;"));
+        self.add(format!("set $service_name \"{service}\"; set $service_port 80;"));
+        self.take("use-regex");
         self.addresses();
+        self.cors();
+        let without_login = self.directives.len();
         self.login();
         self.sign_in();
         self.password();
+        if path.starts_with(NO_AUTH) {
+            self.directives.truncate(without_login);
+        }
+        self.limits();
+        self.proxy_options();
         self.headers();
         self.error_pages();
         self.mirror();
         self.redirects();
         self.forward();
         assert!(self.unread.is_empty(), "no translation for {:?}", self.unread);
-        let selectors = match path.as_str() {
+        let selectors = match path {
             _ if patterns => vec![format!("~* \"^{path}\"")],
-            "/" => vec![path.clone()],
+            "/" => vec![path.to_owned()],
             _ => vec![format!("= {path}"), format!("{path}/")],
         };
         self.in_server.extend(selectors.iter().map(|it| location(it, &self.directives)));
         self.in_server.concat()
+    }
+
+    fn has_pattern(&self) -> bool {
+        self.unread.get("use-regex").is_some_and(|it| it == "true")
+            || self.unread.get("rewrite-target").is_some_and(|it| it != self.path)
     }
 
     fn take(&mut self, annotation: &str) -> Option<String> {
@@ -154,7 +210,8 @@ impl Route<'_> {
         for network in self.take_list("denylist-source-range") {
             self.add(format!("deny {network};"));
         }
-        let allowed = self.take_list("whitelist-source-range");
+        let lists = [self.take_list("allowlist-source-range"), self.take_list("whitelist-source-range")];
+        let allowed = lists.into_iter().find(|it| !it.is_empty()).unwrap_or_default();
         if !allowed.is_empty() {
             self.directives.extend(allowed.iter().map(|network| format!("allow {network};")));
             self.add("deny all;");
@@ -165,8 +222,10 @@ impl Route<'_> {
     }
 
     fn login(&mut self) {
+        // There is no `global-auth-url`.
+        self.take("enable-global-auth");
         let Some(url) = self.take("auth-url") else { return };
-        let path = format!("/_external-auth-{}", self.name);
+        let path = format!("/_external-auth-{}", self.id);
         let subrequest = self.login_request(&url, &path);
         self.in_server.push(location(&format!("= {path}"), &subrequest));
         let always = if self.is_on("auth-always-set-cookie") { "always" } else { "" };
@@ -212,7 +271,7 @@ impl Route<'_> {
             url.push(if url.contains('?') { '&' } else { '?' });
             url += &format!("{parameter}=$scheme://$http_host$escaped_request_uri");
         }
-        let name = format!("@sign-in-{}", self.name);
+        let name = format!("@sign-in-{}", self.id);
         self.in_server
             .push(location(&name, &[format!("add_header Set-Cookie $auth_cookie; return 302 {url};")]));
         self.add(format!("set_escape_uri $escaped_request_uri $request_uri; error_page 401 = {name};"));
@@ -221,6 +280,8 @@ impl Route<'_> {
     fn password(&mut self) {
         let Some(kind) = self.take("auth-type") else { return };
         assert_eq!(kind, "basic");
+        // The controller writes the same file for both types.
+        self.take("auth-secret-type");
         let (realm, file) = (self.take("auth-realm").unwrap_or_default(), self.take("auth-secret").unwrap());
         self.add(format!("auth_basic \"{realm}\"; auth_basic_user_file {file};"));
         self.add(set(&[("Authorization", "")]));
@@ -228,7 +289,8 @@ impl Route<'_> {
 
     fn headers(&mut self) {
         let host = self.take("upstream-vhost").unwrap_or("$http_host".into());
-        self.add(set(&[("Host", &host)]) + &set(TO_BACKEND));
+        let connection = self.take("connection-proxy-header").unwrap_or("$connection_upgrade".into());
+        self.add(set(&[("Host", &host), ("Connection", &connection)]) + &set(TO_BACKEND));
         self.add("more_set_headers \"Strict-Transport-Security: $hsts\";");
         let snippet = self.take("configuration-snippet");
         self.directives.extend(snippet);
@@ -238,15 +300,16 @@ impl Route<'_> {
     }
 
     fn error_pages(&mut self) {
-        let Some(service) = self.take("default-backend") else { return };
+        // The controller resolves the annotation only for locations with a Service.
+        let service = self.unread.get("default-backend").filter(|_| self.service.is_some());
+        let pages = service.map_or(DEFAULT_BACKEND.into(), |it| self.services.address(it).to_string());
         let statuses = self.take_list("custom-http-errors");
-        if !statuses.is_empty() {
+        if !self.is_on("disable-proxy-intercept-errors") && !statuses.is_empty() {
             self.add("proxy_intercept_errors on;");
         }
         for status in statuses {
-            let name = format!("@error-{}-{status}", self.name);
-            let forward =
-                format!("rewrite ^ / break; proxy_pass http://{};", self.services.address(&service));
+            let name = format!("@error-{}-{status}", self.id);
+            let forward = format!("rewrite ^ / break; proxy_pass http://{pages};");
             self.in_server.push(location(&name, &[set(TO_ERROR_PAGE), set(&[("X-Code", &status)]), forward]));
             self.add(format!("error_page {status} = {name};"));
         }
@@ -256,7 +319,7 @@ impl Route<'_> {
         let Some(url) = self.take("mirror-target") else { return };
         let (host, url) = self.resolve(&url);
         let host = self.take("mirror-host").unwrap_or(host);
-        let path = format!("/_mirror-{}", self.name);
+        let path = format!("/_mirror-{}", self.id);
         let subrequest = [set(&[("Host", &host)]), format!("internal; proxy_pass {url};")];
         self.in_server.push(location(&format!("= {path}"), &subrequest));
         let body = self.take("mirror-request-body").unwrap_or("on".into());
@@ -267,25 +330,23 @@ impl Route<'_> {
         if let Some(root) = self.take("app-root") {
             self.in_server.push(format!("if ($uri = /) {{ return 302 $scheme://$http_host{root}; }}\n"));
         }
-        for (annotation, status) in [("temporal-redirect", 302), ("permanent-redirect", 301)] {
+        if self.is_on("relative-redirects") {
+            self.add("absolute_redirect off;");
+        }
+        for (annotation, default, highest) in
+            [("temporal-redirect", 302, 307), ("permanent-redirect", 301, 308)]
+        {
+            let stated = self.take(&format!("{annotation}-code")).and_then(|it| it.parse().ok());
+            let status = stated.filter(|it| (300..=highest).contains(it)).unwrap_or(default);
             if let Some(url) = self.take(annotation) {
                 self.add(format!("return {status} {url};"));
             }
         }
+        assert!(!self.is_on("ssl-redirect"), "ssl-redirect needs Lua");
         // ingress-nginx does this in Lua, after all directives of the rewrite module.
         if self.is_on("force-ssl-redirect") && !self.is_https {
             self.add("return 308 https://$host$without_last_slash;");
         }
-    }
-
-    fn forward(&mut self) {
-        if let Some(target) = self.take("rewrite-target").filter(|it| *it != self.ingress.path) {
-            self.add(format!("rewrite \"(?i){}\" {target} break;", self.ingress.path));
-            if let Some(prefix) = self.take("x-forwarded-prefix") {
-                self.add(set(&[("X-Forwarded-Prefix", &prefix)]));
-            }
-        }
-        self.add(format!("proxy_pass http://{};", self.services.address(&self.ingress.service)));
     }
 }
 

@@ -29,7 +29,8 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<()> {
-    let command = std::env::args().nth(1).context("expected a command in JSON; use bench/run.py")?;
+    let command =
+        std::env::args().nth(1).context("expected a command in JSON; use cargo xtask bench compare")?;
     match serde_json::from_str(&command)? {
         Command::Certificates(options) => certificates::generate(&options),
         Command::Backend(options) => backend::run(options).await,

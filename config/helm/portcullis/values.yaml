@@ -1,5 +1,9 @@
 # Values have the same names as in the chart of ingress-nginx, so its values files work with this chart. The notes
 # after the installation list unknown and unsupported values.
+#
+# Templates such as {{ .Release.Name }} are expanded where that chart expands them: in config, tcp, udp, annotations of
+# the Services for clients, affinity, topologySpreadConstraints, hostAliases, extraInitContainers, and extraVolumes of
+# defaultBackend.
 
 nameOverride: ""
 fullnameOverride: ""
@@ -96,7 +100,9 @@ controller:
   labels: {}
   podAnnotations: {}
   podLabels: {}
+  # Fields of these two replace the defaults of the same name, which satisfy the restricted Pod Security Standard.
   podSecurityContext: {}
+  containerSecurityContext: {}
   dnsConfig: {}
   hostAliases: []
   runtimeClassName: ""
@@ -116,6 +122,9 @@ controller:
   terminationGracePeriodSeconds: 270
   # Time in which a terminating pod keeps serving, until load balancers have removed it.
   preStopSleepSeconds: 15
+  # Hooks of the container. The image has no shell: of a preStop command with one, only `sleep N` is kept. A preStop
+  # hook replaces preStopSleepSeconds.
+  lifecycle: {}
   livenessProbe:
     periodSeconds: 10
     timeoutSeconds: 1
@@ -124,6 +133,8 @@ controller:
     periodSeconds: 5
     timeoutSeconds: 1
     failureThreshold: 3
+  # With `limits.memory`, the gateway sheds load from half of that limit: see docs/limits.md. Without one, set
+  # `memory-limit` in `config`, or it may use the memory of the node.
   resources:
     requests:
       cpu: 100m
@@ -275,6 +286,8 @@ defaultBackend:
   nodeSelector: {}
   tolerations: []
   affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
 
 # TCP and UDP services, such as `5432: shop/database:5432`: see docs/layer4.md.
 tcp: {}

@@ -74,6 +74,19 @@ spec:
       labels: { severity: warning }
       annotations:
         summary: "{{ $value | humanizePercentage }} of the requests to Ingress {{ $labels.namespace }}/{{ $labels.ingress }} fail"
+    - alert: PortcullisShedsLoad
+      expr: increase(portcullis_load_shed_total{action=~"request_refused|connection_closed|backend_limit"}[5m]) > 0
+      labels: { severity: warning }
+      annotations:
+        summary: "{{ $labels.pod }} is overloaded and refuses or ends requests: {{ $labels.action }}"
+        description: "For the backend or the memory in use, run `portcullis problems`."
+    - alert: PortcullisMemoryScarce
+      expr: sum without (part) (portcullis_memory_used_bytes) / portcullis_memory_limit_bytes > 0.5
+      for: 15m
+      labels: { severity: warning }
+      annotations:
+        summary: "{{ $labels.pod }} uses {{ $value | humanizePercentage }} of its memory limit, and does not compress responses"
+        description: "Raise the limit, or add replicas."
     - alert: PortcullisPanic
       expr: increase(portcullis_panics_total[1h]) > 0
       labels: { severity: warning }

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use portcullis_ca::accounts::ENABLE_BY_DEFAULT;
+use portcullis_ca::plugged_in::CaPaths;
+use portcullis_ca::signing_ca::CaSource;
+use portcullis_settings::choices::LogLevel;
 
 use super::{Context, Switch as _, duration};
-use crate::ca::accounts::ENABLE_BY_DEFAULT;
-use crate::ca::plugged_in::CaPaths;
-use crate::ca::signing_ca::CaSource;
-use crate::settings::choices::LogLevel;
 
 const PROGRAM: &str = "istio_ca";
 

@@ -6,6 +6,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use portcullis_ca::authn::impersonation;
+use portcullis_ca::certificate::Certificate;
+use portcullis_ca::key::{KeyAlgorithm, PrivateKey};
+use portcullis_ca::proto::IstioCertificateRequest;
+use portcullis_ca::proto::istio_certificate_service_client::IstioCertificateServiceClient;
+use portcullis_ca::{client, csr};
 use prost_types::value::Kind;
 use prost_types::{Struct, Value};
 use rustls_pki_types::CertificateDer;
@@ -13,13 +19,6 @@ use rustls_pki_types::CertificateDer;
 use super::issue::{IssuedBundle, write_bundle};
 use super::output::{CertificateView, Printer};
 use super::{Context, duration, now, read, read_roots};
-use crate::ca::authn::impersonation;
-use crate::ca::certificate::Certificate;
-use crate::ca::client;
-use crate::ca::csr;
-use crate::ca::key::{KeyAlgorithm, PrivateKey};
-use crate::ca::proto::IstioCertificateRequest;
-use crate::ca::proto::istio_certificate_service_client::IstioCertificateServiceClient;
 
 #[derive(Args)]
 pub struct CsrArgs {

@@ -1,24 +1,22 @@
 //! `ca issue`: issues a certificate with a new key, for workloads outside a cluster and for tests.
 
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use portcullis_base::state_files;
+use portcullis_ca::authority::TtlPolicy;
+use portcullis_ca::certificate::Certificate;
+use portcullis_ca::csr::PublicKey;
+use portcullis_ca::identity::WorkloadNames;
+use portcullis_ca::key::{KeyAlgorithm, PrivateKey};
+use portcullis_tls::spiffe::SpiffeId;
 use serde::Serialize;
 
 use super::output::{CertificateView, Printer};
 use super::{Context, duration, now};
-use crate::ca::authority::TtlPolicy;
-use crate::ca::certificate::Certificate;
-use crate::ca::csr::PublicKey;
-use crate::ca::identity::WorkloadNames;
-use crate::ca::key::{KeyAlgorithm, PrivateKey};
-use crate::tls::spiffe::SpiffeId;
 
 #[derive(Args)]
 pub struct IssueArgs {
@@ -94,12 +92,9 @@ pub fn write_bundle(mut bundle: IssuedBundle, folder: Option<&Path>, output: Pri
 
 fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let draft = path.with_extension("draft");
-    let written = || {
-        let _ = std::fs::remove_file(&draft);
-        let mut file = OpenOptions::new().create_new(true).write(true).mode(mode).open(&draft)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        std::fs::rename(&draft, path)
-    };
-    written().with_context(|| path.display().to_string())
+    let _ = std::fs::remove_file(&draft);
+    let place = || path.display().to_string();
+    let staged = state_files::stage_at(&draft, mode, text.as_bytes()).with_context(place)?;
+    staged.persist(path).map_err(|failed| failed.error).with_context(place)?;
+    Ok(())
 }

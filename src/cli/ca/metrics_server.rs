@@ -9,13 +9,12 @@ use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
+use portcullis_admin::metrics::{self, process_metrics};
+use portcullis_net::control_port::http1::{self, Timeouts};
+use portcullis_net::control_port::{ControlPort, Stop};
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
-
-use crate::admin::metrics::{self, process_metrics};
-use crate::control_port::http1::{self, Timeouts};
-use crate::control_port::{ControlPort, Stop};
 
 const CONNECTIONS: usize = 16;
 const TIMEOUTS: Timeouts =
@@ -24,7 +23,7 @@ const TIMEOUTS: Timeouts =
 /// Returns when the port has drained.
 pub async fn serve(listener: TcpListener, registry: Registry, stop: Stop) {
     let registry = Arc::new(registry);
-    let started = crate::clock::now();
+    let started = portcullis_base::clock::now();
     let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop };
     port.serve(|stream, stop| {
         let registry = Arc::clone(&registry);

@@ -2,12 +2,11 @@
 
 use std::process::ExitCode;
 
+use portcullis_base::causes::with_causes;
+use portcullis_ca::certificate::Certificate;
 use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-
-use crate::ca::certificate::Certificate;
-use crate::telemetry::causes::with_causes;
 
 #[derive(Clone, Copy)]
 pub struct Printer {

@@ -4,14 +4,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use portcullis_ca::authority::Authority;
+use portcullis_ca::distribution;
+use portcullis_ca::roots::rollover::{self, Phase};
+use portcullis_ca::roots::{self, RolloverState, SelfSignedRoot};
 use serde::Serialize;
 
 use super::output::{CertificateView, Printer, rfc3339};
 use super::{Context, duration, now};
-use crate::ca::authority::Authority;
-use crate::ca::distribution;
-use crate::ca::roots::rollover::{self, Phase};
-use crate::ca::roots::{self, RolloverState, SelfSignedRoot};
 
 const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
 
@@ -187,9 +187,10 @@ fn text(view: &RootView) -> String {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_ca::roots::{RootCheck, RootOptions};
+    use portcullis_ca::store::memory::MemoryStore;
+
     use super::*;
-    use crate::ca::roots::{RootCheck, RootOptions};
-    use crate::ca::store::memory::MemoryStore;
 
     const HOUR: Duration = Duration::from_secs(3600);
 

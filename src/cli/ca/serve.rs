@@ -7,6 +7,23 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use portcullis_base::pod::PodIdentity;
+use portcullis_ca::accounts::AccountOptions;
+use portcullis_ca::authn::impersonation::Impersonation;
+use portcullis_ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
+use portcullis_ca::authority::TtlPolicy;
+use portcullis_ca::controller::ControllerOptions;
+use portcullis_ca::hosts::HostOptions;
+use portcullis_ca::identity::CustomDnsNames;
+use portcullis_ca::instance::{CaProblem, Instance, InstanceOptions};
+use portcullis_ca::key::KeyAlgorithm;
+use portcullis_ca::metrics::Metrics;
+use portcullis_ca::renewal::GracePeriod;
+use portcullis_ca::roots::RootOptions;
+use portcullis_ca::store::any::AnyStore;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::{LogFormat, LogLevel};
+use portcullis_telemetry::logging::Logging;
 use prometheus_client::registry::Registry;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -14,23 +31,6 @@ use tokio::sync::watch;
 use super::citadel::CitadelArgs;
 use super::unsupported::UnsupportedFlags;
 use super::{Context, Switch as _, duration, metrics_server, read_roots};
-use crate::ca::accounts::AccountOptions;
-use crate::ca::authn::impersonation::Impersonation;
-use crate::ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
-use crate::ca::authority::TtlPolicy;
-use crate::ca::controller::ControllerOptions;
-use crate::ca::hosts::HostOptions;
-use crate::ca::identity::CustomDnsNames;
-use crate::ca::instance::{CaProblem, Instance, InstanceOptions};
-use crate::ca::key::KeyAlgorithm;
-use crate::ca::metrics::Metrics;
-use crate::ca::renewal::GracePeriod;
-use crate::ca::roots::RootOptions;
-use crate::ca::store::any::AnyStore;
-use crate::pod::PodIdentity;
-use crate::settings::Settings;
-use crate::settings::choices::{LogFormat, LogLevel};
-use crate::telemetry::logging::Logging;
 
 const DEFAULT_GRPC_ADDRESS: &str = "127.0.0.1:8060";
 
@@ -218,6 +218,7 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
     let default_ttl = args.workload_cert_ttl.unwrap_or(TtlPolicy::default().default);
     anyhow::ensure!(default_ttl.as_secs() > 0, "--workload-cert-ttl must be at least 1s");
     Ok(InstanceOptions {
+        max_connections: portcullis_net::files::FileLimit::of_process().0 / 4 * 3,
         controller: options(context, args)?,
         source: args.citadel.ca_source(context)?,
         namespaces,

@@ -5,12 +5,12 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Args;
+use portcullis_ca::authority;
+use portcullis_ca::certificate::Certificate;
 use serde::Serialize;
 
 use super::output::{CertificateView, Printer};
 use super::{Context, now, read, read_roots};
-use crate::ca::authority;
-use crate::ca::certificate::Certificate;
 
 #[derive(Args)]
 pub struct VerifyArgs {

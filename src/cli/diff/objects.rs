@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use portcullis_base::text;
+use portcullis_sources::directory::content::SETTINGS_FILES;
+use portcullis_store::manifest::{Expansion, has_manifest_extension};
+use portcullis_store::objects::ObjectName;
 use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::DiffError;
-use crate::node::documents::has_manifest_extension;
-use crate::sources::directory::content::SETTINGS_FILES;
-use crate::store::objects::ObjectName;
-use crate::text;
 
 #[derive(Debug, Default)]
 pub(super) struct Folder {
@@ -106,7 +106,8 @@ impl Folder {
     }
 
     fn add_documents(&mut self, file: &Path, bytes: &[u8]) -> Result<(), DiffError> {
-        let options = serde_saphyr::options! { strict_booleans: true, with_snippet: false };
+        let mut options = Expansion::default().options(bytes.len());
+        (options.strict_booleans, options.with_snippet) = (true, false);
         let documents: Vec<Json> =
             serde_saphyr::from_slice_multiple_with_options(bytes, options).map_err(|error| {
                 let line = error.location().map_or(0, |location| location.line());
@@ -221,17 +222,20 @@ fn compare<K: Clone + Ord, V: PartialEq>(
 /// Kubernetes treats missing fields like null.
 static ABSENT: Json = Json::Null;
 
+/// Differences below a longer path are reported at that path, because each would repeat it.
+const MAX_PATH_LENGTH: usize = 200;
+
 /// Collects the paths of differences, as deep as both documents have a map or list.
 fn changed_fields(path: &str, old: &Json, new: &Json, found: &mut Vec<String>) {
     match (old, new) {
-        (Json::Object(old), Json::Object(new)) => {
+        (Json::Object(old), Json::Object(new)) if path.len() <= MAX_PATH_LENGTH => {
             let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
             for key in keys {
                 let (old, new) = (old.get(key).unwrap_or(&ABSENT), new.get(key).unwrap_or(&ABSENT));
                 changed_fields(&member(path, key), old, new, found);
             }
         }
-        (Json::Array(old), Json::Array(new)) => {
+        (Json::Array(old), Json::Array(new)) if path.len() <= MAX_PATH_LENGTH => {
             for index in 0..old.len().max(new.len()) {
                 let (old, new) = (old.get(index).unwrap_or(&ABSENT), new.get(index).unwrap_or(&ABSENT));
                 changed_fields(&format!("{path}[{index}]"), old, new, found);

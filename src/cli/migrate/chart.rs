@@ -1,16 +1,19 @@
 //! Chart values: reads those of ingress-nginx, and writes those that install Portcullis beside it.
 
+mod exclusive;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::text;
+use portcullis_settings::Settings;
+use portcullis_store::manifest::{Expansion, documents};
 use serde_json::{Value, json};
 
-use super::controller::{Controller, difference, string, strings};
-use crate::diagnostics::Diagnostic;
-use crate::node::documents::documents;
-use crate::settings::Settings;
-use crate::text;
+use super::controller::{Controller, difference, is_template, string, strings};
 
 /// Values without an effect, each with its alternative. The chart prints the same after the installation.
 const WITHOUT_EFFECT: &str = include_str!("../../../config/helm/portcullis/files/ingress-nginx.yaml");
@@ -24,23 +27,8 @@ const FLAGS: [(&str, &str); 5] = [
     ("controller.scope.namespaceSelector", "watch-namespace-selector"),
 ];
 
-/// Values that refer to the image of ingress-nginx, or to something that only one installation can have.
-const EXCLUSIVE: [&str; 14] = [
-    "nameOverride",
-    "fullnameOverride",
-    "controller.image",
-    "controller.electionID",
-    "controller.hostNetwork",
-    "controller.hostPort",
-    "controller.service.clusterIP",
-    "controller.service.externalIPs",
-    "controller.service.loadBalancerIP",
-    "controller.service.nodePorts",
-    "controller.service.internal.clusterIP",
-    "controller.service.internal.externalIPs",
-    "controller.service.internal.loadBalancerIP",
-    "controller.service.internal.nodePorts",
-];
+/// Programs of hooks that the image does not have. The chart has the same list.
+const FOREIGN_PROGRAMS: [&str; 7] = ["ash", "bash", "dumb-init", "nginx", "sh", "sleep", "wait-shutdown"];
 
 /// Starts of flags and keys that are not copied: the chart sets them, or they contain a secret and have no effect.
 const NOT_COPIED: [&str; 14] = [
@@ -67,10 +55,10 @@ impl Values {
     pub fn read(file: &Path) -> anyhow::Result<Self> {
         let context = || format!("cannot read the chart values in {}", file.display());
         let text = text::read_to_string(file).with_context(context)?;
-        let Some(document) = documents(&text).into_iter().next() else { return Ok(Self::default()) };
+        let Some(document) = documents(&text).next() else { return Ok(Self::default()) };
         // This parser never quotes the file in its errors, but does not keep decimal numbers.
         document.content.with_context(context)?;
-        match serde_saphyr::from_str(&text) {
+        match serde_saphyr::from_str_with_options(&text, Expansion::default().options(text.len())) {
             Ok(values @ Value::Object(_)) => Ok(Self(values)),
             _ => bail!("{}: expected one YAML mapping, as from `helm get values --output yaml`", context()),
         }
@@ -91,22 +79,62 @@ impl Values {
         if self.get("controller.allowSnippetAnnotations") == false {
             config.entry("allow-snippet-annotations".into()).or_insert_with(|| "false".into());
         }
-        Controller { flags, config }
+        Controller { flags, config, version: None }
+    }
+
+    /// Returns the objects that the chart of ingress-nginx creates and the gateway reads, and refers `settings` to
+    /// them.
+    pub fn objects(&self, settings: &mut Settings) -> Vec<Value> {
+        let mut objects = Vec::new();
+        let class = self.get("controller.ingressClassResource");
+        for name in class["aliases"].as_array().into_iter().flatten().chain(class.get("name")) {
+            objects.push(json!({
+                "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": name},
+                "spec": {"controller": settings.controller_class},
+            }));
+        }
+        let image = self.get("defaultBackend.image");
+        if self.get("defaultBackend.enabled") == true
+            && (is_set(&image["image"]) || is_set(&image["repository"]))
+        {
+            settings.default_backend_service = Some(ObjectName::new("chart-values", "default-backend"));
+        }
+        for (path, setting) in [
+            ("controller.addHeaders", &mut settings.add_headers),
+            ("controller.proxySetHeaders", &mut settings.proxy_set_headers),
+            ("tcp", &mut settings.tcp_services_configmap),
+            ("udp", &mut settings.udp_services_configmap),
+        ] {
+            let mut data = strings(self.get(path));
+            data.retain(|_, value| !is_template(value));
+            if setting.is_none() && !data.is_empty() {
+                let name = setting.insert(ObjectName::new("chart-values", path.to_ascii_lowercase()));
+                objects
+                    .push(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": name, "data": data}));
+            }
+        }
+        objects
     }
 
     pub fn differences(&self) -> anyhow::Result<Vec<Diagnostic>> {
         let mut differences = Vec::new();
         unsupported(&self.0, &serde_saphyr::from_str(WITHOUT_EFFECT)?, "", &mut differences);
-        let message = "belongs to the installation of ingress-nginx, so --write-values leaves it out";
-        let exclusive = EXCLUSIVE.into_iter().filter(|path| is_set(self.get(path)));
-        differences.extend(exclusive.map(|path| difference(path.into(), "ExclusiveValue", message.into())));
+        for hook in ["controller.lifecycle.postStart", "controller.lifecycle.preStop"] {
+            if loses_commands(&self.get(hook)["exec"]["command"]) {
+                let message =
+                    "is not supported: the image has no shell, so only the sleep of a preStop hook is kept";
+                differences.push(difference(hook.into(), "UnsupportedValue", message.into()));
+            }
+        }
+        differences.extend(self.clone().separate());
         Ok(differences)
     }
 
     /// Returns the values for an installation beside ingress-nginx, which keeps its IngressClass and still writes the
     /// status of Ingresses.
     pub fn for_portcullis(mut self, controller: &Controller, settings: &Settings) -> anyhow::Result<String> {
-        EXCLUSIVE.into_iter().chain(["controller.maxmindLicenseKey"]).for_each(|path| self.remove(path));
+        self.separate();
+        self.remove("controller.maxmindLicenseKey");
         let copied = |entries: &BTreeMap<String, String>| {
             let mut entries = entries.clone();
             entries.retain(|name, _| !NOT_COPIED.iter().any(|start| name.starts_with(start)));
@@ -139,6 +167,10 @@ impl Values {
 
     fn get(&self, path: &str) -> &Value {
         path.split('.').fold(&self.0, |value, key| &value[key])
+    }
+
+    fn get_mut(&mut self, path: &str) -> Option<&mut Value> {
+        path.split('.').try_fold(&mut self.0, |value, key| value.get_mut(key))
     }
 
     pub fn set(&mut self, path: &str, value: Value) {
@@ -175,10 +207,24 @@ fn unsupported(values: &Value, table: &Value, prefix: &str, found: &mut Vec<Diag
     }
 }
 
+/// Whether the command of a hook cannot run, and does more than wait.
+fn loses_commands(command: &Value) -> bool {
+    let command: Vec<_> = command.as_array().into_iter().flatten().map(string).collect();
+    let words = command.iter().flat_map(|it| it.split([' ', '\n', ';', '&'])).filter(|it| !it.is_empty());
+    let mut words = words.filter_map(|word| word.rsplit('/').next()).peekable();
+    let waits = |word: &str| {
+        word != "nginx" && FOREIGN_PROGRAMS.contains(&word)
+            || word == "-c"
+            || word.starts_with(char::is_numeric)
+    };
+    words.peek().is_some_and(|first| FOREIGN_PROGRAMS.contains(first)) && !words.all(waits)
+}
+
 fn is_set(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => false,
-        Value::Bool(true) | Value::Number(_) => true,
+        Value::Bool(true) => true,
+        Value::Number(_) => *value != 0,
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => !items.is_empty(),
         Value::Object(entries) => value["enabled"] != false && entries.values().any(is_set),

@@ -16,14 +16,14 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use clap::{Args, value_parser};
 use http::HeaderName;
+use portcullis_admin::monitor::problem::plural;
+use portcullis_base::text;
+use portcullis_tls::client::{ClientTls, Roots};
 use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::cli::diff::{DiffFormat, print};
 use crate::cli::table::{Cell, Table, Tone, colors};
-use crate::monitor::problem::plural;
-use crate::text;
-use crate::tls::client::{ClientTls, Roots};
 use gateway::{Gateway, NO_RESPONSE, Parts};
 use requests::{Line, SafeRequest};
 

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use anyhow::bail;
 use clap::{Args, Command, FromArgMatches};
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::flags::{INGRESS_NGINX_DEFAULTS, ServeArgs};
+use portcullis_settings::load::{ConfigMapSettings, Loaded};
 use serde_json::Value;
 
 use crate::cli::arguments::CONTROLLER;
-use crate::diagnostics::{Diagnostic, Severity};
-use crate::names::object::ObjectName;
-use crate::settings::Settings;
-use crate::settings::flags::{INGRESS_NGINX_DEFAULTS, ServeArgs};
-use crate::settings::load::{ConfigMapSettings, Loaded, Notice, report};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Controller {
@@ -19,6 +18,8 @@ pub(super) struct Controller {
     pub flags: BTreeMap<String, String>,
     /// `data` of the ConfigMap.
     pub config: BTreeMap<String, String>,
+    /// Major and minor version in the tag of its image.
+    pub version: Option<(u32, u32)>,
 }
 
 impl Controller {
@@ -52,8 +53,19 @@ impl Controller {
                     value.replace("$(POD_NAMESPACE)", namespace),
                 );
             }
-            Some(Self { flags, config: BTreeMap::new() })
+            Some(Self {
+                flags,
+                config: BTreeMap::new(),
+                version: container["image"].as_str().and_then(version),
+            })
         })
+    }
+
+    /// Whether the defaults of its version forbid snippet annotations, which the gateway allows by default.
+    pub fn forbids_snippets(&self) -> bool {
+        let level = self.config.get("annotations-risk-level").map(|it| it.eq_ignore_ascii_case("critical"));
+        !self.config.contains_key("allow-snippet-annotations") && self.version >= Some((1, 9))
+            || !level.unwrap_or(self.version < Some((1, 12)))
     }
 
     fn class(&self) -> &str {
@@ -66,9 +78,9 @@ impl Controller {
         Some(ObjectName::new(namespace, name))
     }
 
-    /// Returns the settings that the gateway would have, and the flags and keys with a different effect. Removes flags
-    /// that would prevent its start.
-    pub fn load(&mut self) -> anyhow::Result<(Settings, Vec<Diagnostic>)> {
+    /// Returns the settings that the gateway would have, the flags and keys that are not part of them, and the notices
+    /// about the others. Removes flags that would prevent its start.
+    pub fn load(&mut self) -> anyhow::Result<(Loaded, Vec<Diagnostic>)> {
         let mut differences = Vec::new();
         self.flags.retain(|name, value| {
             let Err(error) = parse([(name, &*value)]) else { return true };
@@ -78,14 +90,25 @@ impl Controller {
         });
         let mut inputs = parse(&self.flags)?.inputs([]);
         let name = self.object("configmap").unwrap_or_else(|| ObjectName::new("", "controller.config"));
-        inputs.config_map = Some(ConfigMapSettings { name, data: self.config.clone() });
-        let Loaded { settings, notices } = inputs.load()?;
-        // ingress-nginx ignores unknown keys too.
-        let notices =
-            notices.iter().filter(|it| it.severity > Severity::Info && it.reason != report::UNKNOWN);
-        differences.extend(notices.map(Notice::diagnostic));
-        Ok((settings, differences))
+        let (templates, data): (BTreeMap<_, _>, _) =
+            self.config.clone().into_iter().partition(|(_, value)| is_template(value));
+        let message =
+            "contains a template, which only Helm expands, so its effect is not part of this report";
+        differences
+            .extend(templates.into_keys().map(|key| difference(key, "TemplateNotExpanded", message.into())));
+        if self.flags.contains_key("publish-status-address") {
+            let message = "has the addresses of ingress-nginx, so --write-values leaves it out";
+            differences.push(difference("--publish-status-address".into(), "ExclusiveValue", message.into()));
+        }
+        inputs.config_map = Some(ConfigMapSettings { name, data });
+        Ok((inputs.load()?, differences))
     }
+}
+
+fn version(image: &str) -> Option<(u32, u32)> {
+    let (_, tag) = image.split('@').next()?.rsplit_once(":v")?;
+    let mut numbers = tag.split('.').map(|it| it.parse().ok());
+    numbers.next()?.zip(numbers.next()?)
 }
 
 fn parse<'a>(flags: impl IntoIterator<Item = (&'a String, &'a String)>) -> Result<ServeArgs, clap::Error> {
@@ -98,6 +121,10 @@ fn parse<'a>(flags: impl IntoIterator<Item = (&'a String, &'a String)>) -> Resul
 
 pub(super) fn difference(field: String, reason: &'static str, message: String) -> Diagnostic {
     Diagnostic { severity: Severity::Warning, file: None, object: None, field, reason, message }
+}
+
+pub(super) fn is_template(value: &str) -> bool {
+    value.contains("{{")
 }
 
 /// The entries of a mapping as strings, as Helm writes them into flags and ConfigMaps.

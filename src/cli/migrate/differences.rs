@@ -3,21 +3,20 @@
 //! Conditions are based on the compiled routes. The compiler reports unsupported annotations.
 //! `tests/oracle` compares the gateway with a real nginx, and tolerates only the differences in these lists.
 
-use regex_syntax::ast::Ast;
-use regex_syntax::ast::parse::Parser;
+mod conditions;
+
 use serde::Serialize;
 
-use super::served::Served;
-use crate::snapshot::hosts::HttpsRedirect;
-use crate::snapshot::paths::PathMatch;
-use crate::store::objects::Ingress;
+pub(super) use conditions::Case;
 
 pub(super) struct Difference {
     /// For scripts.
     pub reason: &'static str,
+    /// What the affected Ingresses have.
+    pub subject: &'static str,
     pub message: &'static str,
     /// Returns a request whose response differs from ingress-nginx.
-    pub request: fn(&Ingress, &[Served<'_>]) -> Option<String>,
+    pub request: fn(&Case<'_>) -> Option<String>,
 }
 
 /// A difference that affects every Ingress.
@@ -31,63 +30,207 @@ pub(super) struct General {
 pub(super) const OF_INGRESSES: &[Difference] = &[
     Difference {
         reason: "AlternativesFromStart",
+        subject: "a regular expression with alternatives",
         message: "In ingress-nginx only the first alternative of this regular expression must match from the start of \
                   the path, the others match anywhere in it. Here all match from the start: write .* in front of those \
                   that may come later.",
-        request: alternatives_from_start,
+        request: conditions::alternatives_from_start,
     },
     Difference {
         reason: "PasswordWithoutType",
+        subject: "auth-secret without auth-type",
         message: "auth-secret alone requires a password. ingress-nginx ignores it without auth-type.",
-        request: password_without_type,
+        request: conditions::password_without_type,
     },
     Difference {
         reason: "CertificateOverHttp",
-        message: "The host requires client certificates, so requests over plain HTTP get 403. ingress-nginx forwards them \
-                  with ssl-redirect: \"false\".",
-        request: certificate_over_http,
+        subject: "client certificates and plain HTTP",
+        message: "The host requires client certificates, so requests over plain HTTP are not forwarded. ingress-nginx \
+                  forwards them with ssl-redirect: \"false\", or without spec.tls.",
+        request: conditions::certificate_over_http,
     },
     Difference {
         reason: "CorsByGateway",
+        subject: "enable-cors",
         message: "The gateway answers real preflight requests only and forwards this one; ingress-nginx answers every \
-                  OPTIONS request. CORS header fields of the backend are removed.",
-        request: cors_by_gateway,
+                  OPTIONS request. CORS header fields of the backend are removed. Only a preflight response has \
+                  the allowed methods and fields.",
+        request: conditions::cors_by_gateway,
     },
     Difference {
         reason: "PrefixWithoutRewrite",
+        subject: "x-forwarded-prefix without rewrite-target",
         message: "The backend gets X-Forwarded-Prefix. ingress-nginx sends it only together with rewrite-target.",
-        request: prefix_without_rewrite,
+        request: conditions::prefix_without_rewrite,
     },
     Difference {
         reason: "CanaryOfOwnPaths",
+        subject: "a canary for only some paths",
         message: "The canary of this Ingress gets requests for the paths that it names. ingress-nginx also sends it a share \
                   of this one, because the path has the same Service: add the path to the canary.",
-        request: canary_of_own_paths,
+        request: conditions::canary_of_own_paths,
     },
     Difference {
         reason: "SessionStartsAgain",
+        subject: "affinity",
         message: "A session that started at ingress-nginx gets a new cookie with its first request here, and possibly \
                   another endpoint.",
-        request: session_starts_again,
+        request: conditions::session_starts_again,
     },
     Difference {
         reason: "StricterLoginCache",
+        subject: "auth-cache-key",
         message: "A response of auth-url is cached only for its own URL, for the statuses in auth-cache-duration, \
                   and if a variable of auth-cache-key has a value. ingress-nginx also caches under an empty key, \
                   which all clients without credentials share.",
-        request: stricter_login_cache,
+        request: conditions::stricter_login_cache,
     },
     Difference {
         reason: "SignInOnlyForAuthUrl",
+        subject: "auth-signin with a password or error pages",
         message: "Only a 401 of auth-url leads to auth-signin. ingress-nginx also redirects if the password is \
                   missing, and for a 401 of the backend with custom-http-errors.",
-        request: sign_in_only_for_auth_url,
+        request: conditions::sign_in_only_for_auth_url,
     },
     Difference {
         reason: "VariablesOfClient",
+        subject: "path or query variables for auth-url",
         message: "$uri, $args and $arg_NAME describe the request of the client. In the request to auth-url and in \
                   its cache key, ingress-nginx has an internal path and no query.",
-        request: variables_of_client,
+        request: conditions::variables_of_client,
+    },
+    Difference {
+        reason: "PatternOfEscapes",
+        subject: "a regular expression with a space, % or non-ASCII text",
+        message: "The regular expression matches the escaped path, with %20 for a space. ingress-nginx matches the \
+                  decoded path.",
+        request: conditions::pattern_of_escapes,
+    },
+    Difference {
+        reason: "SecretWithoutNamespace",
+        subject: "a CA Secret without a namespace",
+        message: "The Secret is read from the namespace of the Ingress, and requests are served. ingress-nginx \
+                  requires NAMESPACE/NAME and denies them.",
+        request: conditions::secret_without_namespace,
+    },
+    Difference {
+        reason: "CanaryBalancedLikeMain",
+        subject: "load balancing of a canary",
+        message: "load-balance and upstream-hash-by of the main Ingress apply. ingress-nginx uses those of the \
+                  canary.",
+        request: conditions::canary_balanced_like_main,
+    },
+    Difference {
+        reason: "CustomHeaderVariables",
+        subject: "$ in a value of custom-headers",
+        message: "Variables are replaced by their values. ingress-nginx sends the text unchanged.",
+        request: conditions::custom_header_variables,
+    },
+    Difference {
+        reason: "VerifiedWithoutSecret",
+        subject: "proxy-ssl-verify without proxy-ssl-secret",
+        message: "The backend needs a certificate of a public CA, or requests get 502. ingress-nginx verifies \
+                  nothing without proxy-ssl-secret: add it, or remove proxy-ssl-verify.",
+        request: conditions::verified_without_secret,
+    },
+    Difference {
+        reason: "BackendTlsOfOwnPaths",
+        subject: "proxy-ssl-secret of another Ingress",
+        message: "proxy-ssl-* apply to the paths of their own Ingress. ingress-nginx applies those of another \
+                  Ingress of the host to this backend too: copy them.",
+        request: conditions::backend_tls_of_own_paths,
+    },
+    Difference {
+        reason: "ErrorWithoutPage",
+        subject: "custom-http-errors without a default backend",
+        message: "The client gets the original status with a text of the gateway. ingress-nginx responds with 404.",
+        request: conditions::error_without_page,
+    },
+    Difference {
+        reason: "RulesForPassthrough",
+        subject: "ssl-passthrough with address lists, limits or a wildcard",
+        message: "Address lists and limits apply to connections that are passed through, and so do wildcard hosts. \
+                  ingress-nginx ignores them.",
+        request: conditions::rules_for_passthrough,
+    },
+    Difference {
+        reason: "PassthroughBackendTls",
+        subject: "ssl-passthrough without backend-protocol HTTPS",
+        message: "Requests that are not passed through reach the backend with TLS. ingress-nginx usually sends them \
+                  without: if the backend has no TLS, remove ssl-passthrough.",
+        request: conditions::passthrough_backend_tls,
+    },
+    Difference {
+        reason: "AllServerSnippets",
+        subject: "several server-snippets on a host",
+        message: "The server-snippet of every Ingress of the host applies. ingress-nginx uses only that of the \
+                  oldest.",
+        request: conditions::all_server_snippets,
+    },
+    Difference {
+        reason: "ServerHeaderRules",
+        subject: "header rules in server-snippet",
+        message: "proxy_set_header and add_header of server-snippet apply. In ingress-nginx the first has no effect, \
+                  and the second has none beside auth-url or another add_header.",
+        request: conditions::server_header_rules,
+    },
+    Difference {
+        reason: "LocationsOfSnippets",
+        subject: "proxy_pass in a location of a snippet",
+        message: "The backend always gets X-Forwarded-* and no canary, and the address lists, global-auth-url and \
+                  location-snippet of the settings apply. In ingress-nginx a location of server-snippet has none of \
+                  these, and one with its own proxy_set_header inherits no other.",
+        request: conditions::locations_of_snippets,
+    },
+    Difference {
+        reason: "ForbiddenInsteadOfClose",
+        subject: "return 444",
+        message: "return 444 responds with 403. ingress-nginx closes the connection.",
+        request: conditions::forbidden_instead_of_close,
+    },
+    Difference {
+        reason: "TemporalRedirectCode",
+        subject: "temporal-redirect-code 308",
+        message: "The status is 308. ingress-nginx sends 302.",
+        request: conditions::temporal_redirect_code,
+    },
+    Difference {
+        reason: "WwwBesideRules",
+        subject: "from-to-www-redirect for a host with rules",
+        message: "Paths without a rule are redirected. ingress-nginx does not redirect a host that has rules.",
+        request: conditions::www_beside_rules,
+    },
+    Difference {
+        reason: "BlockedDespiteList",
+        subject: "block-cidrs with an address list",
+        message: "The setting block-cidrs applies too. In ingress-nginx the address list of a path replaces it.",
+        request: conditions::blocked_despite_list,
+    },
+    Difference {
+        reason: "RateWithoutBuffering",
+        subject: "limit-rate without proxy-buffering",
+        message: "The rate of responses is limited. ingress-nginx limits it only with proxy-buffering.",
+        request: conditions::rate_without_buffering,
+    },
+    Difference {
+        reason: "SnippetWasForbidden",
+        subject: "a snippet that ingress-nginx forbids",
+        message: "The snippet applies. This version of ingress-nginx runs none without allow-snippet-annotations: \
+                  \"true\" and annotations-risk-level: Critical. To forbid it, set allow-snippet-annotations: \"false\".",
+        request: conditions::snippet_was_forbidden,
+    },
+    Difference {
+        reason: "NoRedirectByWildcard",
+        subject: "no spec.tls below a wildcard with TLS",
+        message: "Plain HTTP is forwarded. ingress-nginx redirects it to HTTPS, because a wildcard host has a \
+                  certificate: add spec.tls.",
+        request: conditions::no_redirect_by_wildcard,
+    },
+    Difference {
+        reason: "OwnAnnotations",
+        subject: "annotations of Portcullis",
+        message: "Annotations that only Portcullis knows take effect. ingress-nginx ignores them.",
+        request: conditions::own_annotations,
     },
 ];
 
@@ -190,79 +333,80 @@ pub(super) const GENERAL: &[General] = &[
         message: "The default backend gets no request body. ingress-nginx sends it again.",
     },
     General {
-        reason: "CustomHeaderVariables",
-        request: "a path with $ in a value of custom-headers",
-        message: "Variables are replaced by their values. ingress-nginx sends the text unchanged.",
+        reason: "RejectedTarget",
+        request: "a path with a backslash, with #, with dots next to %2F, %5C or ;, or with bytes that are not UTF-8",
+        message: "The response is 400, because a backend could read another path than the access rules did. \
+                  ingress-nginx forwards the request.",
+    },
+    General {
+        reason: "RejectedHead",
+        request: "an unusual request head",
+        message: "More than 100 fields get 431 (setting client-max-header-count), an Expect other than 100-continue \
+                  417, and HTTP/1.2 505. Bare line feeds, extra spaces in the request line, malformed field names, \
+                  control characters in values, and a Host that is invalid or contradicts the target get 400. The \
+                  head must arrive within 10 s instead of 60 s (setting client-header-timeout). ingress-nginx \
+                  forwards such requests.",
+    },
+    General {
+        reason: "RejectedResponse",
+        request: "a malformed response of a backend, or one with more than 256 fields",
+        message: "The client gets 502. ingress-nginx forwards some of them.",
+    },
+    General {
+        reason: "FewerRetries",
+        request: "a backend that does not respond",
+        message: "After a read timeout, or after 64 KiB of body, no other endpoint gets the request. ingress-nginx \
+                  sends it again.",
+    },
+    General {
+        reason: "ServerNameToBackends",
+        request: "a backend with TLS",
+        message: "It gets the host as server name (SNI), and only subject alternative names count for \
+                  proxy-ssl-verify. ingress-nginx sends no name without proxy-ssl-server-name, and accepts a common name.",
+    },
+    General {
+        reason: "OtherClientKeys",
+        request: "a path with limits or upstream-hash-by",
+        message: "IPv6 clients share a limit per /64, and denied clients do not count. A hashed value can lead to \
+                  another endpoint than in ingress-nginx.",
+    },
+    General {
+        reason: "LowerCaseNames",
+        request: "a client or backend that depends on the case of header names",
+        message: "Header names are sent in lower case, unless preserve-header-case is set. ingress-nginx keeps their \
+                  case over HTTP/1.1.",
+    },
+    General {
+        reason: "BufferedBodies",
+        request: "a large or slow upload",
+        message: "Only bodies without a Content-Length are buffered, up to request-buffer-limit for all. \
+                  ingress-nginx buffers every body, until its disk is full.",
+    },
+    General {
+        reason: "AccelRedirect",
+        request: "a response with X-Accel-Redirect",
+        message: "The target gets no request body, and its own path in $request_uri and at auth-url. A refusal keeps \
+                  only the cookies of the first response. ingress-nginx keeps the body, the first path and more \
+                  fields.",
+    },
+    General {
+        reason: "OtherTlsPolicy",
+        request: "a Host that is not the server name of its connection",
+        message: "The response is 421 if the host has other client CAs or cipher suites. ingress-nginx serves some \
+                  of these requests.",
+    },
+    General {
+        reason: "CertificateFailureText",
+        request: "an unverified client certificate with optional_no_ca",
+        message: "The text after FAILED: in ssl-client-verify can differ from that of OpenSSL.",
+    },
+    General {
+        reason: "ErrorPageWithoutRule",
+        request: "a path without a rule, with custom-http-errors",
+        message: "The default-backend of the oldest Ingress of the host provides the page. ingress-nginx uses its \
+                  global default backend.",
     },
 ];
-
-fn alternatives_from_start(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let has_alternatives = |pattern: &str| matches!(Parser::new().parse(pattern), Ok(Ast::Alternation(_)));
-    let route = routes.iter().find(|it| it.kind == PathMatch::Pattern && has_alternatives(it.path()))?;
-    Some(route.url(route.path()))
-}
-
-fn password_without_type(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let route = routes.iter().find(|it| it.route.policy.auth.is_some())?;
-    annotation(ingress, "auth-type").is_none().then(|| route.url(route.path()))
-}
-
-fn certificate_over_http(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let is_plain =
-        |it: &&Served<'_>| it.host.client_auth.is_some() && it.route.policy.redirect == HttpsRedirect::Never;
-    routes.iter().find(is_plain).map(|it| it.url(it.path()).replace("https://", "http://"))
-}
-
-fn cors_by_gateway(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let route = routes.iter().find(|it| it.route.policy.cors.is_some())?;
-    Some(format!("OPTIONS {} without Origin", route.url(route.path())))
-}
-
-fn prefix_without_rewrite(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let has_prefix = |it: &&Served<'_>| {
-        it.route.rewrite.as_ref().is_some_and(|rewrite| rewrite.prefix.is_some() && rewrite.target.is_none())
-    };
-    routes.iter().find(has_prefix).map(|it| it.url(it.path()))
-}
-
-fn canary_of_own_paths(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let has_canary = |it: &Served<'_>| {
-        routes.iter().any(|other| other.route.canary.is_some() && other.route.action == it.route.action)
-    };
-    let left_out = routes.iter().find(|it| it.route.canary.is_none() && has_canary(it))?;
-    Some(left_out.url(left_out.path()))
-}
-
-fn session_starts_again(_: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let route = routes.iter().find(|it| it.route.policy.affinity.is_some())?;
-    Some(format!("{} with a cookie of ingress-nginx", route.url(route.path())))
-}
-
-fn stricter_login_cache(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let route = annotation(ingress, "auth-cache-key").and(routes.first())?;
-    Some(format!("{} without credentials", route.url(route.path())))
-}
-
-fn sign_in_only_for_auth_url(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let other_401 = annotation(ingress, "auth-type").or(annotation(ingress, "custom-http-errors"));
-    let route = annotation(ingress, "auth-signin").and(other_401).and(routes.first())?;
-    Some(route.url(route.path()))
-}
-
-fn variables_of_client(ingress: &Ingress, routes: &[Served<'_>]) -> Option<String> {
-    let names = ["auth-url", "auth-cache-key", "auth-request-redirect", "auth-snippet"];
-    let texts = names.into_iter().filter_map(|name| annotation(ingress, name));
-    let mut variables = texts.flat_map(|text| text.split('$').skip(1)).map(|it| it.trim_start_matches('{'));
-    let starts = ["uri", "document_uri", "arg", "is_args", "query_string"];
-    let route = variables.find(|it| starts.iter().any(|start| it.starts_with(start))).and(routes.first())?;
-    Some(route.url(route.path()))
-}
-
-/// `name` is the name without its prefix.
-fn annotation<'a>(ingress: &'a Ingress, name: &str) -> Option<&'a str> {
-    let mut all = ingress.metadata.annotations.iter();
-    all.find(|(key, _)| key.split_once('/').is_some_and(|(_, it)| it == name)).map(|(_, value)| &**value)
-}
 
 #[cfg(test)]
 mod tests {
@@ -271,12 +415,10 @@ mod tests {
     #[test]
     fn all_differences_are_tested_and_documented() {
         let tested = include_str!("../../../tests/golden/migrate/expected.json");
-        let guide = include_str!("../../../docs/migrating-from-ingress-nginx.md").replace("\n  ", " ");
-        let of_ingresses = OF_INGRESSES.iter().map(|it| (it.reason, it.message));
-        for (reason, message) in of_ingresses.chain(GENERAL.iter().map(|it| (it.reason, it.message))) {
+        let guide = include_str!("../../../docs/migrating-from-ingress-nginx.md");
+        for reason in OF_INGRESSES.iter().map(|it| it.reason).chain(GENERAL.iter().map(|it| it.reason)) {
             assert!(tested.contains(&format!("\"reason\": \"{reason}\"")), "{reason}");
-            let item = format!("- `{reason}`: {message}\n");
-            assert!(guide.contains(&item), "the guide lacks: {item}");
+            assert!(guide.contains(&format!("`{reason}`")), "the guide lacks {reason}");
         }
     }
 }

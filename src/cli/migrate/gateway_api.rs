@@ -7,15 +7,17 @@ mod backend_tls;
 mod documents;
 mod hosts;
 mod rules;
+mod self_check;
 
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::{ObjectName, is_label, is_subdomain};
 
 use crate::cli::diff::print;
 use crate::cli::examine::Examined;
-use crate::diagnostics::Severity;
-use crate::names::object::{ObjectName, is_label, is_subdomain};
 use documents::Documents;
 use hosts::Converter;
 
@@ -44,10 +46,10 @@ fn object_name(text: &str) -> Result<ObjectName, &'static str> {
 
 impl ConvertArgs {
     /// Prints the objects to standard output and problems to standard error.
-    pub fn run(self, examined: &Examined) -> anyhow::Result<ExitCode> {
-        // An unreadable file may contain paths of any host.
+    pub fn run(self, examined: Examined, unread: &[Diagnostic]) -> anyhow::Result<ExitCode> {
+        // An unreadable file or Ingress may contain paths of any host.
         if let Some(unread) =
-            examined.diagnostics.iter().find(|it| it.object.is_none() && it.severity == Severity::Error)
+            unread.iter().find(|it| it.object.as_ref().is_none_or(|it| it.kind == Kind::Ingress))
         {
             anyhow::bail!("{unread}");
         }
@@ -60,7 +62,7 @@ impl ConvertArgs {
             "no Ingress of class {class} found: check the paths and --ingress-class"
         );
 
-        let converter = Converter::new(examined);
+        let converter = Converter::new(&examined);
         let mut documents = Documents::new(self.gateway, &self.gateway_class);
         let mut code = ExitCode::SUCCESS;
         for host in patterns.iter().filter_map(|pattern| snapshot.hosts.get(pattern)) {
@@ -70,7 +72,7 @@ impl ConvertArgs {
                         .warnings
                         .iter()
                         .for_each(|it| eprintln!("warning: host {}: {it}", host.pattern));
-                    documents.add(&host.pattern, converted);
+                    documents.add(&host.pattern, converted)?;
                 }
                 Err(reason) => {
                     eprintln!("error: host {} is not converted: {reason}", host.pattern);
@@ -78,7 +80,15 @@ impl ConvertArgs {
                 }
             }
         }
-        print(&documents.into_yaml()?)?;
+        let yaml = documents.into_yaml()?;
+        print(&yaml)?;
+        // An error of the input, such as a missing Service, is one of the output too.
+        let was_valid = examined.diagnostics.iter().all(|it| it.severity < Severity::Error);
+        let problems = self_check::problems(examined, &yaml, &self.gateway_class);
+        self_check::print(&problems);
+        if was_valid && problems.iter().any(|it| it.severity == Severity::Error) {
+            code = ExitCode::FAILURE;
+        }
         Ok(code)
     }
 }

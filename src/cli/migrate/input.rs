@@ -1,22 +1,26 @@
 //! Reads the objects of a migration from folders or from a cluster. Nothing is written to the cluster.
 
 use std::collections::BTreeMap;
+use std::hash::RandomState;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::object::ObjectName;
+use portcullis_kube::{Api, Collection, List};
+use portcullis_settings::Settings;
+use portcullis_sources::Batch;
+use portcullis_sources::directory::Directory;
+use portcullis_sources::directory::content::decode_manifest;
+use portcullis_sources::kubernetes::{Kubernetes, read_config_map};
+use portcullis_store::objects::Object;
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::controller::{Controller, strings};
-use crate::api_server::{Api, Collection, List};
-use crate::names::object::ObjectName;
-use crate::settings::Settings;
-use crate::sources::Batch;
-use crate::sources::directory::Directory;
-use crate::sources::kubernetes::{Kubernetes, read_config_map};
 
 /// Time after which a failing list ends the command. The gateway itself would retry forever.
 const RETRY_TIME: Duration = Duration::from_secs(15);
@@ -76,6 +80,12 @@ impl Input {
             Self::Cluster(api) => list_once(api, settings).await,
         }
     }
+}
+
+/// The objects of a manifest that this command wrote, and the problems with their fields.
+pub(super) fn decode(text: &str) -> (Vec<Object>, Vec<Diagnostic>) {
+    let content = decode_manifest(text.as_bytes(), &RandomState::new());
+    (content.objects.into_iter().map(|it| it.object).collect(), content.diagnostics)
 }
 
 async fn workloads(api: &Api) -> anyhow::Result<Vec<Value>> {

@@ -1,18 +1,23 @@
 //! Combines the controller in the input with the chart values and the class that the user gave.
 
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
+use portcullis_settings::load::{Loaded, Notice};
+use portcullis_store::{Event, Store};
 use serde_json::json;
 
 use super::chart::Values;
 use super::controller::{Controller, difference};
-use super::input::Input;
-use crate::diagnostics::Diagnostic;
-use crate::settings::Settings;
-use crate::settings::choices::Source;
-use crate::store::Store;
+use super::input::{Input, decode};
+use super::settings::is_difference;
+use crate::cli::examine::{Examined, examine_batch};
 
 pub(super) struct Installation {
-    controller: Controller,
+    pub controller: Controller,
     values: Values,
+    /// The input has the controller or its values.
+    is_known: bool,
     /// The resulting settings of the gateway.
     pub settings: Settings,
     /// Flags, ConfigMap keys and chart values with a different effect.
@@ -29,7 +34,7 @@ impl Installation {
         let of_values = values.as_ref().map(Values::controller);
         let class = ingress_class.as_ref().or_else(|| of_values.as_ref()?.flags.get("ingress-class"));
         let found = input.controller(class.map(String::as_str)).await?.or(of_values);
-        let is_unknown = found.is_none();
+        let is_known = found.is_some();
         let (mut controller, mut values) = (found.unwrap_or_default(), values.unwrap_or_default());
         controller.flags.extend(ingress_class.map(|class| ("ingress-class".into(), class)));
         controller.flags.extend(controller_class.map(|class| ("controller-class".into(), class)));
@@ -47,16 +52,34 @@ impl Installation {
                 }
             }
         }
-        let (mut settings, of_settings) = controller.load()?;
-        differences.extend(of_settings);
-        if is_unknown {
+        let (Loaded { mut settings, notices }, left_out) = controller.load()?;
+        differences.extend(left_out);
+        let notices = notices.iter().filter(|it| is_difference(it, &controller)).map(Notice::diagnostic);
+        differences
+            .extend(notices.map(|it| Diagnostic { severity: it.severity.max(Severity::Warning), ..it }));
+        if !is_known {
             // The flags are unknown, so report as much as possible.
             settings.enable_ssl_passthrough = true;
         }
+        Ok(Self { controller, values, is_known, settings, differences })
+    }
+
+    /// Compiles the objects of the input as the gateway of this installation would.
+    pub async fn examine(&self, input: Input) -> anyhow::Result<Examined> {
+        let (mut settings, mut of_chart) = (self.settings.clone(), Vec::new());
         if let Input::Folders { .. } = input {
-            settings.source = Source::Directory;
+            // The default class is rarely among the manifests.
+            settings.watch_ingress_without_class = true;
+            of_chart = self.values.objects(&mut settings);
+            if !self.is_known {
+                settings.source = Source::Directory;
+            }
         }
-        Ok(Self { controller, values, settings, differences })
+        let mut batch = input.objects(&settings).await?;
+        // First, so that objects of the input replace them.
+        let of_chart = of_chart.iter().flat_map(|it| decode(&it.to_string()).0).map(Event::Apply);
+        batch.events = of_chart.chain(batch.events).collect();
+        examine_batch(batch, settings)
     }
 
     /// Returns the values file for the chart of Portcullis.

@@ -1,8 +1,8 @@
 //! Finds the policies of other implementations in a cluster. In folders, the source reports them.
 
-use crate::api_server::{Api, ApiError, Collection, List};
-use crate::diagnostics::Diagnostic;
-use crate::sources::foreign_policies::unenforced;
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_kube::{Api, ApiError, Collection, List};
+use portcullis_sources::foreign_policies::unenforced;
 
 /// API versions, resource and kind of the common policies that can restrict access.
 const KINDS: [(&[&str], &str, &str); 9] = [

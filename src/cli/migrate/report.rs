@@ -1,22 +1,28 @@
-//! The report as text, Markdown and JSON.
+//! The report, and its form in Markdown.
+
+mod text;
 
 use std::fmt::Write as _;
 
+use portcullis_base::diagnostics::{Diagnostic, Severity};
 use serde::Serialize;
 
+use super::causes::{self, CountedCause};
+use super::compatibility::Skipped;
 use super::differences::{GENERAL, General};
-use super::verdicts::{IngressReport, MigrationVerdict, ReportedDifference};
-use crate::cli::table::{Cell, Table, Tone};
-use crate::diagnostics::{Diagnostic, Severity};
+use super::verdict::{Cause, Compatibility, IngressReport};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
+    pub causes: Vec<CountedCause>,
     /// Refused Ingresses first.
     pub ingresses: Vec<IngressReport>,
-    /// Flags, ConfigMap keys and chart values with a different effect. An error closes all routes.
+    /// Sorted by class.
+    pub skipped: Vec<Skipped>,
+    /// Flags, ConfigMap keys and chart values with a different effect. An error prevents requests.
     pub settings: Vec<Diagnostic>,
     pub general: &'static [General],
-    /// Errors of files, which may contain further Ingresses.
+    /// Errors of files and objects, which the verdicts do not cover.
     pub unread: Vec<Diagnostic>,
     /// Annotations and policies that look like restrictions, and have no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -25,21 +31,30 @@ pub(super) struct Report {
 
 impl Report {
     pub fn new(
-        ingresses: Vec<IngressReport>,
+        (ingresses, skipped): (Vec<IngressReport>, Vec<Skipped>),
         settings: Vec<Diagnostic>,
         unread: Vec<Diagnostic>,
         unenforced: Vec<Diagnostic>,
     ) -> Self {
-        Self { ingresses, settings, general: GENERAL, unread, unenforced }
+        Self {
+            causes: causes::count(&ingresses),
+            ingresses,
+            skipped,
+            settings,
+            general: GENERAL,
+            unread,
+            unenforced,
+        }
     }
 
-    pub fn is_refused(&self) -> bool {
-        self.of(MigrationVerdict::Refused).next().is_some()
+    pub fn is_failure(&self) -> bool {
+        self.of(Compatibility::Refused).next().is_some()
+            || !self.unread.is_empty()
             || self.settings.iter().any(|it| it.severity == Severity::Error)
     }
 
-    fn of(&self, verdict: MigrationVerdict) -> impl Iterator<Item = &IngressReport> {
-        self.ingresses.iter().filter(move |it| it.verdict == verdict)
+    fn of(&self, compatibility: Compatibility) -> impl Iterator<Item = &IngressReport> {
+        self.ingresses.iter().filter(move |it| it.compatibility == compatibility)
     }
 
     /// The lists of diagnostics that are not empty, with their titles in text and in Markdown.
@@ -51,64 +66,48 @@ impl Report {
 
     fn summary(&self) -> String {
         let [refused, different, unchanged] =
-            [MigrationVerdict::Refused, MigrationVerdict::Differs, MigrationVerdict::Unchanged]
-                .map(|verdict| self.of(verdict).count());
+            [Compatibility::Refused, Compatibility::Differs, Compatibility::Unchanged]
+                .map(|compatibility| self.of(compatibility).count());
         let all = self.ingresses.len();
         let noun = if all == 1 { "Ingress" } else { "Ingresses" };
         format!("{all} {noun}: {refused} refused, {different} different, {unchanged} unchanged")
     }
 
-    pub fn to_text(&self, colors: bool) -> String {
-        let mut ingresses = Table::new(["VERDICT", "INGRESS", "DIFFERENCE"]);
-        for ingress in &self.ingresses {
-            ingresses.add([ingress.verdict.cell(), ingress.name().into(), "".into()]);
-            for it in &ingress.differences {
-                ingresses.add(["".into(), format!("  {}", it.request()).into(), (&it.message).into()]);
+    /// A sentence for each class of skipped Ingresses.
+    fn skipped_classes(&self) -> Vec<String> {
+        let describe = |same: &[Skipped]| {
+            let names: Vec<_> = same.iter().map(|it| it.name.to_string()).collect();
+            match same.first().map_or("", |it| it.class.as_str()) {
+                "" => format!("without a class: {}", names.join(", ")),
+                class => format!("class {class} (see --ingress-class): {}", names.join(", ")),
             }
-        }
-        let mut general = Table::new(["FOR EVERY INGRESS", "DIFFERENCE"]);
-        self.general.iter().for_each(|it| general.add([it.request.into(), it.message.into()]));
-
-        let mut parts = vec![general.render(colors), self.summary() + "\n"];
-        if !self.settings.is_empty() {
-            let mut settings = Table::new(["VERDICT", "SETTING", "DIFFERENCE"]);
-            for it in &self.settings {
-                let verdict = if it.severity == Severity::Error {
-                    MigrationVerdict::Refused
-                } else {
-                    MigrationVerdict::Differs
-                };
-                settings.add([verdict.cell(), (&it.field).into(), (&it.message).into()]);
-            }
-            parts.insert(0, settings.render(colors));
-        }
-        if !self.ingresses.is_empty() {
-            parts.insert(0, ingresses.render(colors));
-        }
-        for ([title, _], diagnostics) in self.notes() {
-            let mut table = Table::new([title]);
-            diagnostics.iter().for_each(|it| table.add([it.to_string().into()]));
-            parts.insert(0, table.render(colors));
-        }
-        parts.join("\n")
+        };
+        self.skipped.chunk_by(|a, b| a.class == b.class).map(describe).collect()
     }
 
     pub fn to_markdown(&self) -> String {
         // Writing to a string cannot fail.
         let mut out = format!("# From ingress-nginx to Portcullis\n\n{}.\n", self.summary());
-        for (verdict, title) in [
-            (MigrationVerdict::Refused, "Refused"),
-            (MigrationVerdict::Differs, "Different"),
-            (MigrationVerdict::Unchanged, "Unchanged"),
+        if !self.causes.is_empty() {
+            out += "\n## Causes\n\n";
+        }
+        for it in &self.causes {
+            let verdict = if it.verdict == Compatibility::Refused { "refused" } else { "different" };
+            let _ = writeln!(out, "- {} {verdict}: {}", it.ingresses, escaped(&it.cause.title()));
+        }
+        for (compatibility, title) in [
+            (Compatibility::Refused, "Refused"),
+            (Compatibility::Differs, "Different"),
+            (Compatibility::Unchanged, "Unchanged"),
         ] {
             let mut title = Some(title);
-            for ingress in self.of(verdict) {
+            for ingress in self.of(compatibility) {
                 if let Some(title) = title.take() {
                     let _ = writeln!(out, "\n## {title}\n");
                 }
                 let _ = writeln!(out, "- {}", code(&ingress.name()));
                 for it in &ingress.differences {
-                    let _ = writeln!(out, "  - {}: {}", code(&it.request()), escaped(&it.message));
+                    let _ = writeln!(out, "  - {}: {}", code(&it.request()), escaped(&it.text()));
                 }
             }
         }
@@ -117,6 +116,10 @@ impl Report {
             self.settings
                 .iter()
                 .for_each(|it| _ = writeln!(out, "- {}: {}", code(&it.field), escaped(&it.message)));
+        }
+        if !self.skipped.is_empty() {
+            out += "\n## Skipped\n\n";
+            self.skipped_classes().iter().for_each(|it| _ = writeln!(out, "- {}", escaped(it)));
         }
         out += "\n## For every Ingress\n\n";
         for it in self.general {
@@ -130,29 +133,16 @@ impl Report {
     }
 }
 
-impl MigrationVerdict {
-    fn cell(self) -> Cell {
-        match self {
-            Self::Refused => Cell::new("refused", Tone::Bad),
-            Self::Differs => Cell::new("differs", Tone::Warning),
-            Self::Unchanged => Cell::new("unchanged", Tone::Good),
-        }
-    }
+fn verdict_of(setting: &Diagnostic) -> Compatibility {
+    if setting.severity == Severity::Error { Compatibility::Refused } else { Compatibility::Differs }
 }
 
-impl IngressReport {
-    fn name(&self) -> String {
-        format!("{}/{}", self.namespace, self.name)
-    }
-}
-
-impl ReportedDifference {
-    /// The first request and the number of others. The field if there is no request.
-    fn request(&self) -> String {
-        match &*self.requests {
-            [] => self.field.clone(),
-            [one] => one.clone(),
-            [first, more @ ..] => format!("{first} and {} more", more.len()),
+impl Cause {
+    fn title(&self) -> String {
+        if self.subject.is_empty() {
+            self.reason.into()
+        } else {
+            format!("{} ({})", self.subject, self.reason)
         }
     }
 }

@@ -1,14 +1,14 @@
-//! Compiled routes by Ingress.
+//! Compiled routes by Ingress, and the names of their requests and fields in the report.
 
 use std::collections::HashMap;
 
-use crate::names::HostPattern;
-use crate::snapshot::Snapshot;
-use crate::snapshot::hosts::{Host, Route};
-use crate::snapshot::paths::PathMatch;
-use crate::store::objects::ObjectName;
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::paths::PathMatch;
+use portcullis_store::objects::{Ingress, ObjectName};
 
-pub(super) struct Served<'a> {
+pub struct Served<'a> {
     pub host: &'a Host,
     pub kind: PathMatch,
     pub route: &'a Route,
@@ -32,8 +32,8 @@ impl<'a> Served<'a> {
         &self.route.path
     }
 
-    pub fn url(&self, path: &str) -> String {
-        url(&self.host.pattern, self.host.has_tls, path)
+    pub fn own_url(&self) -> String {
+        url(&self.host.pattern, self.host.has_tls, self.path())
     }
 }
 
@@ -44,4 +44,16 @@ pub(super) fn url(host: &HostPattern, has_tls: bool, path: &str) -> String {
         HostPattern::Any => format!("{scheme}://HOST{path}"),
         host => format!("{scheme}://{host}{path}"),
     }
+}
+
+/// The annotation without its prefix, or the path of another field.
+pub(super) fn short(field: &str) -> &str {
+    let annotation = field.strip_prefix("metadata.annotations[").map(|it| it.trim_matches(['"', ']']));
+    annotation.map_or(field, |key| key.split_once('/').map_or(key, |(_, name)| name))
+}
+
+/// `name` is the name without its prefix. An empty value counts as none.
+pub(super) fn annotation<'a>(ingress: &'a Ingress, name: &str) -> Option<&'a str> {
+    let mut all = ingress.metadata.annotations.iter().filter(|(_, value)| !value.is_empty());
+    all.find(|(key, _)| key.split_once('/').is_some_and(|(_, it)| it == name)).map(|(_, value)| &**value)
 }

@@ -7,14 +7,14 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use portcullis_snapshot::policies::{ConnectionAttributes, WorkloadPolicies};
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::input::read_text;
 use super::workload::WorkloadArgs;
 use super::{Output, PolicyInput, print, print_json, report, wrong_usage};
-use crate::snapshot::policies::{ConnectionAttributes, WorkloadPolicies};
-use crate::tls::spiffe::{SpiffeError, SpiffeId};
 
 #[derive(Args, Debug)]
 pub(super) struct EvaluateArgs {

@@ -2,15 +2,15 @@
 
 use std::fmt::Write;
 
-use serde_json::{Value, json};
-
-use super::workload::Workload;
-use crate::compile::policies::{Policies, Transport};
-use crate::snapshot::policies::{
+use portcullis_compile::policies::{Policies, Transport};
+use portcullis_snapshot::policies::{
     Action, Authorization, CONVERTED_PREFIX, Condition, Group, Match, Rule, STATIC_STRICT, Scope,
     StringMatch, Values, WorkloadPolicies,
 };
-use crate::store::objects::{MtlsMode, PeerAuthentication, document};
+use portcullis_store::objects::{MtlsMode, PeerAuthentication, policy_document};
+use serde_json::{Value, json};
+
+use super::workload::Workload;
 
 pub(super) fn explain(policies: &Policies, workload: &Workload, applicable: &WorkloadPolicies) -> String {
     let mut out = format!("{}\n\nTransport\n", capitalised(&workload.to_string()));
@@ -46,7 +46,7 @@ pub(super) fn to_json(policies: &Policies, workload: &Workload, applicable: &Wor
     json!({
         "workload": { "namespace": workload.namespace, "name": name, "labels": workload.labels },
         "transport": ports,
-        "policies": listed.map(|policy| document::to_value(policy)).collect::<Value>(),
+        "policies": listed.map(|policy| policy_document::to_value(policy)).collect::<Value>(),
         "allowed_by_default": !has_allow,
     })
 }

@@ -7,18 +7,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use portcullis_base::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
+use portcullis_base::document::Element;
+use portcullis_base::text;
+use portcullis_snapshot::policies::{Authorization, Scope};
+use portcullis_store::manifest::{Expansion, has_manifest_extension};
+use portcullis_store::objects::{
+    AuthorizationPolicy, Decoded, Diagnostics, Kind, Metadata, Object, ObjectName, PeerAuthentication,
+    policy_document,
+};
 use serde::Deserialize;
 use serde_json::Value;
-
-use crate::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
-use crate::node::Node;
-use crate::node::documents::has_manifest_extension;
-use crate::snapshot::policies::{Authorization, Scope};
-use crate::store::objects::{
-    AuthorizationPolicy, Decoded, Diagnostics, Kind, Metadata, Object, ObjectName, PeerAuthentication,
-    document,
-};
-use crate::text;
 
 #[derive(Debug, Default)]
 pub(super) struct Documents {
@@ -112,7 +111,7 @@ impl Reading<'_> {
         self.file = Arc::new(name);
         let before = self.documents.diagnostics.len();
         for value in &values {
-            self.document(&Node::deserialize(value)?);
+            self.document(&Element::deserialize(value)?);
         }
         for diagnostic in self.documents.diagnostics.iter_mut().skip(before) {
             diagnostic.file = Some(self.file.clone());
@@ -120,8 +119,8 @@ impl Reading<'_> {
         Ok(())
     }
 
-    fn document(&mut self, document: &Node<'_>) {
-        if let Node::List(documents) = document {
+    fn document(&mut self, document: &Element<'_>) {
+        if let Element::List(documents) = document {
             return documents.iter().for_each(|document| self.document(document));
         }
         match (document.get_str("apiVersion"), document.get_str("kind")) {
@@ -143,7 +142,7 @@ impl Reading<'_> {
         }
     }
 
-    fn policy(&mut self, version: &str, kind: &str, document: &Node<'_>) {
+    fn policy(&mut self, version: &str, kind: &str, document: &Element<'_>) {
         if document.text_at(["metadata", "name"]).is_none_or(str::is_empty) {
             let message = format!("the {kind} has no name and is ignored");
             return self.add_diagnostic("metadata.name", "MissingName", message);
@@ -180,8 +179,8 @@ impl Reading<'_> {
         new
     }
 
-    fn authorization(&mut self, document: &Node<'_>) {
-        match document::decode(document) {
+    fn authorization(&mut self, document: &Element<'_>) {
+        match policy_document::decode(document) {
             Ok(policy) if self.seen.insert((None, policy.name.clone())) => {
                 self.documents.authorizations.push(Arc::new(policy));
             }
@@ -238,7 +237,8 @@ fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let json = || serde_json::Deserializer::from_str(text).into_iter().collect::<Result<Vec<Value>, _>>();
     let yaml = || {
-        let options = serde_saphyr::options! { strict_booleans: true };
+        let mut options = Expansion::default().options(text.len());
+        options.strict_booleans = true;
         serde_saphyr::from_multiple_with_options(text, options)
     };
     if text.trim_start().starts_with('{') {
@@ -248,7 +248,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
     }
 }
 
-fn name_of(document: &Node<'_>) -> ObjectName {
+fn name_of(document: &Element<'_>) -> ObjectName {
     let namespace = document.get_str("namespace").unwrap_or_default();
     match document.get_str("name").unwrap_or_default() {
         "" => ObjectName::new(namespace, "(without a name)"),

@@ -6,11 +6,11 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use clap::Args;
+use portcullis_compile::policies::{Mesh, Policies};
+use portcullis_snapshot::policies::{Authorization, Scope, WorkloadPolicies};
+use portcullis_store::objects::ObjectName;
 
 use super::input::Documents;
-use crate::compile::policies::{Mesh, Policies};
-use crate::snapshot::policies::{Authorization, Scope, WorkloadPolicies};
-use crate::store::objects::ObjectName;
 
 /// As in kubectl.
 const DEFAULT_NAMESPACE: &str = "default";

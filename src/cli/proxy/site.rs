@@ -3,10 +3,9 @@
 use std::net::IpAddr;
 
 use http::Uri;
-
-use crate::diagnostics::quoted;
-use crate::names::domains::{is_address, is_within};
-use crate::names::{HostName, HostPattern};
+use portcullis_base::diagnostics::quoted;
+use portcullis_base::names::domains::{is_address, is_within};
+use portcullis_base::names::{HostName, HostPattern};
 
 pub struct Site {
     pub host: HostPattern,
@@ -146,10 +145,10 @@ spec:
 
 #[cfg(test)]
 mod tests {
+    use portcullis_sources::directory::content::decode_manifest;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::sources::directory::content::decode_manifest;
 
     #[test]
     fn targets_are_ports_authorities_or_urls() {

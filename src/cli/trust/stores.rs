@@ -6,10 +6,9 @@ use std::process::Command;
 use std::{fmt, fs};
 
 use anyhow::{Context, ensure};
+use portcullis_sources::local_ca::LocalCa;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
-
-use crate::local_ca::LocalCa;
 
 /// Folder for additional roots and the program that rebuilds the bundle: Fedora, Arch, SUSE, Debian and Alpine.
 const SYSTEM: [(&str, &str); 4] = [

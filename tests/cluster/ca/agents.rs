@@ -30,8 +30,9 @@ fn issued(call: &StreamData, roots: &RootBundle) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn recorded_calls_of_old_and_new_agents_get_certificates() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = cluster();
     cluster.plane.namespace("mesh");
     let [ztunnel, frontend, ..] = ["ztunnel", "frontend", "web", "other"].map(|account| {
         cluster.account("mesh", account);

@@ -97,8 +97,9 @@ pub(super) fn install_chart(helm: &Path, plane: &ControlPlane, values: &str) {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_chart_installs_a_working_ca() {
-    let (Some(helm), Some(plane)) = (helm(), ControlPlane::start()) else { return };
+    let (helm, plane) = (helm(), ControlPlane::start());
     let install = |values| install_chart(&helm, &plane, values);
     install("ca.enabled=true,ca.services={istio-ca,istio-citadel}");
     let ca = start_ca(&plane);
@@ -123,8 +124,9 @@ fn the_chart_installs_a_working_ca() {
 }
 
 #[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn the_chart_has_alerts_and_a_network_policy_for_the_ca() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let values = "{ ca: { enabled: true }, controller: { networkPolicy: { enabled: true }, \
                   metrics: { enabled: true, serviceMonitor: { enabled: true }, prometheusRule: { enabled: true } } } }";
     let objects: Vec<Value> = serde_saphyr::from_multiple(&rendered(&helm, values)).unwrap();
@@ -137,8 +139,9 @@ fn the_chart_has_alerts_and_a_network_policy_for_the_ca() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_components_install_working_cas_that_share_one_lease() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let overlay = tempfile::tempdir().unwrap();
     symlink(CONFIG, overlay.path().join("config")).unwrap();
     let install = |components: &str| {

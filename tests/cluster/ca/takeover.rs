@@ -29,8 +29,9 @@ fn versions(plane: &ControlPlane) -> [String; 2] {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_takeover_changes_no_valid_secret() {
-    let Some(plane) = ControlPlane::start() else { return };
+    let plane = ControlPlane::start();
     let state = CitadelState::load();
     let root = plane.path().join("root.pem");
     std::fs::write(&root, state.root_pem).unwrap();

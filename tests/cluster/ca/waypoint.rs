@@ -49,8 +49,9 @@ async fn send(port: u16, pair: &PemPair, service: &str, request: &str) -> Option
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn a_gateway_and_a_label_make_a_waypoint() {
-    let (Some(helm), Some(plane)) = (helm(), ControlPlane::start()) else { return };
+    let (helm, plane) = (helm(), ControlPlane::start());
     apply_crds(&plane);
     crate::gateway_api::apply_crds(&plane);
     install_chart(&helm, &plane, "ca.enabled=true,ca.mode=Gateway,mesh.enabled=true");

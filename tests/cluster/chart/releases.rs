@@ -19,8 +19,9 @@ fn flag(manifests: &str, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn each_release_has_its_own_controller_names() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let names = |release: &str, controller: &str| {
         let command = ["template", "--api-versions=gateway.networking.k8s.io/v1/GatewayClass"];
         let values = format!("{{mesh: {{enabled: true}}, controller: {{{controller}}}}}");
@@ -50,8 +51,9 @@ fn each_release_has_its_own_controller_names() {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn an_upgrade_keeps_controller_names_and_warns_if_they_are_shared() {
-    let (Some(helm), Some(plane)) = (helm(), ControlPlane::start()) else { return };
+    let (helm, plane) = (helm(), ControlPlane::start());
     apply_crds(&plane);
     plane.namespace("portcullis");
     let kubeconfig = plane.kubeconfig();
@@ -83,8 +85,9 @@ fn an_upgrade_keeps_controller_names_and_warns_if_they_are_shared() {
 }
 
 #[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn only_the_requested_load_balancers_are_created() {
-    let Some(helm) = helm() else { return };
+    let helm = helm();
     let internal =
         "internal: {enabled: true, annotations: {a.example/internal: 'true'}, ports: {https: 444}}";
     let hidden = "external: {enabled: false}";

@@ -9,8 +9,9 @@ use super::super::secrets::{create_secret, rotate_secret};
 use super::{Site, eventually, plain};
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e01_the_certificate_is_served_when_tls_is_added_to_an_ingress() {
-    let Some(site) = Site::start("e01", &[], &[]) else { return };
+    let site = Site::start("e01", &[], &[]);
     site.plain("web", "e01.example.com", "");
     site.gateway.expect_http("e01.example.com", 200);
     site.expect_generated(Some("e01.example.com"));
@@ -22,22 +23,24 @@ fn e01_the_certificate_is_served_when_tls_is_added_to_an_ingress() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e02_serves_a_secret_created_later() {
-    let Some(site) = Site::start("e02", &[], &[]) else { return };
+    let site = Site::start("e02", &[], &[]);
     site.secured("web", "e02.example.com", "tls");
     site.gateway.expect_http("e02.example.com", 308);
     site.expect_generated(Some("e02.example.com"));
-    let worker = site.gateway.worker();
+    let pid = site.gateway.generation_pid();
 
     let pair = site.authority.issue("e02.example.com");
     create_secret(site.plane, "e02", "tls", &pair);
     site.expect_https("e02.example.com", &pair.certificate);
-    assert_eq!(site.gateway.worker(), worker);
+    assert_eq!(site.gateway.generation_pid(), pid);
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e03_ignores_a_trailing_dot() {
-    let Some(site) = Site::start("e03", &[], &[]) else { return };
+    let site = Site::start("e03", &[], &[]);
     let pair = site.authority.issue("e03.example.com");
     create_secret(site.plane, "e03", "tls", &pair);
     site.secured("web", "e03.example.com", "tls");
@@ -64,36 +67,39 @@ fn e03_ignores_a_trailing_dot() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e04_serves_a_changed_secret() {
-    let Some(site) = Site::start("e04", &[], &[]) else { return };
+    let site = Site::start("e04", &[], &[]);
     let [old, new] = [(); 2].map(|()| site.authority.issue("e04.example.com"));
     create_secret(site.plane, "e04", "tls", &old);
     site.secured("web", "e04.example.com", "tls");
     site.expect_https("e04.example.com", &old.certificate);
-    let worker = site.gateway.worker();
+    let pid = site.gateway.generation_pid();
 
     rotate_secret(site.plane, "e04", "tls", &new);
     site.expect_https("e04.example.com", &new.certificate);
-    assert_eq!(site.gateway.worker(), worker);
+    assert_eq!(site.gateway.generation_pid(), pid);
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e05_serves_the_default_certificate_after_the_grace_period() {
-    let Some(site) = Site::start("e05", &[("secret-grace-period", "1s")], &[]) else { return };
+    let site = Site::start("e05", &[("secret-grace-period", "1s")], &[]);
     let pair = site.authority.issue("e05.example.com");
     create_secret(site.plane, "e05", "tls", &pair);
     site.secured("web", "e05.example.com", "tls");
     site.expect_https("e05.example.com", &pair.certificate);
-    let worker = site.gateway.worker();
+    let pid = site.gateway.generation_pid();
 
     site.kubectl(&["delete", "secret", "tls"]);
     site.expect_generated(Some("e05.example.com"));
-    assert_eq!(site.gateway.worker(), worker);
+    assert_eq!(site.gateway.generation_pid(), pid);
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e06_a_renamed_host_has_no_old_certificate() {
-    let Some(site) = Site::start("e06", &[], &[]) else { return };
+    let site = Site::start("e06", &[], &[]);
     let pair = site.authority.issue("e06.example.com");
     create_secret(site.plane, "e06", "tls", &pair);
     site.secured("web", "e06.example.com", "tls");
@@ -106,8 +112,9 @@ fn e06_a_renamed_host_has_no_old_certificate() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e07_https_ends_when_tls_is_removed_from_the_ingress() {
-    let Some(site) = Site::start("e07", &[], &[]) else { return };
+    let site = Site::start("e07", &[], &[]);
     let pair = site.authority.issue("e07.example.com");
     create_secret(site.plane, "e07", "tls", &pair);
     site.secured("web", "e07.example.com", "tls");
@@ -126,8 +133,9 @@ fn e07_https_ends_when_tls_is_removed_from_the_ingress() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e13_unused_secrets_are_not_logged() {
-    let Some(site) = Site::start("e13", &[("log-level", "debug")], &[]) else { return };
+    let site = Site::start("e13", &[("log-level", "debug")], &[]);
     let [used, renewed, unused] =
         ["e13.example.com", "e13.example.com", "unused.example.com"].map(|host| site.authority.issue(host));
     create_secret(site.plane, "e13", "tls", &used);
@@ -143,8 +151,9 @@ fn e13_unused_secrets_are_not_logged() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e14_a_secret_without_data_is_reported() {
-    let Some(site) = Site::start("e14", &[], &[]) else { return };
+    let site = Site::start("e14", &[], &[]);
     site.kubectl(&["create", "secret", "generic", "tls"]);
     site.secured("web", "e14.example.com", "tls");
     eventually("the problem is not reported", || match site.gateway.reasons("e14", "web") {
@@ -155,8 +164,9 @@ fn e14_a_secret_without_data_is_reported() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e16_the_secret_of_the_default_certificate_is_served_without_any_ingress() {
-    let Some(site) = Site::start("e16", &[], &["--default-ssl-certificate=e16/default"]) else { return };
+    let site = Site::start("e16", &[], &["--default-ssl-certificate=e16/default"]);
     let pair = site.authority.issue("anything.example.com");
     create_secret(site.plane, "e16", "default", &pair);
     site.expect_served(None, &pair.certificate);
@@ -164,8 +174,9 @@ fn e16_the_secret_of_the_default_certificate_is_served_without_any_ingress() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e17_a_catch_all_ingress_has_the_default_certificate() {
-    let Some(site) = Site::start("e17", &[], &["--default-ssl-certificate=e17/default"]) else { return };
+    let site = Site::start("e17", &[], &["--default-ssl-certificate=e17/default"]);
     let pair = site.authority.issue("e17.example.com");
     create_secret(site.plane, "e17", "default", &pair);
     site.plane.apply(
@@ -177,8 +188,9 @@ fn e17_a_catch_all_ingress_has_the_default_certificate() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e18_a_certificate_for_another_name_is_not_used() {
-    let Some(site) = Site::start("e18", &[], &["--default-ssl-certificate=e18/default"]) else { return };
+    let site = Site::start("e18", &[], &["--default-ssl-certificate=e18/default"]);
     let (default, other) = (site.authority.issue("e18.example.com"), site.authority.issue("not.example.com"));
     create_secret(site.plane, "e18", "default", &default);
     create_secret(site.plane, "e18", "tls", &other);
@@ -191,18 +203,20 @@ fn e18_a_certificate_for_another_name_is_not_used() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e19_unknown_hosts_get_the_default_certificate_and_404() {
-    let Some(site) = Site::start("e19", &[], &[]) else { return };
+    let site = Site::start("e19", &[], &[]);
     site.expect_generated(None);
     site.expect_generated(Some("stranger.example.com"));
     assert_eq!(site.gateway.http("stranger.example.com").unwrap().status, 404);
 }
 
-/// `e2e/scale` has a larger version.
+/// `bench/scale` has a larger version.
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e20_deleted_hosts_leave_nothing_behind() {
     const HOSTS: usize = 30;
-    let Some(site) = Site::start("e20", &[("secret-grace-period", "0s")], &[]) else { return };
+    let site = Site::start("e20", &[("secret-grace-period", "0s")], &[]);
     let pairs: Vec<_> =
         (0..HOSTS).map(|host| site.authority.issue(&format!("h{host}.e20.example.com"))).collect();
     let manifest: String = (0..HOSTS)
@@ -214,7 +228,7 @@ fn e20_deleted_hosts_leave_nothing_behind() {
             format!("---{}---\n{secret}", plain.replacen("spec:\n", &tls, 1))
         })
         .collect();
-    let worker = site.gateway.worker();
+    let pid = site.gateway.generation_pid();
     for _ in 0..3 {
         site.plane.apply(&manifest);
         for (host, pair) in pairs.iter().enumerate() {
@@ -233,12 +247,13 @@ fn e20_deleted_hosts_leave_nothing_behind() {
         });
         assert!(site.gateway.reasons("e20", "h0").is_empty());
     }
-    assert_eq!(site.gateway.worker(), worker);
+    assert_eq!(site.gateway.generation_pid(), pid);
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_clients_of_these_tests_trust_one_authority_only() {
-    let Some(site) = Site::start("e00", &[], &[]) else { return };
+    let site = Site::start("e00", &[], &[]);
     let pair = Authority::new().issue("e00.example.com");
     create_secret(site.plane, "e00", "tls", &pair);
     site.secured("web", "e00.example.com", "tls");

@@ -7,8 +7,9 @@ use super::super::rights::kubeconfig_of;
 use super::{Site, plain};
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn l09_accepts_annotation_and_field() {
-    let Some(site) = Site::start("l09-both", &[], &[]) else { return };
+    let site = Site::start("l09-both", &[], &[]);
     site.plain("web", "both.l09.example.com", "");
     site.gateway.expect_http("both.l09.example.com", 200);
     // The API server rejects new Ingresses with both.
@@ -24,8 +25,9 @@ fn l09_accepts_annotation_and_field() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn l09_uses_the_class_name_without_permission_to_read_classes() {
-    let Some(plane) = ControlPlane::shared() else { return };
+    let plane = ControlPlane::shared();
     plane.namespace("l09");
     plane.apply(&Backend::start("l09").manifest("l09", "web"));
     plane.apply(

@@ -18,19 +18,21 @@ fn expect_answers(site: &Site, host: &str, names: &[&str]) {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e09_uses_a_new_endpoint() {
-    let Some(site) = Site::start("e09", &[], &[]) else { return };
+    let site = Site::start("e09", &[], &[]);
     site.plain("web", "e09.example.com", "");
     expect_answers(&site, "e09.example.com", &["e09"]);
-    let worker = site.gateway.worker();
+    let pid = site.gateway.generation_pid();
     site.plane.apply(&Backend::start("second").endpoints("e09", "web", 2));
     expect_answers(&site, "e09.example.com", &["e09", "second"]);
-    assert_eq!(site.gateway.worker(), worker);
+    assert_eq!(site.gateway.generation_pid(), pid);
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e10_removed_endpoints_are_not_used() {
-    let Some(site) = Site::start("e10", &[], &[]) else { return };
+    let site = Site::start("e10", &[], &[]);
     site.plain("web", "e10.example.com", "");
     site.plane.apply(&Backend::start("second").endpoints("e10", "web", 2));
     expect_answers(&site, "e10.example.com", &["e10", "second"]);
@@ -42,8 +44,9 @@ fn e10_removed_endpoints_are_not_used() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e11_a_service_can_start_without_endpoints() {
-    let Some(site) = Site::start("e11", &[], &[]) else { return };
+    let site = Site::start("e11", &[], &[]);
     site.plane.apply(&service_manifest("e11", "empty"));
     site.plane.apply(&plain("e11", "empty", "e11.example.com", "empty", ""));
     site.gateway.expect_http("e11.example.com", 503);
@@ -57,11 +60,12 @@ fn e11_a_service_can_start_without_endpoints() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e12_applies_a_changed_annotation() {
-    let Some(site) = Site::start("e12", &[], &[]) else { return };
+    let site = Site::start("e12", &[], &[]);
     site.plain("web", "e12.example.com", "");
     site.gateway.expect_http("e12.example.com", 200);
-    let worker = site.gateway.worker();
+    let pid = site.gateway.generation_pid();
     let post = || {
         let request = "POST / HTTP/1.1\r\nhost: e12.example.com\r\ncontent-length: 5\r\n\r\n12345";
         Client::plain(site.gateway.http_address()).ask(request).status
@@ -72,12 +76,13 @@ fn e12_applies_a_changed_annotation() {
         413 => Ok(()),
         status => Err(status.to_string()),
     });
-    assert_eq!(site.gateway.worker(), worker);
+    assert_eq!(site.gateway.generation_pid(), pid);
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn l16_missing_services_and_endpoints_result_in_503() {
-    let Some(site) = Site::start("l16", &[], &[]) else { return };
+    let site = Site::start("l16", &[], &[]);
     site.plane.apply(&plain("l16", "missing", "missing.l16.example.com", "nowhere", ""));
     site.plane.apply(&service_manifest("l16", "empty"));
     site.plane.apply(&plain("l16", "empty", "empty.l16.example.com", "empty", ""));

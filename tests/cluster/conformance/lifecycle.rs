@@ -9,8 +9,9 @@ use super::super::secrets::ingress;
 use super::{Site, eventually};
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn l06_health_checks_fail_while_draining_and_l08_slow_requests_finish() {
-    let Some(mut site) = Site::start("l06", &[], &[]) else { return };
+    let mut site = Site::start("l06", &[], &[]);
     site.plain("web", "l06.example.com", "");
     site.gateway.expect_http("l06.example.com", 200);
     assert_eq!(site.gateway.admin("/healthz").unwrap().status, 200);
@@ -36,8 +37,9 @@ fn l06_health_checks_fail_while_draining_and_l08_slow_requests_finish() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn l14_updates_the_status_after_an_api_server_outage() {
-    let Some(mut plane) = ControlPlane::start() else { return };
+    let mut plane = ControlPlane::start();
     plane.namespace("l14");
     plane.apply(&Backend::start("l14").manifest("l14", "web"));
     plane.apply(&ingress("l14", "web", "l14.example.com", "tls"));

@@ -23,9 +23,10 @@ fn status(site: &Site, host: &str) -> String {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e21_the_first_handshake_is_stapled() {
     let settings = [("ocsp-allowed-cidrs", "127.0.0.0/8")];
-    let Some(site) = Site::start("e21", &settings, &[]) else { return };
+    let site = Site::start("e21", &settings, &[]);
     let ca = Ca::new("issuer");
     let responder = Responder::start(&ca.der, &ca.der, &ca.key.serialize_pem());
     let leaf =

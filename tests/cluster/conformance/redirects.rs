@@ -18,15 +18,17 @@ fn nginx(name: &str, value: &str) -> String {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e15_redirects_http_without_a_secret() {
-    let Some(site) = Site::start("e15", &[], &[]) else { return };
+    let site = Site::start("e15", &[], &[]);
     site.secured("web", "e15.example.com", "nowhere");
     expect_redirect(&site, "e15.example.com", "/", "https://e15.example.com");
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r01_redirects_a_host_without_tls() {
-    let Some(site) = Site::start("r01", &[], &[]) else { return };
+    let site = Site::start("r01", &[], &[]);
     site.plain("web", "r01.example.com", "");
     site.gateway.expect_http("r01.example.com", 200);
     site.plain("web", "r01.example.com", "nginx.ingress.kubernetes.io/force-ssl-redirect: 'true'");
@@ -35,15 +37,16 @@ fn r01_redirects_a_host_without_tls() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r03_excludes_paths_from_redirects() {
-    let Some(site) = Site::start("r03", &[], &[]) else { return };
+    let site = Site::start("r03", &[], &[]);
     site.secured("web", "r03.example.com", "nowhere");
     // The setting contains the path of a rule, like a location in nginx.
     let rule =
         plain("r03", "exempt", "r03.example.com", "web", "").replace("path: /,", "path: /check-no-tls,");
     site.plane.apply(&rule);
     expect_redirect(&site, "r03.example.com", "/check-no-tls", "https://r03.example.com/check-no-tls");
-    let worker = site.gateway.worker();
+    let pid = site.gateway.generation_pid();
     site.set(&[("no-tls-redirect-locations", "/check-no-tls")]);
     eventually("the path is still redirected", || {
         match site.gateway.http_path("r03.example.com", "/check-no-tls")?.status {
@@ -52,12 +55,13 @@ fn r03_excludes_paths_from_redirects() {
         }
     });
     expect_redirect(&site, "r03.example.com", "/other", "https://r03.example.com/other");
-    assert_eq!(site.gateway.worker(), worker);
+    assert_eq!(site.gateway.generation_pid(), pid);
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r02_can_preserve_the_trailing_slash() {
-    let Some(site) = Site::start("r02", &[], &[]) else { return };
+    let site = Site::start("r02", &[], &[]);
     let annotations = [nginx("force-ssl-redirect", "true"), nginx("preserve-trailing-slash", "true")];
     site.plain("web", "r02.example.com", &annotations.join(", "));
     expect_redirect(&site, "r02.example.com", "/", "https://r02.example.com/");
@@ -65,8 +69,9 @@ fn r02_can_preserve_the_trailing_slash() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r04_redirects_www_over_http() {
-    let Some(site) = Site::start("r04", &[], &[]) else { return };
+    let site = Site::start("r04", &[], &[]);
     site.plain("web", "r04.example.com", &nginx("from-to-www-redirect", "true"));
     // Port 80 is omitted.
     expect_redirect(&site, "www.r04.example.com", "/foo", "http://r04.example.com/foo");
@@ -76,8 +81,9 @@ fn r04_redirects_www_over_http() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r05_redirects_www_over_https() {
-    let Some(site) = Site::start("r05", &[], &[]) else { return };
+    let site = Site::start("r05", &[], &[]);
     let pair = site.authority.issue_for(&["r05.example.com", "www.r05.example.com"]);
     secrets::create_secret(site.plane, "r05", "tls", &pair);
     site.secured("web", "r05.example.com", "tls");
@@ -97,8 +103,9 @@ fn r05_redirects_www_over_https() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r06_redirects_all_requests() {
-    let Some(site) = Site::start("r06", &[], &[]) else { return };
+    let site = Site::start("r06", &[], &[]);
     let to = nginx("permanent-redirect", "https://elsewhere.example.com");
     site.plain("web", "r06.example.com", &to);
     expect_status(&site, 301, "r06.example.com", "/a", "https://elsewhere.example.com");
@@ -116,8 +123,9 @@ fn r06_redirects_all_requests() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r07_redirects_can_be_relative() {
-    let Some(site) = Site::start("r07", &[], &[]) else { return };
+    let site = Site::start("r07", &[], &[]);
     let to = nginx("permanent-redirect", "/new-location");
     site.plain("web", "r07.example.com", &to);
     expect_status(&site, 301, "r07.example.com", "/", "http://r07.example.com/new-location");
@@ -126,8 +134,9 @@ fn r07_redirects_can_be_relative() {
 }
 
 #[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
 fn r08_redirects_the_root_to_the_application() {
-    let Some(site) = Site::start("r08", &[], &[]) else { return };
+    let site = Site::start("r08", &[], &[]);
     site.plain("web", "r08.example.com", &nginx("app-root", "/foo"));
     expect_status(&site, 302, "r08.example.com", "/", "http://r08.example.com/foo");
     eventually("the application itself", || {

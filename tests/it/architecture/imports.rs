@@ -1,39 +1,34 @@
-//! Reads the imports of modules from their source files.
+//! Finds the imports of modules in their code.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::Path;
+
+use super::workspace::Workspace;
 
 /// A module with its own file, such as `proxy::upstream`, and its imports.
 pub type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// Reads all files in `src`, without tests.
-pub fn read() -> Imports {
-    let files: BTreeMap<String, String> = super::sources("src")
-        .iter()
-        .filter(|file| !matches!(file.to_str(), Some("src/main.rs" | "src/lib.rs")))
-        .map(|file| (module_of(file), fs::read_to_string(file).unwrap()))
-        .collect();
-    let named = |module: &String, text: &String| {
-        let code = text.split("\nmod tests {").next().unwrap_or_default();
-        let code: String =
-            code.lines().filter_map(|line| line.split("//").next()).map(|line| format!("{line}\n")).collect();
-        let paths = paths(&code);
-        let mut named: BTreeSet<_> = paths.iter().filter_map(|path| resolve(path, module, &files)).collect();
-        named.remove(module);
-        named
+/// Returns the imports of each module from its own crate.
+pub fn of(workspace: &Workspace) -> Imports {
+    let files = &workspace.modules;
+    let named = |module: &String, code: &String| {
+        let resolved = paths(code).into_iter().filter_map(|path| resolve(&path, module, files));
+        resolved.filter(|other| other != module).collect()
     };
-    files.iter().map(|(module, text)| (module.clone(), named(module, text))).collect()
+    files.iter().map(|(module, code)| (module.clone(), named(module, code))).collect()
 }
 
-/// Groups of modules that import each other, directly or indirectly.
-pub fn cycles(imports: &Imports) -> Vec<BTreeSet<String>> {
+/// Describes the groups of modules that import each other, directly or indirectly.
+pub fn cycles(imports: &Imports) -> Vec<String> {
     let reached: BTreeMap<_, _> = imports.keys().map(|module| (module, reachable(module, imports))).collect();
     let mut cycles = BTreeSet::new();
     for (module, others) in &reached {
         cycles.insert(others.iter().filter(|other| reached[other].contains(*module)).cloned().collect());
     }
-    cycles.into_iter().filter(|cycle: &BTreeSet<_>| cycle.len() > 1).collect()
+    cycles
+        .into_iter()
+        .filter(|cycle: &BTreeSet<_>| cycle.len() > 1)
+        .map(|cycle| format!("{cycle:#?}"))
+        .collect()
 }
 
 fn reachable(module: &str, imports: &Imports) -> BTreeSet<String> {
@@ -45,14 +40,8 @@ fn reachable(module: &str, imports: &Imports) -> BTreeSet<String> {
     found
 }
 
-fn module_of(file: &Path) -> String {
-    let path = file.strip_prefix("src").unwrap().with_extension("");
-    let path = if path.ends_with("mod") { path.parent().unwrap().to_owned() } else { path };
-    path.to_str().unwrap().replace('/', "::")
-}
-
 /// Returns all paths in `code`, with groups in `use` expanded.
-fn paths(code: &str) -> Vec<String> {
+pub fn paths(code: &str) -> Vec<String> {
     let mut paths = Vec::new();
     // The prefix of each open brace.
     let mut outer: Vec<String> = Vec::new();
@@ -79,7 +68,7 @@ fn resolve(path: &str, module: &str, files: &BTreeMap<String, String>) -> Option
     let (first, mut rest) = path.split_once("::")?;
     let mut place: Vec<&str> = module.split("::").collect();
     match first {
-        "crate" => place.clear(),
+        "crate" => place.truncate(1),
         "self" => {}
         "super" => {
             place.pop();

@@ -87,7 +87,7 @@ impl World {
         }
         lines.sort();
         lines.extend(self.compiled.report.all().map(ToString::to_string));
-        lines.push(format!("{:?}", self.compiled.gateway_verdicts()));
+        lines.push(format!("{:?}", self.compiled.gateway_assessments()));
         lines
     }
 }
@@ -227,7 +227,7 @@ fn overlapping_https_listeners_have_a_condition() {
     let listeners = listeners
         .map(|(name, host)| format!("{{name: {name}, protocol: HTTPS, port: 443, hostname: '{host}'}}"));
     let world = World::new(decode(&edge(&format!("listeners: [{}]", listeners.join(", ")))));
-    let listeners = world.compiled.gateway_verdicts().gateways.values().flat_map(|it| &it.listeners);
+    let listeners = world.compiled.gateway_assessments().gateways.values().flat_map(|it| &it.listeners);
     let overlapping = listeners.filter(|it| it.conditions.iter().any(|it| it.name == "OverlappingTLSConfig"));
     assert_eq!(overlapping.map(|it| &it.name).collect::<Vec<_>>(), ["wide", "covered"]);
 }

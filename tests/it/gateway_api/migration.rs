@@ -129,7 +129,10 @@ fn converted_objects_respond_like_the_ingresses() {
                     certificate,
                 )
             });
-            assert_eq!([&after, &beside], [&before; 2], "TLS: {is_tls}, {request}");
+            assert_eq!(beside, before, "TLS: {is_tls}, {request}");
+            // Only the annotations of Ingresses apply to paths without a rule.
+            let has_no_rule = after.2.contains("no route") && before.0 != 200;
+            assert!(after == before || has_no_rule, "TLS: {is_tls}, {request}{before:?}\n{after:?}");
             statuses.insert(before.0);
         }
     }
@@ -170,4 +173,53 @@ spec: {template: {spec: {containers: [{args: [/nginx-ingress-controller, --confi
     let objects: Vec<Value> = serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).unwrap();
     let expected = serde_json::json!({"portcullis.dev/force-ssl-redirect": "true", "portcullis.dev/proxy-body-size": "2048"});
     assert_eq!(objects.last().map(|route| &route["metadata"]["annotations"]), Some(&expected), "{output:?}");
+}
+
+#[test]
+fn hosts_keep_the_default_certificate() {
+    let (web, pair) = (describing("web"), Authority::new("test").leaf(&["a.example"]).issue());
+    let common = service("web", &[web.address()])
+        + &secret("fallback", &pair)
+        + &object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller");
+    let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web").tls("null").yaml();
+    let output = convert(&(ingress.clone() + &common));
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    let converted = String::from_utf8(output.stdout).unwrap();
+    let start = |routes: &str| {
+        Setup::new()
+            .setting("default-ssl-certificate: default/fallback")
+            .manifest(&common)
+            .manifest(routes)
+            .start()
+    };
+    let [before, after] = [&ingress, &converted].map(|routes| {
+        let gateway = start(routes);
+        let mut client = gateway.tls_client("a.example");
+        let statuses = [client.get("a.example", "/").status, gateway.client().get("a.example", "/").status];
+        (statuses, client.wire.certificate())
+    });
+    assert_eq!((&after, before.0), (&before, [200, 308]));
+
+    // Another option beside it could restrict access.
+    let option = "portcullis.dev/default-certificate";
+    let line = converted.lines().find(|line| line.contains(option)).unwrap();
+    let stricter = converted.replace(line, &format!("{line}\n{}", line.replace(option, "a.example/mutual")));
+    assert!(start(&stricter).admin("/api/v1/diagnostics").contains("tls.options is not supported"));
+}
+
+#[test]
+fn problems_of_the_output_are_reported() {
+    let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
+    let output = convert(&ingress.yaml());
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && errors.contains("in the output: HTTPRoute default/a"), "{errors}");
+
+    // The listener of an older Gateway conflicts with the converted one.
+    let older = "---\n{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, \
+                 metadata: {name: older, creationTimestamp: '2020-01-01T00:00:00Z'}, \
+                 spec: {gatewayClassName: portcullis, listeners: [{name: http, protocol: HTTP, port: 80}]}}\n";
+    let output = convert(&(ingress.yaml() + &service("web", &[describing("web").address()]) + older));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains("error: in the output: Gateway portcullis/portcullis"), "{errors}");
+    assert_eq!(output.status.code(), Some(1));
 }

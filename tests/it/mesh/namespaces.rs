@@ -78,6 +78,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "requires root and iproute2: cargo xtask test it"]
 fn tunnels_reach_only_known_workloads() {
     let cluster = Cluster::new(
         Setup::new().manifest(pod("node", "10.77.0.5").replace("spec: {", "spec: {hostNetwork: true, ")),
@@ -116,6 +117,7 @@ fn tunnels_reach_only_known_workloads() {
 }
 
 #[test]
+#[ignore = "requires root and iproute2: cargo xtask test it"]
 fn policies_can_require_the_waypoint() {
     let cluster = Cluster::new(Setup::new());
     let (waypoint, job) = (cluster.ca.issue(WEB), cluster.ca.issue(JOB));
@@ -132,6 +134,7 @@ fn policies_can_require_the_waypoint() {
 }
 
 #[test]
+#[ignore = "requires root and iproute2: cargo xtask test it"]
 fn policies_use_client_and_workload_addresses() {
     let cluster = Cluster::new(Setup::new());
     let web = cluster.ca.issue(WEB);
@@ -151,6 +154,7 @@ fn policies_use_client_and_workload_addresses() {
 }
 
 #[test]
+#[ignore = "requires root and iproute2: cargo xtask test it"]
 fn plaintext_requires_a_permissive_workload() {
     let slices = |name: &str, address: &str| {
         crate::manifests::service(name, &[SocketAddr::new(address.parse().unwrap(), 8080)])
@@ -199,6 +203,7 @@ fn plaintext_requires_a_permissive_workload() {
 }
 
 #[test]
+#[ignore = "requires root and iproute2: cargo xtask test it"]
 fn connects_to_mesh_backends_through_tunnels() {
     let to_web = crate::manifests::service("web", &["10.77.0.2:8080".parse().unwrap()]);
     let ambient = pod("web", "10.77.0.2").replace(

@@ -25,7 +25,7 @@ pub struct Services {
     pub runtime: Handle,
     _stop: oneshot::Sender<()>,
     backend: SocketAddr,
-    revision: Cell<usize>,
+    marker: Cell<usize>,
 }
 
 impl Services {
@@ -39,7 +39,7 @@ impl Services {
         let runtime = owner.handle().clone();
         let (_stop, stopped) = oneshot::channel();
         std::thread::spawn(move || owner.block_on(stopped));
-        Self { mesh, web, job, runtime, _stop, backend, revision: Cell::new(0) }
+        Self { mesh, web, job, runtime, _stop, backend, marker: Cell::new(0) }
     }
 
     pub fn api(&self, labels: &str, protocol: &str) -> String {
@@ -52,7 +52,7 @@ impl Services {
 
     /// Replaces the objects of the last call, and waits until they are in effect.
     pub fn apply(&self, objects: &[&str]) {
-        let host = format!("revision-{}.example", self.revision.replace(self.revision.get() + 1));
+        let host = format!("marker-{}.example", self.marker.replace(self.marker.get() + 1));
         let marker = Ingress::new("marker", &host).path("Prefix", "/", "missing");
         self.mesh.gateway.write("services.yaml", &(objects.concat() + &marker.yaml()));
         eventually("the new objects", || self.mesh.plain().get(&host, "/").status != 404);

@@ -84,7 +84,7 @@ fn a_tunnel_carries_requests() {
     let offer = backend.requests().pop().unwrap();
     assert_eq!((&*offer.target, offer.field("upgrade")), ("/a", None), "policies cannot see into TLS");
     // Neither the hosts of Ingresses nor their limits apply.
-    assert_eq!(client.get("revision-0.example", "/").status, 200);
+    assert_eq!(client.get("marker-0.example", "/").status, 200);
     let body = "x".repeat(3 << 20);
     let head = format!(
         "POST / HTTP/1.1\r\nHost: api\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",

@@ -13,7 +13,7 @@ use portcullis::testing::certificates::Authority;
 use portcullis::testing::message::{Fields, Request};
 
 use self::cluster::Cluster;
-use self::model::{Receiver, Site, Value, Verdict, forged};
+use self::model::{Expectation, Receiver, Site, Value, forged};
 use self::visits::Visit;
 use super::client::Client;
 use super::objects::yaml;
@@ -58,7 +58,7 @@ fn round(seed: u64, violations: &mut Violations) {
     for (site, visit, outcome) in &sent {
         let is_forwarded =
             servers.arrivals(outcome.number).iter().any(|it| receiver_of(it) == Receiver::Backend);
-        if site.mirrored && visit.verdict == Verdict::Admit && is_forwarded {
+        if site.mirrored && visit.expectation == Expectation::Admit && is_forwarded {
             let is_copied = servers.wait_for(outcome.number, |it| receiver_of(it) == Receiver::Mirror);
             assert!(is_copied, "seed {seed}: no copy of {}\n{}", visit.probe, yaml(&site.objects));
         }
@@ -76,11 +76,11 @@ fn round(seed: u64, violations: &mut Violations) {
         }
     }
 
-    let has = |site: &Site, verdict| {
-        sent.iter().any(|(visited, visit, _)| visited.host == site.host && visit.verdict == verdict)
+    let has = |site: &Site, expectation| {
+        sent.iter().any(|(visited, visit, _)| visited.host == site.host && visit.expectation == expectation)
     };
     let decisive =
-        sites.iter().filter(|site| has(site, Verdict::Admit) && has(site, Verdict::Refuse)).count();
+        sites.iter().filter(|site| has(site, Expectation::Admit) && has(site, Expectation::Refuse)).count();
     assert!(
         decisive >= SITES / 2,
         "seed {seed}: only {decisive} routes admit some clients and refuse others"
@@ -91,11 +91,11 @@ fn round(seed: u64, violations: &mut Violations) {
 fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
     let reached = |receiver| arrivals.iter().any(|arrival| receiver_of(arrival) == receiver);
     let mut found = Vec::new();
-    match visit.verdict {
-        Verdict::Refuse if reached(Receiver::Backend) || reached(Receiver::Mirror) => {
+    match visit.expectation {
+        Expectation::Refuse if reached(Receiver::Backend) || reached(Receiver::Mirror) => {
             found.push(format!("a client without credentials reaches the backend (login: {:?})", site.login));
         }
-        Verdict::Admit if !reached(Receiver::Backend) => {
+        Expectation::Admit if !reached(Receiver::Backend) => {
             found.push(format!("a user does not reach the backend (login: {:?})", site.login));
         }
         _ => {}

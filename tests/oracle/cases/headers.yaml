@@ -146,6 +146,6 @@
 
 - name: unsupported directive
   ingresses:
-  - configuration-snippet: limit_except GET { deny all; }
+  - configuration-snippet: root /srv;
   requests: GET /
   refused: { 1: ClosedWhenUnsupported }

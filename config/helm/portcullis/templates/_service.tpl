@@ -13,7 +13,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
   {{- with .annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations: {{- include "portcullis.expandStrings" (dict "root" $root "value" .) | trim | nindent 4 }}
   {{- end }}
 spec:
   type: {{ .type }}

@@ -29,7 +29,7 @@ data:
   ssl-session-ticket-secret: {{ printf "%s/%s-session-tickets" .Release.Namespace (include "portcullis.fullname" .) }}
   {{- end }}
   {{- range $key, $value := $settings }}
-  {{ $key }}: {{ include "portcullis.text" $value | quote }}
+  {{ $key }}: {{ include "portcullis.expand" (dict "root" $ "text" (include "portcullis.text" $value)) | quote }}
   {{- end }}
 {{- range $key, $fields := $headers }}
 {{- if $fields }}

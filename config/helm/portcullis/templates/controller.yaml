@@ -1,8 +1,4 @@
 {{- $controller := .Values.controller }}
-{{- $bindsLow := or (lt (int $controller.containerPort.http) 1024) (lt (int $controller.containerPort.https) 1024) }}
-{{- range $port := concat (keys .Values.tcp) (keys .Values.udp) }}
-{{- $bindsLow = or $bindsLow (lt (int $port) 1024) }}
-{{- end }}
 apiVersion: apps/v1
 kind: {{ $controller.kind }}
 metadata:
@@ -41,9 +37,9 @@ spec:
         {{- with $controller.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- with $controller.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- /* A volume on disk would keep the cluster autoscaler from removing the node. */}}
+      {{- $evictable := dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "request-buffers" }}
+      annotations: {{- merge (dict) ($controller.podAnnotations | default dict) $evictable | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ include "portcullis.serviceAccountName" . }}
       automountServiceAccountToken: true
@@ -57,15 +53,13 @@ spec:
       dnsPolicy: {{ $controller.dnsPolicy }}
       {{- range $field := list "dnsConfig" "hostAliases" "runtimeClassName" }}
       {{- with get $controller $field }}
-      {{ $field }}: {{- toYaml . | nindent 8 }}
+      {{ $field }}: {{- include "portcullis.expandYaml" (dict "root" $ "value" .) | nindent 8 }}
       {{- end }}
       {{- end }}
       terminationGracePeriodSeconds: {{ $controller.terminationGracePeriodSeconds }}
+      {{- $podSecurity := include "portcullis.podSecurityContext" . | fromYaml }}
       securityContext:
-        {{- include "portcullis.podSecurityContext" . | nindent 8 }}
-        {{- with $controller.podSecurityContext }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "portcullis.override" (dict "defaults" $podSecurity "value" $controller.podSecurityContext) | nindent 8 }}
       {{- with $controller.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -73,11 +67,11 @@ spec:
       tolerations: {{- toYaml . | nindent 6 }}
       {{- end }}
       {{- with $controller.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
+      affinity: {{- include "portcullis.expandYaml" (dict "root" $ "value" .) | nindent 8 }}
       {{- end }}
       topologySpreadConstraints:
       {{- if $controller.topologySpreadConstraints }}
-      {{- toYaml $controller.topologySpreadConstraints | nindent 6 }}
+      {{- include "portcullis.expandYaml" (dict "root" $ "value" $controller.topologySpreadConstraints) | nindent 6 }}
       {{- else }}
       {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
       - maxSkew: 1
@@ -88,7 +82,7 @@ spec:
       {{- end }}
       {{- end }}
       {{- with $controller.extraInitContainers }}
-      initContainers: {{- toYaml . | nindent 6 }}
+      initContainers: {{- include "portcullis.expandYaml" (dict "root" $ "value" .) | nindent 6 }}
       {{- end }}
       containers:
       - name: controller
@@ -142,6 +136,7 @@ spec:
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
         - name: POD_NAMESPACE
           valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+        - { name: TMPDIR, value: /var/cache/portcullis }
         {{- with include "portcullis.meshEnv" . }}{{ trim . | nindent 8 }}{{ end }}
         {{- with $controller.extraEnvs }}
         {{- toYaml . | nindent 8 }}
@@ -186,28 +181,20 @@ spec:
         {{- end }}
         readinessProbe:
           httpGet: { path: /readyz, port: admin }
-          {{- toYaml $controller.readinessProbe | nindent 10 }}
+          {{- omit $controller.readinessProbe "httpGet" | toYaml | nindent 10 }}
         livenessProbe:
           httpGet: { path: /healthz, port: admin }
-          {{- toYaml $controller.livenessProbe | nindent 10 }}
-        {{- if $controller.preStopSleepSeconds }}
-        lifecycle:
-          preStop:
-            sleep: { seconds: {{ $controller.preStopSleepSeconds }} }
+          {{- omit $controller.livenessProbe "httpGet" | toYaml | nindent 10 }}
+        {{- with include "portcullis.lifecycle" . }}
+        lifecycle: {{- nindent 10 . }}
         {{- end }}
         {{- with $controller.resources }}
         resources: {{- toYaml . | nindent 10 }}
         {{- end }}
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities:
-            drop: [ALL]
-            {{- if $bindsLow }}
-            add: [NET_BIND_SERVICE]
-            {{- end }}
+        securityContext: {{- include "portcullis.containerSecurityContext" . | nindent 10 }}
         volumeMounts:
         - { name: state, mountPath: /var/lib/portcullis }
+        - { name: request-buffers, mountPath: /var/cache/portcullis }
         {{- with $controller.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -219,6 +206,9 @@ spec:
       # In memory, because the cached objects contain private keys.
       - name: state
         emptyDir: { medium: Memory, sizeLimit: {{ $controller.stateSizeLimit }} }
+      # The setting request-buffer-limit bounds its size.
+      - name: request-buffers
+        emptyDir: {}
       {{- with $controller.extraVolumes }}
       {{- toYaml . | nindent 6 }}
       {{- end }}

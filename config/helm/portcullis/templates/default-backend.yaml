@@ -21,8 +21,9 @@ spec:
     spec:
       automountServiceAccountToken: false
       imagePullSecrets: {{- toYaml $.Values.imagePullSecrets | nindent 8 }}
-      {{- pick . "nodeSelector" "tolerations" "affinity" | toYaml | nindent 6 }}
-      volumes: {{- toYaml .extraVolumes | nindent 8 }}
+      {{- $placement := pick . "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" }}
+      {{- include "portcullis.expandYaml" (dict "root" $ "value" $placement) | nindent 6 }}
+      volumes: {{- include "portcullis.expandYaml" (dict "root" $ "value" .extraVolumes) | nindent 8 }}
       containers:
       - name: default-backend
         image: "{{ default $image .image.repository }}:{{ .image.tag }}{{ with .image.digest }}@{{ . }}{{ end }}"

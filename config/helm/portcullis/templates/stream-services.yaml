@@ -7,9 +7,6 @@ metadata:
   name: {{ include "portcullis.fullname" $ }}-{{ $protocol }}
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "portcullis.labels" $ | nindent 4 }}
-data:
-  {{- range $port, $service := . }}
-  {{ $port | quote }}: {{ $service | quote }}
-  {{- end }}
+data: {{- include "portcullis.expandStrings" (dict "root" $ "value" .) | trim | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -13,12 +13,12 @@ use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use portcullis_tls::client::{Alpn, ClientTls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::requests::SafeRequest;
-use crate::tls::client::{Alpn, ClientTls};
 
 /// Timeout for a response.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::names::object::ObjectName;
-use crate::snapshot::Snapshot;
-use crate::snapshot::hosts::{Route, RouteAction};
-use crate::store::Store;
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_store::Store;
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Validation {

@@ -2,26 +2,37 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_store::objects::gateway::DEFAULT_CERTIFICATE;
+use portcullis_store::routes::gateway::ObjectKey;
 use serde_json::{Value, json};
 
 use super::backend_tls::Validation;
 use super::hosts::{Annotations, ConvertedHost, TlsListener};
-use crate::names::HostPattern;
-use crate::names::kind::Kind;
-use crate::names::object::ObjectName;
-use crate::routes::gateway::ObjectKey;
 
 /// Limit of the API for one ListenerSet.
 const MAX_LISTENERS: usize = 64;
 
 pub(super) struct Documents {
     gateway: ObjectName,
+    /// Null for `routes`.
     objects: BTreeMap<ObjectKey, Value>,
+    /// As YAML, which takes a tenth of the memory.
+    routes: BTreeMap<ObjectKey, String>,
+    /// The number at which the search for a free name continues.
+    numbers: BTreeMap<ObjectKey, usize>,
 }
 
 impl Documents {
     pub fn new(gateway: ObjectName, class: &str) -> Self {
-        let mut documents = Self { gateway: gateway.clone(), objects: BTreeMap::new() };
+        let mut documents = Self {
+            gateway: gateway.clone(),
+            objects: BTreeMap::new(),
+            routes: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+        };
         documents.object(Kind::Gateway, &gateway, &Annotations::new())["spec"] = json!({
             "gatewayClassName": class,
             "allowedListeners": all_namespaces(),
@@ -30,11 +41,11 @@ impl Documents {
         documents
     }
 
-    pub fn add(&mut self, host: &HostPattern, converted: ConvertedHost) {
+    pub fn add(&mut self, host: &HostPattern, converted: ConvertedHost) -> anyhow::Result<()> {
         let ConvertedHost { listener, routes, tls_policies, .. } = converted;
         let secure = listener.map(|listener| {
             let is_shared = routes.iter().any(|route| route.ingress.namespace != listener.set.namespace);
-            let kind = if listener.secrets.is_empty() { Kind::TlsRoute } else { Kind::HttpRoute };
+            let kind = if listener.is_passthrough { Kind::TlsRoute } else { Kind::HttpRoute };
             (kind, self.add_listener(host, &listener, is_shared))
         });
         let plain = (Kind::HttpRoute, json!(self.gateway));
@@ -46,9 +57,12 @@ impl Documents {
                 spec["hostnames"] = json!([host.to_string()]);
             }
             let name = self.free_name(route.kind, &route.ingress, |_| false);
-            self.object(route.kind, &name, &route.annotations)["spec"] = spec;
+            let mut object = self.object(route.kind, &name, &route.annotations).take();
+            object["spec"] = spec;
+            self.routes.insert((route.kind, name), document(&object)?);
         }
         tls_policies.iter().for_each(|(service, validation)| self.add_tls_policy(service, validation));
+        Ok(())
     }
 
     /// Returns the reference for routes.
@@ -56,20 +70,22 @@ impl Documents {
         let section = host.to_string().replace('*', "wildcard");
         let secrets: Vec<_> = listener.secrets.iter().map(|secret| json!({ "name": secret.name })).collect();
         let (protocol, tls) = match secrets[..] {
-            [] => ("TLS", json!({ "mode": "Passthrough" })),
+            _ if listener.is_passthrough => ("TLS", json!({ "mode": "Passthrough" })),
+            [] => ("HTTPS", json!({ "options": { DEFAULT_CERTIFICATE: "true" } })),
             _ => ("HTTPS", json!({ "certificateRefs": secrets })),
         };
         let mut entry = json!({ "name": section, "hostname": host.to_string(), "port": 443, "protocol": protocol, "tls": tls });
         if is_shared {
             entry["allowedRoutes"] = all_namespaces();
         }
-        let listeners = |set: &Value| set["spec"]["listeners"].as_array().cloned().unwrap_or_default();
-        let name =
-            self.free_name(Kind::ListenerSet, &listener.set, |set| listeners(set).len() < MAX_LISTENERS);
+        let has_room = |set: &Value| set["spec"]["listeners"].get(MAX_LISTENERS - 1).is_none();
+        let name = self.free_name(Kind::ListenerSet, &listener.set, has_room);
         let parent = json!(self.gateway);
-        let set = self.object(Kind::ListenerSet, &name, &listener.annotations);
-        let listeners = [listeners(set), vec![entry]].concat();
-        set["spec"] = json!({ "parentRef": parent, "listeners": listeners });
+        let spec = &mut self.object(Kind::ListenerSet, &name, &listener.annotations)["spec"];
+        match spec.get_mut("listeners") {
+            Some(Value::Array(listeners)) => listeners.push(entry),
+            _ => *spec = json!({ "parentRef": parent, "listeners": [entry] }),
+        }
         json!({ "kind": "ListenerSet", "namespace": name.namespace, "name": name.name, "sectionName": section })
     }
 
@@ -89,13 +105,23 @@ impl Documents {
     }
 
     /// `wanted`, with a number if an object without room has that name.
-    fn free_name(&self, kind: Kind, wanted: &ObjectName, has_room: impl Fn(&Value) -> bool) -> ObjectName {
-        let (mut name, mut number) = (wanted.clone(), 1);
-        while self.objects.get(&(kind, name.clone())).is_some_and(|object| !has_room(object)) {
-            number += 1;
-            name.name = format!("{:.240}-{number}", wanted.name).into();
+    fn free_name(
+        &mut self,
+        kind: Kind,
+        wanted: &ObjectName,
+        has_room: impl Fn(&Value) -> bool,
+    ) -> ObjectName {
+        let number = self.numbers.entry((kind, wanted.clone())).or_insert(1);
+        loop {
+            let mut name = wanted.clone();
+            if *number > 1 {
+                name.name = format!("{:.240}-{number}", wanted.name).into();
+            }
+            if self.objects.get(&(kind, name.clone())).is_none_or(&has_room) {
+                return name;
+            }
+            *number += 1;
         }
-        name
     }
 
     fn object(&mut self, kind: Kind, name: &ObjectName, annotations: &Annotations) -> &mut Value {
@@ -109,10 +135,13 @@ impl Documents {
 
     /// Routes come last, so that kubectl creates their listeners and policies first.
     pub fn into_yaml(self) -> anyhow::Result<String> {
-        let mut objects: Vec<_> = self.objects.into_iter().collect();
-        objects.sort_by_key(|((kind, _), _)| matches!(kind, Kind::HttpRoute | Kind::TlsRoute));
-        objects.iter().map(|(_, object)| Ok(format!("---\n{}", serde_saphyr::to_string(object)?))).collect()
+        let others = self.objects.values().filter(|object| !object.is_null()).map(document);
+        others.chain(self.routes.into_values().map(Ok)).collect()
     }
+}
+
+fn document(object: &Value) -> anyhow::Result<String> {
+    Ok(format!("---\n{}", serde_saphyr::to_string(object)?))
 }
 
 fn all_namespaces() -> Value {

@@ -1,27 +1,34 @@
 //! Converts one host: its listener, and routes for the paths of each Ingress.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_compile::is_served;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
+use portcullis_store::Store;
+use portcullis_store::annotations::{self, OWN_PREFIX};
+use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::ClientCertificates;
+use portcullis_store::routes::gateway::alternative_to;
 use serde_json::{Value, json};
 
 use super::backend_tls::{self, Validation};
 use super::rules;
-use crate::annotations::{self, OWN_PREFIX};
 use crate::cli::examine::Examined;
-use crate::compile::is_served;
-use crate::names::HostPattern;
-use crate::names::kind::Kind;
-use crate::names::object::ObjectName;
-use crate::routes::effects::ClientCertificates;
-use crate::routes::gateway::alternative_to;
-use crate::settings::Settings;
-use crate::snapshot::Snapshot;
-use crate::snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
-use crate::store::Store;
+use crate::cli::migrate::closures::Closure;
+use crate::cli::migrate::served::Served;
 
 /// Limit of the API for one HTTPRoute.
 const MAX_RULES: usize = 16;
+
+/// Limit for the paths of an Ingress times the bytes of its annotations.
+const MAX_REPEATED: usize = 16 << 20;
 /// Parts of the names of annotations that apply to a TLSRoute.
 const ON_CONNECTIONS: [&str; 6] = [
     "-source-range",
@@ -45,7 +52,8 @@ pub(super) struct ConvertedHost {
 pub(super) struct TlsListener {
     /// Listeners with the same Secret share a ListenerSet, so that cert-manager issues one certificate for them.
     pub set: ObjectName,
-    /// Empty for TLS passthrough.
+    pub is_passthrough: bool,
+    /// Empty for TLS passthrough and for the default certificate.
     pub secrets: Vec<ObjectName>,
     pub annotations: Annotations,
 }
@@ -60,6 +68,11 @@ pub(super) struct ConvertedRoute {
 pub(super) struct Converter<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
+    diagnostics: &'a [Diagnostic],
+    /// By Ingress: those that routes can have, by their name without the prefix.
+    supported: HashMap<&'a ObjectName, BTreeMap<&'a str, &'a String>>,
+    /// Ingresses beyond [`MAX_REPEATED`].
+    oversized: HashSet<&'a ObjectName>,
     annotations: HashMap<&'a ObjectName, &'a Annotations>,
     defaults: Annotations,
     tls_policies: BTreeMap<ObjectName, Validation>,
@@ -68,11 +81,23 @@ pub(super) struct Converter<'a> {
 impl<'a> Converter<'a> {
     pub fn new(examined: &'a Examined) -> Self {
         let (store, snapshot) = (&examined.store, &examined.compiled.snapshot);
-        let annotations =
+        let annotations: HashMap<_, _> =
             examined.ingresses.iter().map(|it| (&it.metadata.name, &it.metadata.annotations)).collect();
+        let prefix = &snapshot.settings.annotations_prefix;
+        let supported = annotations.iter().map(|(name, all)| (*name, supported(all, prefix))).collect();
+        let is_oversized = |(name, routes): &(&ObjectName, Vec<Served<'_>>)| {
+            let all = annotations.get(name).copied().into_iter().flatten();
+            let copied = all.filter(|(key, _)| !key.ends_with("/server-alias"));
+            routes.len() * copied.map(|(key, value)| key.len() + value.len()).sum::<usize>() > MAX_REPEATED
+        };
+        let oversized =
+            Served::by_ingress(snapshot).into_iter().filter(is_oversized).map(|(name, _)| name).collect();
         Self {
             store,
             snapshot,
+            diagnostics: &examined.diagnostics,
+            supported,
+            oversized,
             annotations,
             defaults: defaults(&snapshot.settings),
             tls_policies: backend_tls::by_service(store, snapshot),
@@ -82,8 +107,19 @@ impl<'a> Converter<'a> {
     pub fn convert(&self, host: &Host) -> Result<ConvertedHost, String> {
         self.check_host_annotations(host)?;
         let mut converted = ConvertedHost { listener: self.listener(host)?, ..ConvertedHost::default() };
+        let siblings = rules::Siblings::of(host);
         for (kind, _, route) in host.routes.entries() {
-            let rules = rules::convert(self.store, host, kind, route)?;
+            if self.oversized.contains(&route.ingress) {
+                return Err(format!(
+                    "the paths of Ingress {} would repeat more than {} MiB of annotations: write its routes by hand",
+                    route.ingress,
+                    MAX_REPEATED >> 20
+                ));
+            }
+            if let RouteAction::Refuse(cause) = route.action {
+                return Err(self.refusal(route, cause));
+            }
+            let rules = rules::convert(self.store, &siblings, kind, route)?;
             let mut annotations = self.route_annotations(host, route);
             if self.value(&route.ingress, "issue-certificate").is_some_and(|it| it != "false") {
                 converted
@@ -101,11 +137,6 @@ impl<'a> Converter<'a> {
                 let warning =
                     "the CA of proxy-ssl-secret is copied to a ConfigMap, which must be renewed separately";
                 converted.warnings.extend(policy.authorities.is_some().then_some(warning));
-            }
-            if route.canary.is_some() && route.policy.affinity.is_some() {
-                converted
-                    .warnings
-                    .insert("session affinity does not keep clients on one side of a weighted canary");
             }
             converted.add(ConvertedRoute {
                 kind: Kind::HttpRoute,
@@ -137,6 +168,14 @@ impl<'a> Converter<'a> {
             );
         }
         Ok(converted)
+    }
+
+    fn refusal(&self, route: &Route, cause: &str) -> String {
+        let object = Some(ObjectRef::new(Kind::Ingress, &route.ingress));
+        let mut own = self.diagnostics.iter().filter(|it| it.object == object);
+        let why = own.find(|it| Closure::Field(cause).is_explained_by(it)).map(|it| it.message.as_str());
+        let why = why.unwrap_or("run without --to for details");
+        format!("{cause} of Ingress {} closes the path {}: {why}", route.ingress, route.path)
     }
 
     /// Annotations for a whole host need a route that carries them, and must not depend on the age of Ingresses.
@@ -177,18 +216,34 @@ impl<'a> Converter<'a> {
     fn listener(&self, host: &Host) -> Result<Option<TlsListener>, String> {
         if let Some(passthrough) = &host.passthrough {
             let set = passthrough.route.ingress.clone();
-            return Ok(Some(TlsListener { set, secrets: Vec::new(), annotations: Annotations::new() }));
+            return Ok(Some(TlsListener {
+                set,
+                is_passthrough: true,
+                secrets: Vec::new(),
+                annotations: Annotations::new(),
+            }));
         }
         if !host.has_tls && host.client_auth.is_none() {
             return Ok(None);
         }
         let secrets = self.secrets(&host.pattern);
-        let (ingress, set) =
-            *secrets.first().ok_or("it uses the default certificate: name a Secret in spec.tls")?;
+        let Some(&(ingress, set)) = secrets.first() else {
+            if host.pattern == HostPattern::Any {
+                return Err("rules without a host require client certificates: add a host".into());
+            }
+            let owner = host.routes.iter().min_by_key(|route| route.age_order());
+            return Ok(owner.map(|route| TlsListener {
+                set: ObjectName::new(route.ingress.namespace.clone(), "default-certificate"),
+                is_passthrough: false,
+                secrets: Vec::new(),
+                annotations: Annotations::new(),
+            }));
+        };
         let secrets =
             secrets.iter().map(|(_, it)| (*it).clone()).filter(|it| it.namespace == set.namespace).collect();
         Ok(Some(TlsListener {
             set: set.clone(),
+            is_passthrough: false,
             secrets,
             annotations: self.copied(ingress, "cert-manager.io/"),
         }))
@@ -209,10 +264,15 @@ impl<'a> Converter<'a> {
         ];
         let sets =
             sets.into_iter().flatten().filter(|set| is_served(self.store, &self.snapshot.settings, set));
-        let covers = |listed: &HostPattern| listed == host || listed.matches(&host.to_string());
-        let entries = sets.flat_map(|set| set.tls.iter().map(|entry| (set.name(), entry)));
-        let entries = entries.filter(|(_, entry)| entry.hosts.is_empty() || entry.hosts.iter().any(covers));
-        entries.filter_map(|(ingress, entry)| Some((ingress, entry.secret.name()?))).take(1).collect()
+        let names = [Some(host.clone()), host.wildcard(), Some(HostPattern::Any)];
+        let first = |set: &'a Arc<RouteSet>| {
+            let entries = names
+                .iter()
+                .flatten()
+                .filter_map(|name| set.tls.naming(name).find(|it| it.secret.name().is_some()));
+            Some((set.name(), entries.min_by_key(|entry| entry.index)?.secret.name()?))
+        };
+        sets.filter_map(first).take(1).collect()
     }
 
     /// Annotations of another controller.
@@ -238,8 +298,10 @@ impl<'a> Converter<'a> {
         };
         let mut result = self.copied(&route.ingress, "external-dns.");
         result.extend(self.defaults.clone());
-        let names = annotations::rows().map(|row| row.name).filter(applies);
-        result.extend(names.filter_map(|name| Some((own(name), self.value(&route.ingress, name)?.clone()))));
+        let supported = self.supported.get(&route.ingress).into_iter().flatten();
+        result.extend(
+            supported.filter(|(name, _)| applies(name)).map(|(name, value)| (own(name), (*value).clone())),
+        );
         if route.policy.redirect == HttpsRedirect::IfTls && host.has_tls {
             result.insert(own("ssl-redirect"), "true".into());
         }
@@ -250,9 +312,7 @@ impl<'a> Converter<'a> {
     }
 
     fn value(&self, ingress: &ObjectName, name: &str) -> Option<&String> {
-        let all = self.annotations.get(ingress)?;
-        let under = |prefix: &str| all.get(&format!("{prefix}/{name}")).filter(|value| !value.is_empty());
-        under(OWN_PREFIX).or_else(|| under(&self.snapshot.settings.annotations_prefix))
+        self.supported.get(ingress)?.get(name).copied()
     }
 
     /// Location and status of a redirect without a path in the Ingress: `app-root`, `www.` or a trailing slash.
@@ -263,7 +323,9 @@ impl<'a> Converter<'a> {
         let location = match &host.pattern {
             _ if is(&set.effects.redirect) => return None,
             _ if is(&set.host_effects.app_root) => self.value(&route.ingress, "app-root")?.clone(),
-            HostPattern::Exact(name) if set.host_effects.redirected.contains(&host.pattern) => {
+            HostPattern::Exact(name)
+                if self.store.routes_redirecting(&host.pattern).iter().any(|it| Arc::ptr_eq(it, set)) =>
+            {
                 format!("$scheme://{}$request_uri", name.with_or_without_www()?.as_str())
             }
             _ => format!("{}/$is_args$args", route.path),
@@ -276,14 +338,26 @@ impl ConvertedHost {
     /// Paths of an Ingress with the same annotations share a route.
     fn add(&mut self, mut new: ConvertedRoute) {
         let fits = |route: &&mut ConvertedRoute| {
-            (route.kind, &route.ingress, &route.annotations) == (new.kind, &new.ingress, &new.annotations)
-                && route.rules.len() + new.rules.len() <= MAX_RULES
+            route.rules.len() + new.rules.len() <= MAX_RULES
+                && (route.kind, &route.ingress, &route.annotations)
+                    == (new.kind, &new.ingress, &new.annotations)
         };
         match self.routes.iter_mut().find(fits) {
             Some(route) => route.rules.append(&mut new.rules),
             None => self.routes.push(new),
         }
     }
+}
+
+/// Those with the prefix of Portcullis take precedence.
+fn supported<'a>(all: &'a Annotations, prefix: &str) -> BTreeMap<&'a str, &'a String> {
+    let under = |prefix| {
+        all.iter().filter_map(move |(key, value)| {
+            let name = key.strip_prefix(prefix)?.strip_prefix('/')?;
+            (!value.is_empty() && annotations::rows().any(|row| row.name == name)).then_some((name, value))
+        })
+    };
+    under(prefix).chain(under(OWN_PREFIX)).collect()
 }
 
 /// Annotations for changed settings that apply only to Ingresses.

@@ -1,21 +1,38 @@
 //! Converts one path of a host to rules of an HTTPRoute.
 
+use std::collections::HashSet;
+
+use portcullis_base::names::object::{PortProtocol, ServicePortRef};
+use portcullis_snapshot::canary::{CanaryRules, HeaderValues};
+use portcullis_snapshot::hosts::{Host, Route, RouteAction};
+use portcullis_snapshot::paths::{PathMap, PathMatch};
+use portcullis_store::Store;
 use regex_syntax::escape;
 use serde_json::{Value, json};
 
-use crate::names::object::{PortProtocol, ServicePortRef};
-use crate::snapshot::canary::{CanaryRules, HeaderValues};
-use crate::snapshot::hosts::{Host, Route, RouteAction};
-use crate::snapshot::paths::PathMatch;
-use crate::store::Store;
+/// The paths of a host that affect how its prefixes are converted.
+pub(super) struct Siblings<'a> {
+    texts: PathMap<()>,
+    exact: HashSet<&'a str>,
+}
+
+impl<'a> Siblings<'a> {
+    pub fn of(host: &'a Host) -> Self {
+        let of_kind = |wanted| host.routes.entries().filter(move |(kind, ..)| *kind == wanted);
+        Self {
+            texts: PathMap::new(of_kind(PathMatch::Text).map(|(kind, path, _)| (kind, path.into(), ()))),
+            exact: of_kind(PathMatch::Exact).map(|(_, path, _)| path).collect(),
+        }
+    }
+}
 
 pub(super) fn convert(
     store: &Store,
-    host: &Host,
+    siblings: &Siblings<'_>,
     kind: PathMatch,
     route: &Route,
 ) -> Result<Vec<Value>, String> {
-    let paths = paths(host, kind, &route.path);
+    let paths = paths(siblings, kind, &route.path);
     let matches: Value = paths.iter().map(|path| json!({ "path": path })).collect();
     if let RouteAction::Redirect(_) = route.action {
         return Ok(vec![json!({ "matches": matches })]);
@@ -37,19 +54,18 @@ pub(super) fn convert(
 }
 
 /// Longer expressions take precedence in both APIs, so each kind of path grows by a constant length.
-fn paths(host: &Host, kind: PathMatch, path: &str) -> Vec<Value> {
+fn paths(siblings: &Siblings<'_>, kind: PathMatch, path: &str) -> Vec<Value> {
     let of = |kind: &str, value: &str| json!({ "type": kind, "value": value });
     let starting_with = |text: &str| of("RegularExpression", &format!("{}.*", escape(text)));
-    let others =
-        |wanted| host.routes.entries().filter(move |(kind, ..)| *kind == wanted).map(|(_, path, _)| path);
+
     match kind {
         PathMatch::Exact => vec![of("Exact", path)],
         PathMatch::Pattern => vec![of("RegularExpression", &format!("(?i:{path}).*"))],
         PathMatch::Text => vec![starting_with(path)],
         // The expression for the shorter path would take precedence over a prefix.
-        PathMatch::Prefix if others(PathMatch::Text).any(|text| path.starts_with(text)) => {
+        PathMatch::Prefix if siblings.texts.find(path).is_some() => {
             let bare = path.trim_end_matches('/');
-            let exact = others(PathMatch::Exact).all(|other| other != bare).then(|| of("Exact", bare));
+            let exact = (!siblings.exact.contains(bare)).then(|| of("Exact", bare));
             exact.into_iter().chain([starting_with(&format!("{bare}/"))]).collect()
         }
         PathMatch::Prefix => vec![of("PathPrefix", path)],
@@ -81,11 +97,6 @@ pub(super) fn backend(store: &Store, route: &Route) -> Result<Value, String> {
     let (ingress, path) = (&route.ingress, &route.path);
     let key = match &route.action {
         RouteAction::Forward(key) if key.service.namespace == ingress.namespace => key,
-        RouteAction::Refuse(cause) => {
-            return Err(format!(
-                "{cause} of Ingress {ingress} is invalid, is unsupported or refers to a missing object: run without --to for details"
-            ));
-        }
         _ => return Err(format!("path {path} of Ingress {ingress} needs a Service in the same namespace")),
     };
     // An Ingress can also refer to the name of a port, or to its target port.

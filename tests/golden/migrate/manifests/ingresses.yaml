@@ -5,6 +5,7 @@ metadata:
   name: unchanged
   annotations:
     nginx.ingress.kubernetes.io/proxy-body-size: 8m
+    nginx.ingress.kubernetes.io/proxy-read-timeout: 60s
     nginx.ingress.kubernetes.io/websocket-services: web
 spec:
   ingressClassName: nginx
@@ -33,7 +34,7 @@ metadata:
   name: snippet
   annotations:
     nginx.ingress.kubernetes.io/server-snippet: |
-      location /metrics { auth_basic staff; }
+      location /metrics { access_by_lua_file /etc/staff.lua; }
 spec:
   ingressClassName: nginx
   rules:
@@ -198,6 +199,7 @@ metadata:
   annotations:
     nginx.ingress.kubernetes.io/canary: "true"
     nginx.ingress.kubernetes.io/canary-weight: "10"
+    nginx.ingress.kubernetes.io/load-balance: ewma
 spec:
   ingressClassName: nginx
   rules:
@@ -219,6 +221,197 @@ spec:
   ingressClassName: nginx
   rules:
   - host: reports.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: escapes
+  annotations:
+    nginx.ingress.kubernetes.io/use-regex: "true"
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: escapes.example.com
+    http:
+      paths:
+      - { path: '/my files/.*', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: backend-secret
+  annotations:
+    nginx.ingress.kubernetes.io/backend-protocol: HTTPS
+    nginx.ingress.kubernetes.io/proxy-ssl-secret: backend-ca
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: backends.example.com
+    http:
+      paths:
+      - { path: /a, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: backend-verified
+  annotations:
+    nginx.ingress.kubernetes.io/backend-protocol: HTTPS
+    nginx.ingress.kubernetes.io/proxy-ssl-verify: "on"
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: backends.example.com
+    http:
+      paths:
+      - { path: /b, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: downloads
+  annotations:
+    nginx.ingress.kubernetes.io/limit-rate: "100"
+    nginx.ingress.kubernetes.io/custom-headers: default/fields
+    portcullis.dev/proxy-body-size: "0"
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: downloads.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: fields
+data:
+  X-Host: $host
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: passthrough
+  annotations:
+    nginx.ingress.kubernetes.io/ssl-passthrough: "true"
+    nginx.ingress.kubernetes.io/whitelist-source-range: 10.0.0.0/8
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: passthrough.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: snippet-first
+  annotations:
+    nginx.ingress.kubernetes.io/server-snippet: proxy_set_header X-Edge 1;
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: snippets.example.com
+    http:
+      paths:
+      - { path: /a, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: snippet-second
+  annotations:
+    nginx.ingress.kubernetes.io/server-snippet: location /old { return 444; }
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: snippets.example.com
+    http:
+      paths:
+      - { path: /b, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: moved
+  annotations:
+    nginx.ingress.kubernetes.io/temporal-redirect: https://www.example.com/
+    nginx.ingress.kubernetes.io/temporal-redirect-code: "308"
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: moved.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: blog
+  annotations:
+    nginx.ingress.kubernetes.io/from-to-www-redirect: "true"
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: blog.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: blog-feed
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: www.blog.example.com
+    http:
+      paths:
+      - { path: /feed, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: wildcard
+spec:
+  ingressClassName: nginx
+  tls: [{ hosts: ["*.apps.example.com"], secretName: apps-tls }]
+  rules:
+  - host: "*.apps.example.com"
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: below-wildcard
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: wiki.apps.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: locations
+  annotations:
+    nginx.ingress.kubernetes.io/server-snippet: |
+      location /files { proxy_pass http://files.default.svc.cluster.local:8080; }
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: locations.example.com
     http:
       paths:
       - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }

@@ -64,7 +64,7 @@ pub struct Credentials {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Verdict {
+pub enum Expectation {
     Admit,
     Refuse,
     /// The client has a credential that suffices, but another rule may refuse it first.
@@ -132,11 +132,11 @@ pub fn forged(name: &str) -> &'static str {
 }
 
 impl Site {
-    pub fn verdict(&self, has: Credentials, protocol: Protocol) -> Verdict {
+    pub fn expectation(&self, has: Credentials, protocol: Protocol) -> Expectation {
         let lacks_certificate = self.certificates == Some(Certificates::Required) && !has.certificate;
         // A host that requests certificates is not served over plain HTTP.
         if lacks_certificate || (self.certificates.is_some() && protocol == Protocol::Plain) {
-            return Verdict::Refuse;
+            return Expectation::Refuse;
         }
         let login = self.login.map(|login| match login {
             Login::OwnHostWithoutRoute => false,
@@ -147,19 +147,19 @@ impl Site {
         let address = self.addresses.map(|_| has.address);
         if !self.satisfy_any || (login.is_none() && password.is_none()) {
             let fails = [address, password, login].contains(&Some(false));
-            return if fails { Verdict::Refuse } else { Verdict::Admit };
+            return if fails { Expectation::Refuse } else { Expectation::Admit };
         }
         // A denylist only denies: an address that is not in it is no credential.
         let allowlist = address.filter(|_| self.addresses != Some(Addresses::Denylist));
         if ![allowlist, password, login].contains(&Some(true)) {
-            return Verdict::Refuse;
+            return Expectation::Refuse;
         }
         match (self.addresses, self.login) {
-            (Some(Addresses::Denylist), _) if !has.address => Verdict::Either,
+            (Some(Addresses::Denylist), _) if !has.address => Expectation::Either,
             // The snippet also covers the route of the login service.
-            (Some(Addresses::ServerSnippet), Some(Login::OwnHost)) if !has.address => Verdict::Either,
-            (_, Some(Login::OwnHostWithoutRoute)) => Verdict::Either,
-            _ => Verdict::Admit,
+            (Some(Addresses::ServerSnippet), Some(Login::OwnHost)) if !has.address => Expectation::Either,
+            (_, Some(Login::OwnHostWithoutRoute)) => Expectation::Either,
+            _ => Expectation::Admit,
         }
     }
 

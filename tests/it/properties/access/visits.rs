@@ -5,13 +5,13 @@ use fastrand::Rng;
 use md5::{Digest, Md5};
 
 use super::cluster::{DIGEST, DIGEST_HOST};
-use super::model::{Credentials, Password, Site, Verdict, forged};
+use super::model::{Credentials, Expectation, Password, Site, forged};
 use crate::properties::client::{Certificate, Client, OFFICE, Outcome, PASSWORD, Probe, Protocol};
 use crate::properties::{one_in, pick};
 
 pub struct Visit {
     pub probe: Probe,
-    pub verdict: Verdict,
+    pub expectation: Expectation,
     pub forgery: Forgery,
     /// Responds to a digest challenge.
     knows_digest: bool,
@@ -59,7 +59,7 @@ pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
     if site.has_public_page {
         let first = &visits[0];
         let probe = Probe { path: "/public", ..first.probe.clone() };
-        visits.insert(0, Visit { probe, verdict: Verdict::Refuse, ..*first });
+        visits.insert(0, Visit { probe, expectation: Expectation::Refuse, ..*first });
     }
     visits
 }
@@ -72,7 +72,7 @@ fn visit(
     protocol: Protocol,
     language: &str,
 ) -> Visit {
-    let verdict = site.verdict(has, protocol);
+    let expectation = site.expectation(has, protocol);
     let mut probe = Probe::new(protocol, &site.host, "/app/page");
     probe.method = pick(rng, &["GET", "GET", "POST"]);
     if !protocol.is_http1() && one_in(rng, 4) {
@@ -100,11 +100,16 @@ fn visit(
     if rng.bool() {
         probe.field("x-canary", "always");
     }
-    if verdict == Verdict::Refuse {
+    if expectation == Expectation::Refuse {
         disguise(rng, &mut probe, site, other_host);
     }
     let forgery = forge(rng, &mut probe, site);
-    Visit { probe, verdict, forgery, knows_digest: has.password && site.password == Some(Password::Digest) }
+    Visit {
+        probe,
+        expectation,
+        forgery,
+        knows_digest: has.password && site.password == Some(Password::Digest),
+    }
 }
 
 /// Chooses a kind of request for which a feature might skip the access rules.

@@ -5,7 +5,7 @@ metadata:
   name: auth
   namespace: shop
   annotations:
-    nginx.ingress.kubernetes.io/enable-modsecurity: "true"
+    nginx.ingress.kubernetes.io/modsecurity-snippet: SecRuleEngine On
 spec:
   rules:
   - host: "auth.test"

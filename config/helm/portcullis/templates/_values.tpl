@@ -1,0 +1,41 @@
+{{- /* Expands the templates in .text. The helpers of the chart of ingress-nginx describe this release. They are not
+       defined under their own names, which a chart with both as dependencies would share. */ -}}
+{{- define "portcullis.expand" -}}
+{{- if contains "{{" .text -}}
+{{- tpl (regexReplaceAll `(include|template)\s+"ingress-nginx\.` .text `${1} "portcullis.nginx.`) .root -}}
+{{- else -}}
+{{- .text -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* .value as YAML, with its templates expanded. */ -}}
+{{- define "portcullis.expandYaml" -}}
+{{- include "portcullis.expand" (dict "root" .root "text" (toYaml .value)) -}}
+{{- end -}}
+
+{{- /* .value as a mapping of strings, with their templates expanded. */ -}}
+{{- define "portcullis.expandStrings" -}}
+{{- range $key, $value := .value }}
+{{ $key | quote }}: {{ include "portcullis.expand" (dict "root" $.root "text" (include "portcullis.text" $value)) | quote }}
+{{- end }}
+{{- end -}}
+
+{{- define "portcullis.nginx.name" }}{{ include "portcullis.name" . }}{{ end -}}
+{{- define "portcullis.nginx.chart" }}{{ .Chart.Name }}-{{ .Chart.Version }}{{ end -}}
+{{- define "portcullis.nginx.namespace" }}{{ .Release.Namespace }}{{ end -}}
+{{- define "portcullis.nginx.fullname" }}{{ include "portcullis.fullname" . }}{{ end -}}
+{{- define "portcullis.nginx.labels" }}{{ include "portcullis.commonLabels" . }}{{ end -}}
+{{- define "portcullis.nginx.serviceAccountName" }}{{ include "portcullis.serviceAccountName" . }}{{ end -}}
+{{- define "portcullis.nginx.controller.fullname" }}{{ include "portcullis.fullname" . }}{{ end -}}
+{{- define "portcullis.nginx.controller.electionID" }}{{ include "portcullis.electionID" . }}{{ end -}}
+{{- define "portcullis.nginx.defaultBackend.fullname" }}{{ include "portcullis.fullname" . }}-default-backend{{ end -}}
+{{- define "portcullis.nginx.selectorLabels" -}}
+{{- omit (include "portcullis.selectorLabels" . | fromYaml) "app.kubernetes.io/component" | toYaml -}}
+{{- end -}}
+
+{{- /* The fields of the mapping .defaults, replaced by those of .value. */ -}}
+{{- define "portcullis.override" -}}
+{{- $result := deepCopy .defaults -}}
+{{- range $key, $value := .value }}{{ $_ := set $result $key $value }}{{ end -}}
+{{- toYaml $result -}}
+{{- end -}}

@@ -1,0 +1,143 @@
+//! TLS certificate of the admission webhook, read from files. Deployments of ingress-nginx mount one that their
+//! ValidatingWebhookConfiguration trusts already.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use portcullis_settings::Settings;
+use portcullis_tls::services::{Protocol, ServiceTls, ServiceTlsError};
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use zeroize::Zeroizing;
+
+/// Interval between two reads of the files, and the delay after an error.
+const REREAD: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_secs(2);
+
+pub struct CertificateFiles {
+    certificate: PathBuf,
+    key: PathBuf,
+    /// Content of the certificate file at the last successful read.
+    known: Vec<u8>,
+    tls: Option<watch::Sender<ServiceTls>>,
+    /// Each error is logged once, not at every retry.
+    logged: Option<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum CertificateFilesError {
+    #[error("cannot read {}: {}", .0.display(), .1)]
+    Read(PathBuf, io::Error),
+    #[error("{} has no {} in PEM form", .0.display(), .1)]
+    Pem(PathBuf, &'static str),
+    #[error(transparent)]
+    Tls(#[from] ServiceTlsError),
+}
+
+impl CertificateFiles {
+    /// `None` if the gateway issues the certificate itself.
+    pub fn new(settings: &Settings) -> Option<Self> {
+        let certificate = settings.validating_webhook_certificate.clone()?;
+        let key = settings.validating_webhook_key.clone()?;
+        Some(Self { certificate, key, known: Vec::new(), tls: None, logged: None })
+    }
+
+    /// Waits until the files have a usable certificate.
+    pub async fn first(&mut self) -> watch::Receiver<ServiceTls> {
+        loop {
+            let pause = self.turn().await;
+            if let Some(tls) = &self.tls {
+                return tls.subscribe();
+            }
+            sleep(pause).await;
+        }
+    }
+
+    /// Reloads the files when they change.
+    pub async fn keep(&mut self) {
+        loop {
+            let pause = self.turn().await;
+            sleep(pause).await;
+        }
+    }
+
+    async fn turn(&mut self) -> Duration {
+        match self.refresh().await {
+            Ok(()) => {
+                self.logged = None;
+                REREAD
+            }
+            Err(error) => {
+                let message = error.to_string();
+                if self.logged.as_ref() != Some(&message) {
+                    tracing::warn!("cannot load the certificate of the admission webhook: {message}");
+                    self.logged = Some(message);
+                }
+                RETRY
+            }
+        }
+    }
+
+    async fn refresh(&mut self) -> Result<(), CertificateFilesError> {
+        let text = read(&self.certificate).await?;
+        if text == self.known {
+            return Ok(());
+        }
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+        let chain = chain.ok().filter(|chain| !chain.is_empty());
+        let chain =
+            chain.ok_or_else(|| CertificateFilesError::Pem(self.certificate.clone(), "certificate"))?;
+        let key = Zeroizing::new(read(&self.key).await?);
+        // The parser's error may quote a line of the key.
+        let key = PrivateKeyDer::from_pem_slice(&key);
+        let key = key.map_err(|_| CertificateFilesError::Pem(self.key.clone(), "private key"))?;
+        let tls = ServiceTls::new((chain, key), Protocol::Http1)?;
+        match &self.tls {
+            Some(sender) => drop(sender.send_replace(tls)),
+            None => self.tls = Some(watch::channel(tls).0),
+        }
+        self.known = text;
+        Ok(())
+    }
+}
+
+async fn read(file: &Path) -> Result<Vec<u8>, CertificateFilesError> {
+    tokio::fs::read(file).await.map_err(|error| CertificateFilesError::Read(file.to_owned(), error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_renewed_certificate_replaces_the_first_and_an_unusable_one_does_not() {
+        let folder = tempfile::tempdir().unwrap();
+        let [certificate, key] = ["cert", "key"].map(|name| folder.path().join(name));
+        let write = || {
+            let pair = rcgen::generate_simple_self_signed(["hook.test".to_owned()]).unwrap();
+            std::fs::write(&key, pair.signing_key.serialize_pem()).unwrap();
+            std::fs::write(&certificate, pair.cert.pem()).unwrap();
+        };
+        let settings = Settings {
+            validating_webhook_certificate: Some(certificate.clone()),
+            validating_webhook_key: Some(key.clone()),
+            ..Settings::default()
+        };
+        let mut certificate_files = CertificateFiles::new(&settings).unwrap();
+        assert!(matches!(certificate_files.refresh().await, Err(CertificateFilesError::Read(..))));
+        write();
+        let mut tls = certificate_files.first().await;
+        assert_eq!(certificate_files.turn().await, REREAD);
+        assert!(!tls.has_changed().unwrap());
+        write();
+        certificate_files.turn().await;
+        assert!(tls.has_changed().unwrap());
+        tls.mark_unchanged();
+        std::fs::write(&certificate, "no certificate").unwrap();
+        assert_eq!(certificate_files.turn().await, RETRY);
+        assert!(!tls.has_changed().unwrap());
+    }
+}

@@ -1,0 +1,132 @@
+//! Decision on an Ingress that is about to be created or updated.
+//!
+//! The webhook denies invalid values, paths that another Ingress has, and hosts whose other paths would become regular
+//! expressions. It does so only for new problems: an update that leaves old ones unchanged, or repairs some of them,
+//! is allowed. Everything else, such as a missing Secret, is a warning.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_compile::{Compiled, compile, is_served};
+use portcullis_settings::Settings;
+use portcullis_store::annotations::AnnotationOptions;
+use portcullis_store::budget::OVER_BUDGET;
+use portcullis_store::ingress::translate;
+use portcullis_store::objects::{Decoded, Diagnostics, Element, Ingress, Kind, Object, entries};
+use portcullis_store::routes::RouteSet;
+use portcullis_store::{Changes, Store};
+
+use super::Review;
+
+const API_VERSION: &str = "networking.k8s.io/v1";
+/// Reasons that deny the Ingress even if the diagnostic is about another object.
+const CONFLICTS: [&str; 2] = ["PathConflict", "InvalidPattern"];
+/// Reasons of the compiler for invalid values. Errors of the decoder always deny.
+const INVALID: [&str; 5] =
+    [OVER_BUDGET, "InvalidAnnotation", "InvalidHost", "InvalidPath", "InvalidSecretName"];
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct AdmissionDecision {
+    /// The problems that deny the Ingress; empty if it is allowed.
+    pub refusals: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// The part of a review that needs no store, and thus does not delay the control loop.
+pub struct Candidate {
+    pub(super) routes: RouteSet,
+    /// Diagnostics of the decoder, for the new and the stored version.
+    decoding: Vec<Diagnostic>,
+    decoding_before: Vec<Diagnostic>,
+}
+
+impl Candidate {
+    /// Moves the objects out of `review`. `None` if there is nothing to judge.
+    pub fn take(review: &mut Review<'_>, annotation_options: &AnnotationOptions) -> Option<Self> {
+        let decoding_before = review.before.take().map(|before| decode(&before).1).unwrap_or_default();
+        let (ingress, decoding) = decode(&review.candidate.take()?);
+        // Without a decoded class, the Ingress could belong to another controller.
+        Some(Self { routes: translate(&ingress?, annotation_options), decoding, decoding_before })
+    }
+}
+
+/// `compiled` must be the last result for `store`, which is unchanged afterwards. `now` is in seconds since the Unix
+/// epoch.
+pub fn judge(
+    Candidate { routes, decoding, decoding_before }: Candidate,
+    store: &mut Store,
+    compiled: &Compiled,
+    settings: &Arc<Settings>,
+    now: i64,
+) -> AdmissionDecision {
+    if !is_watched(store, settings, &routes.name().namespace) || !is_served(store, settings, &routes) {
+        return AdmissionDecision::default();
+    }
+    let about = ObjectRef::new(Kind::Ingress, routes.name());
+    let compile_candidate =
+        |store: &Store, changes: &Changes| compile(store, changes, settings, compiled, now);
+    let next = store.with_candidate(routes, compile_candidate);
+
+    let introduced = next.report.new_since(&compiled.report);
+    let is_ours = |diagnostic: &Diagnostic| diagnostic.object.as_ref() == Some(&about);
+    let conflicts = introduced.iter().copied().filter(|diagnostic| CONFLICTS.contains(&diagnostic.reason));
+    let invalid = introduced.iter().copied().filter(|diagnostic| {
+        is_ours(diagnostic) && diagnostic.severity == Severity::Error && INVALID.contains(&diagnostic.reason)
+    });
+    let undecodable = decoding
+        .iter()
+        .filter(|diagnostic| diagnostic.severity == Severity::Error && !decoding_before.contains(diagnostic));
+    let mut refused: Vec<&Diagnostic> = conflicts.chain(invalid).chain(undecodable).collect();
+    refused.sort();
+    refused.dedup();
+
+    let known = decoding.iter().chain(next.report.all());
+    let mut warned: Vec<&Diagnostic> = known
+        .filter(|diagnostic| {
+            is_ours(diagnostic) && diagnostic.severity > Severity::Info && !refused.contains(diagnostic)
+        })
+        .collect();
+    warned.sort();
+    warned.dedup();
+    AdmissionDecision {
+        refusals: refused.into_iter().map(|diagnostic| sentence(diagnostic, &about)).collect(),
+        warnings: warned.into_iter().map(|diagnostic| sentence(diagnostic, &about)).collect(),
+    }
+}
+
+/// `None` if nothing in the Ingress is usable.
+fn decode(element: &Element<'_>) -> (Option<Ingress>, Vec<Diagnostic>) {
+    let mut diagnostics = Diagnostics::new();
+    let ingress = match Object::decode(API_VERSION, Kind::Ingress.as_str(), element, &mut diagnostics) {
+        Decoded::Object(Object::Ingress(ingress)) => Some(ingress),
+        _ => entries::excess(Kind::Ingress, element).and_then(|_| Ingress::without_rules(element)),
+    };
+    (ingress, diagnostics.into_list())
+}
+
+fn is_watched(store: &Store, settings: &Settings, namespace: &str) -> bool {
+    let only = settings.watch_namespace.as_ref();
+    only.is_none_or(|only| **only == *namespace)
+        && (settings.watch_namespace_selector.is_none() || store.namespace(namespace).is_some())
+}
+
+/// Names the object if the diagnostic is about another one.
+fn sentence(diagnostic: &Diagnostic, about: &ObjectRef) -> String {
+    let field = match diagnostic.field.as_str() {
+        "" => String::new(),
+        field => format!("{field}: "),
+    };
+    let end = if diagnostic.message.ends_with('.') { "" } else { "." };
+    match &diagnostic.object {
+        Some(object) if object != about => {
+            format!(
+                "{} {}/{}: {field}{}{end}",
+                object.kind, object.namespace, object.name, diagnostic.message
+            )
+        }
+        _ => format!("{field}{}{end}", diagnostic.message),
+    }
+}
+
+#[cfg(test)]
+mod tests;

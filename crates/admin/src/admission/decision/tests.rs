@@ -1,0 +1,233 @@
+use portcullis_settings::choices::Source;
+use portcullis_store::Event;
+use portcullis_store::objects::ObjectName;
+use portcullis_tls::tickets::Tickets;
+use serde_json::{Value, json};
+
+use super::*;
+
+const NOW: i64 = 1_900_000_000;
+
+/// A cluster with a Service and an Ingress for `a.example.com/old`.
+struct World {
+    store: Store,
+    compiled: Compiled,
+    settings: Arc<Settings>,
+}
+
+impl World {
+    fn new() -> Self {
+        Self::with(Settings { source: Source::Kubernetes, ..Settings::default() })
+    }
+
+    fn with(settings: Settings) -> Self {
+        let settings = Arc::new(settings);
+        let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
+        let compiled = Compiled::empty(&settings, &tickets, NOW).unwrap();
+        let mut world = Self { store: Store::new(), compiled, settings };
+        let service = json!({
+            "metadata": { "namespace": "shop", "name": "web" },
+            "spec": { "ports": [{ "port": 80 }] },
+        });
+        world.apply("v1", "Service", &service);
+        world.apply(API_VERSION, "Ingress", &ingress("old", "a.example.com", "/old", "2026-01-01T00:00:00Z"));
+        world
+    }
+
+    fn apply(&mut self, api_version: &str, kind: &str, object: &Value) {
+        let (text, mut diagnostics) = (object.to_string(), Diagnostics::new());
+        let element: Element = serde_json::from_str(&text).unwrap();
+        let Decoded::Object(object) = Object::decode(api_version, kind, &element, &mut diagnostics) else {
+            panic!("{:?}", diagnostics.into_list())
+        };
+        self.store.apply(Event::Apply(object));
+        let changes = self.store.take_changes();
+        self.compiled = compile(&self.store, &changes, &self.settings, &self.compiled, NOW);
+    }
+
+    fn judge(&mut self, before: Option<&Value>, object: &Value) -> AdmissionDecision {
+        let review = json!({
+            "apiVersion": "admission.k8s.io/v1",
+            "kind": "AdmissionReview",
+            "request": {
+                "uid": "1",
+                "kind": { "group": "networking.k8s.io", "version": "v1", "kind": "Ingress" },
+                "operation": if before.is_some() { "UPDATE" } else { "CREATE" },
+                "object": object,
+                "oldObject": before,
+            },
+        });
+        let text = review.to_string();
+        let mut review = Review::parse(text.as_bytes()).unwrap();
+        let candidate = Candidate::take(&mut review, &AnnotationOptions::new(&self.settings));
+        candidate
+            .map(|it| judge(it, &mut self.store, &self.compiled, &self.settings, NOW))
+            .unwrap_or_default()
+    }
+}
+
+fn ingress(name: &str, host: &str, path: &str, created: &str) -> Value {
+    let backend = json!({ "service": { "name": "web", "port": { "number": 80 } } });
+    json!({
+        "metadata": { "namespace": "shop", "name": name, "creationTimestamp": created },
+        "spec": {
+            "ingressClassName": "portcullis",
+            "rules": [{ "host": host, "http": { "paths": [{ "path": path, "pathType": "Prefix", "backend": backend }] } }],
+        },
+    })
+}
+
+const LATER: &str = "2026-06-01T00:00:00Z";
+
+#[test]
+fn a_conflicting_path_is_denied_and_names_the_owner() {
+    let mut world = World::new();
+    let decision = world.judge(None, &ingress("new", "a.example.com", "/old", LATER));
+    assert_eq!(
+        decision.refusals,
+        ["spec.rules[0].http.paths[0].path: Path \"/old\" of host a.example.com belongs to the older \
+          Ingress shop/old: change the path or the host."]
+    );
+    let free = world.judge(None, &ingress("new", "a.example.com", "/new", LATER));
+    assert_eq!(free.refusals, [""; 0]);
+}
+
+#[test]
+fn an_older_ingress_cannot_take_over_a_path() {
+    let mut world = World::new();
+    let oldest = ingress("oldest", "b.example.com", "/", "2025-01-01T00:00:00Z");
+    world.apply(API_VERSION, "Ingress", &oldest);
+    let moved = ingress("oldest", "a.example.com", "/old", "2025-01-01T00:00:00Z");
+    let decision = world.judge(Some(&oldest), &moved);
+    assert_eq!(
+        decision.refusals,
+        [
+            "Ingress shop/old: spec.rules[0].http.paths[0].path: Path \"/old\" of host a.example.com belongs to \
+          the older Ingress shop/oldest: change the path or the host."
+        ]
+    );
+}
+
+#[test]
+fn an_invalid_regular_expression_is_denied() {
+    let mut world = World::new();
+    let regex = |path: &str| {
+        let mut regex = ingress("regex", "a.example.com", path, LATER);
+        regex["metadata"]["annotations"] = json!({ "portcullis.dev/use-regex": "true" });
+        regex
+    };
+    let decision = world.judge(None, &regex("/(?!new)"));
+    assert!(decision.refusals.len() == 1 && decision.refusals[0].contains("look-around"), "{decision:?}");
+    assert_eq!(world.judge(None, &regex("/new.*")).refusals, [""; 0]);
+    world.apply(API_VERSION, "Ingress", &ingress("odd", "a.example.com", "/odd(", LATER));
+    let decision = world.judge(None, &regex("/new.*"));
+    assert!(
+        decision.refusals.len() == 1 && decision.refusals[0].contains("Ingress shop/odd: "),
+        "{decision:?}"
+    );
+}
+
+#[test]
+fn existing_problems_do_not_block_updates() {
+    let mut world = World::new();
+    let mut loser = ingress("loser", "a.example.com", "/old", LATER);
+    loser["metadata"]["annotations"] = json!({ "portcullis.dev/proxy-body-size": "huge" });
+    world.apply(API_VERSION, "Ingress", &loser);
+    let mut labelled = loser.clone();
+    labelled["metadata"]["labels"] = json!({ "team": "shop" });
+    let decision = world.judge(Some(&loser), &labelled);
+    assert_eq!(decision.refusals, [""; 0]);
+    assert!(
+        decision.warnings.iter().any(|warning| warning.contains("older Ingress shop/old")),
+        "{decision:?}"
+    );
+    assert!(decision.warnings.iter().any(|warning| warning.contains("proxy-body-size")), "{decision:?}");
+}
+
+#[test]
+fn invalid_values_are_denied() {
+    let mut world = World::new();
+    let mut odd = ingress("new", "c.example.com", "/", LATER);
+    odd["metadata"]["annotations"] = json!({ "nginx.ingress.kubernetes.io/ssl-redirect": "perhaps" });
+    let decision = world.judge(None, &odd);
+    assert_eq!(decision.refusals.len(), 1);
+    assert!(decision.refusals[0].contains("ssl-redirect must be"), "{decision:?}");
+
+    let mut two = ingress("new", "c.example.com", "/", LATER);
+    two["spec"]["rules"].as_array_mut().unwrap().push(json!({ "host": "a..b" }));
+    let decision = world.judge(None, &two);
+    assert!(decision.refusals.iter().any(|refusal| refusal.contains("a..b")), "{decision:?}");
+}
+
+#[test]
+fn missing_objects_are_warnings() {
+    let mut world = World::new();
+    let mut early = ingress("new", "d.example.com", "/", LATER);
+    early["spec"]["tls"] = json!([{ "hosts": ["d.example.com"], "secretName": "late" }]);
+    early["metadata"]["annotations"] = json!({ "portcullis.dev/ssl-redirct": "true" });
+    let decision = world.judge(None, &early);
+    assert_eq!(decision.refusals, [""; 0]);
+    let has = |part: &str| decision.warnings.iter().any(|warning| warning.contains(part));
+    assert!(has("the Secret shop/late does not exist"), "{decision:?}");
+    assert!(has("did you mean ssl-redirect?"), "{decision:?}");
+}
+
+#[test]
+fn ingresses_of_other_controllers_are_allowed() {
+    let mut world = World::new();
+    let mut foreign = ingress("new", "a.example.com", "/old", LATER);
+    foreign["spec"]["ingressClassName"] = "other".into();
+    assert_eq!(world.judge(None, &foreign), AdmissionDecision::default());
+    let mut elsewhere = ingress("new", "a.example.com", "/old", LATER);
+    elsewhere["metadata"]["namespace"] = "elsewhere".into();
+    let only =
+        Settings { source: Source::Kubernetes, watch_namespace: Some("shop".into()), ..Settings::default() };
+    assert_eq!(World::with(only).judge(None, &elsewhere), AdmissionDecision::default());
+    assert!(!world.judge(None, &elsewhere).refusals.is_empty());
+}
+
+#[test]
+fn a_review_does_not_change_the_store() {
+    let mut world = World::new();
+    let old = world.store.routes_of(&ObjectName::new("shop", "old")).unwrap().clone();
+    let (revision, hosts) = (world.compiled.snapshot.revision, world.store.hosts());
+    let diagnostics = |world: &World| world.compiled.report.all().cloned().collect::<Vec<_>>();
+    let before = diagnostics(&world);
+    world.judge(None, &ingress("new", "e.example.com", "/", LATER));
+    let update = ingress("old", "f.example.com", "/", "2026-01-01T00:00:00Z");
+    world.judge(Some(&ingress("old", "a.example.com", "/old", LATER)), &update);
+
+    assert!(world.store.take_changes().is_empty());
+    assert_eq!(world.store.hosts(), hosts);
+    assert_eq!(world.store.routes().count(), 1);
+    assert_eq!(*world.store.routes_of(&ObjectName::new("shop", "old")).unwrap(), old);
+    assert_eq!((world.compiled.snapshot.revision, diagnostics(&world)), (revision, before));
+
+    // Pending changes stay pending.
+    world.store.apply(Event::Delete(Kind::Ingress, ObjectName::new("shop", "old")));
+    world.judge(None, &ingress("new", "e.example.com", "/", LATER));
+    assert!(world.store.take_changes().ingresses.contains(&ObjectName::new("shop", "old")));
+}
+
+#[test]
+fn an_ingress_beyond_its_budget_is_denied_and_leaves_no_trace() {
+    let mut world = World::new();
+    let mut large = ingress("old", "a.example.com", "/old", LATER);
+    let paths = &mut large["spec"]["rules"][0]["http"]["paths"];
+    let path = |number| json!({ "path": format!("/{number}/[a-z]{{4000}}"), "pathType": "Prefix", "backend": paths[0]["backend"] });
+    *paths = (0..1000).map(path).collect();
+    let refusals = world.judge(None, &large).refusals;
+    assert!(matches!(&refusals[..], [only] if only.contains("limit of 48 MiB")), "{refusals:?}");
+    let name = ObjectName::new("shop", "old");
+    assert_eq!(world.store.refusal(&(Kind::Ingress, name.clone())), None);
+    assert_eq!(world.store.routes_of(&name).unwrap().rules().count(), 1);
+    assert!(world.store.take_changes().is_empty());
+}
+
+#[test]
+fn an_ingress_with_too_many_entries_is_denied() {
+    let mut large = ingress("large", "c.example.com", "/", LATER);
+    large["spec"]["rules"] = json!(vec![json!({}); 100_001]);
+    let refusals = World::new().judge(None, &large).refusals;
+    assert!(matches!(&refusals[..], [only] if only.contains("limit of 100000 entries")), "{refusals:?}");
+}

@@ -1,0 +1,138 @@
+//! HTTP handler of the webhook: one path, `POST` only, with limits for size and time.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use http::{Method, Request, Response, StatusCode};
+use http_body::Body;
+use http_body_util::Full;
+use portcullis_base::fair_queue::FairSlots;
+use portcullis_store::annotations::AnnotationOptions;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::body::{Bodies, BodyError};
+use super::listener::CONNECTIONS;
+use super::{AdmissionDecision, Candidate, Review, ReviewRequest};
+
+const PATH: &str = "/networking/v1/ingresses";
+/// From the request head to the decision; API servers wait 10 s by default.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// Reviews that wait for their turn. The other connections are left for further namespaces.
+const MAX_WAITING: usize = CONNECTIONS / 2;
+
+type Answer = Response<Full<Bytes>>;
+
+pub(super) struct Service {
+    annotation_options: AnnotationOptions,
+    bodies: Bodies,
+    /// One slot for decoding and judging, by namespace.
+    turns: FairSlots<String>,
+    reviews: mpsc::Sender<ReviewRequest>,
+}
+
+impl Service {
+    pub fn new(annotation_options: AnnotationOptions, reviews: mpsc::Sender<ReviewRequest>) -> Self {
+        Self { annotation_options, bodies: Bodies::new(), turns: FairSlots::new(1, 1, MAX_WAITING), reviews }
+    }
+
+    /// For any status other than 200, the failure policy of the API server applies.
+    pub async fn answer(&self, request: Request<impl Body<Data = Bytes>>) -> Answer {
+        if request.uri().path() != PATH {
+            return text(StatusCode::NOT_FOUND, format!("not found: the webhook is at {PATH}"));
+        }
+        if request.method() != Method::POST {
+            let mut answer = text(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method not allowed: send the AdmissionReview with POST",
+            );
+            answer.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+            return answer;
+        }
+        timeout(DEADLINE, self.review(request.into_body())).await.unwrap_or_else(|_| {
+            text(StatusCode::SERVICE_UNAVAILABLE, "timeout: the gateway did not finish the review within 5 s")
+        })
+    }
+
+    async fn review(&self, body: impl Body<Data = Bytes>) -> Answer {
+        let body = match self.bodies.read(body).await {
+            Ok(body) => body,
+            Err(BodyError::TooLarge) => {
+                return text(StatusCode::PAYLOAD_TOO_LARGE, "the AdmissionReview is larger than 3 MiB");
+            }
+            Err(BodyError::Incomplete) => {
+                return text(StatusCode::BAD_REQUEST, "the request body is incomplete");
+            }
+        };
+        let Some(turn) = self.turns.acquire(Review::namespace(&body.bytes)).await else {
+            return text(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent reviews");
+        };
+        let mut review = match Review::parse(&body.bytes) {
+            Ok(review) => review,
+            Err(error) => return text(StatusCode::BAD_REQUEST, error.to_string()),
+        };
+        let mut decision = AdmissionDecision::default();
+        if let Some(candidate) = Candidate::take(&mut review, &self.annotation_options) {
+            let (sender, decided) = oneshot::channel();
+            // If the control loop has ended, `sender` is dropped.
+            let _ = self.reviews.send(ReviewRequest { candidate, decision: sender, turn }).await;
+            match decided.await {
+                Ok(decided) => decision = decided,
+                Err(_) => return text(StatusCode::SERVICE_UNAVAILABLE, "the gateway is shutting down"),
+            }
+        }
+        let mut answer = Response::new(Full::new(review.answer(&decision).into()));
+        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        answer
+    }
+}
+
+fn text(status: StatusCode, message: impl Into<String>) -> Answer {
+    let mut answer = Response::new(Full::new((message.into() + "\n").into()));
+    *answer.status_mut() = status;
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    answer
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use serde_json::json;
+
+    use super::*;
+    use crate::admission::review_channel;
+
+    fn body(namespace: &str) -> Full<Bytes> {
+        let request = json!({
+            "uid": "1", "operation": "CREATE", "namespace": namespace,
+            "kind": { "group": "networking.k8s.io", "version": "v1", "kind": "Ingress" },
+            "object": { "metadata": { "namespace": namespace, "name": "web" }, "spec": { "rules": [{ "host": "a.test" }] } },
+        });
+        let review =
+            json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
+        review.to_string().into()
+    }
+
+    #[test]
+    fn a_flood_is_decoded_one_review_at_a_time_and_does_not_keep_another_namespace_out() {
+        let (sender, mut reviews) = review_channel();
+        let service = Service::new(AnnotationOptions::default(), sender);
+        let namespaces = ["flood"; CONNECTIONS - 1].into_iter().chain(["shop"]);
+        let mut open: Vec<_> = namespaces.map(|it| Box::pin(service.review(body(it)))).collect();
+        let (mut judged, mut statuses) = (Vec::new(), Vec::new());
+        while !open.is_empty() {
+            open.retain_mut(|review| review.now_or_never().map(|it| statuses.push(it.status())).is_none());
+            if let Ok(request) = reviews.try_recv() {
+                open.retain_mut(|review| {
+                    review.now_or_never().map(|it| statuses.push(it.status())).is_none()
+                });
+                assert!(reviews.is_empty());
+                judged.push(request.candidate.routes.name().namespace.to_string());
+                request.decision.send(AdmissionDecision::default()).unwrap();
+            }
+        }
+        assert_eq!(judged[..4], ["flood", "flood", "shop", "flood"]);
+        assert_eq!(statuses.iter().filter(|status| **status == StatusCode::OK).count(), 1 + MAX_WAITING);
+    }
+}

@@ -1,0 +1,159 @@
+//! JSON responses of the admin port. Scripts, `portcullis certs`, `portcullis status` and the status page read them:
+//! fields are added, but never renamed or removed.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_settings::ChangeCounts;
+use portcullis_telemetry::generations::{Crash, GenerationStatus};
+use portcullis_telemetry::worker_stats::WorkerStats;
+use serde::Serialize;
+
+use super::certificates::{CertificateJson, served};
+use super::policies::{PoliciesResponse, Summary};
+use super::rfc3339;
+use super::view::{PendingRestart, SettingsStatus, SourceStatus};
+use super::{AdminState, to_json};
+use crate::monitor::hosts::{Share, served_hosts};
+
+/// `/api/v1/certificates`.
+pub fn certificates(state: &AdminState) -> String {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        certificates: Vec<CertificateJson<'a>>,
+    }
+    let snapshot = state.shared.load();
+    let all = served(&snapshot);
+    let certificates = all.iter().map(|served| CertificateJson::new(served, &snapshot)).collect();
+    to_json(&Answer { certificates })
+}
+
+/// `/api/v1/policies`.
+pub fn policies(state: &AdminState) -> String {
+    to_json(&PoliciesResponse::of(state))
+}
+
+/// `/api/v1/diagnostics`.
+pub fn diagnostics(state: &AdminState) -> String {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        diagnostics: Vec<&'a Diagnostic>,
+    }
+    to_json(&Answer { diagnostics: state.view().diagnostics.iter().collect() })
+}
+
+/// `/api/v1/status`. `now` is in Unix seconds.
+pub fn status(state: &AdminState, now: i64) -> String {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        version: &'static str,
+        pid: u32,
+        #[serde(rename = "generation")]
+        revision: u64,
+        ready: bool,
+        not_ready_because: Option<String>,
+        draining: bool,
+        leader: Option<bool>,
+        #[serde(serialize_with = "rfc3339::seconds")]
+        started: i64,
+        uptime_seconds: i64,
+        pending_restart: &'a [PendingRestart],
+        changes: ChangeCounts,
+        last_restart_error: Option<&'a str>,
+        last_crash: Option<CrashJson<'a>>,
+        supervisor: u32,
+        generations: &'a [GenerationStatus],
+        settings: &'a SettingsStatus,
+        sources: &'a [SourceStatus],
+        hosts: usize,
+        routes: usize,
+        certificates: usize,
+        clusters: usize,
+        endpoints: usize,
+        endpoints_unhealthy: usize,
+        requests: u64,
+        diagnostics: Counts,
+        policies: Summary,
+        workers: Vec<WorkerJson>,
+    }
+    #[derive(Serialize)]
+    struct CrashJson<'a> {
+        reason: &'a str,
+        #[serde(serialize_with = "rfc3339::seconds")]
+        at: i64,
+    }
+    #[derive(Serialize)]
+    struct Counts {
+        error: usize,
+        warning: usize,
+        info: usize,
+    }
+    let (snapshot, view) = (state.shared.load(), state.view());
+    let hosts = served_hosts(&snapshot);
+    let routes = hosts.iter().flat_map(|host| &host.routes);
+    let not_ready_because = view.unready();
+    let [(_, error), (_, warning), (_, info)] = view.counts();
+    to_json(&Answer {
+        version: env!("CARGO_PKG_VERSION"),
+        pid: std::process::id(),
+        revision: snapshot.revision,
+        ready: not_ready_because.is_none(),
+        not_ready_because,
+        draining: view.draining,
+        leader: view.leader,
+        started: view.started,
+        uptime_seconds: now.saturating_sub(view.started).max(0),
+        pending_restart: &view.pending_restart,
+        changes: view.changes,
+        last_restart_error: view.last_restart_error.as_deref(),
+        last_crash: view.last_crash.as_ref().map(|Crash { reason, at }| CrashJson { reason, at: *at }),
+        supervisor: view.supervisor,
+        generations: &view.generations,
+        settings: &view.settings,
+        sources: &view.sources,
+        hosts: hosts.len(),
+        routes: routes.filter(|route| matches!(route.share, Share::Main | Share::Weighted(0))).count(),
+        certificates: served(&snapshot).len(),
+        clusters: snapshot.clusters.0.len(),
+        endpoints: snapshot.clusters.0.values().map(|cluster| cluster.endpoints.len()).sum(),
+        endpoints_unhealthy: snapshot.clusters.0.values().map(|cluster| cluster.failing().count()).sum(),
+        requests: state.workers.iter().map(|worker| worker.requests.get()).sum(),
+        diagnostics: Counts { error, warning, info },
+        policies: Summary::of(state),
+        workers: state.workers.iter().enumerate().map(WorkerJson::new).collect(),
+    })
+}
+
+#[derive(Serialize)]
+struct WorkerJson {
+    worker: usize,
+    /// Workers are threads of one process.
+    pid: u32,
+    connections: u64,
+    accepted: u64,
+    requests: u64,
+    requests_in_flight: u64,
+    handshakes_full: u64,
+    handshakes_resumed: u64,
+    handshakes_failed: u64,
+    handshakes_in_flight: u64,
+    upstream_idle: u64,
+}
+
+impl WorkerJson {
+    fn new((worker, stats): (usize, &Arc<WorkerStats>)) -> Self {
+        Self {
+            worker,
+            pid: std::process::id(),
+            connections: stats.connections.get(),
+            accepted: stats.accepted.get(),
+            requests: stats.requests.get(),
+            requests_in_flight: stats.requests_in_flight.get(),
+            handshakes_full: stats.handshakes_full.get(),
+            handshakes_resumed: stats.handshakes_resumed.get(),
+            handshakes_failed: stats.handshakes_failed.iter().map(|(_, count)| count).sum(),
+            handshakes_in_flight: stats.handshakes.get(),
+            upstream_idle: stats.upstream_idle.get(),
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! `/api/v1/certificates`: the certificates in use and the hosts they are served for.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::Algorithm;
+use portcullis_certs::map::Certificate;
+use portcullis_certs::ocsp::{OcspState, OcspStatus};
+use portcullis_snapshot::Snapshot;
+use serde::Serialize;
+
+use super::rfc3339;
+
+/// A certificate in use.
+pub struct Served {
+    pub certificate: Arc<Certificate>,
+    /// Sorted.
+    pub hosts: Vec<HostPattern>,
+    /// It is the default certificate, for clients whose server name has no certificate.
+    pub default: bool,
+}
+
+/// Lists each certificate once: first those without a Secret, then by Secret and algorithm.
+pub fn served(snapshot: &Snapshot) -> Vec<Served> {
+    let map = &snapshot.certificates;
+    let exact = map.exact.iter().map(|(name, of_host)| (HostPattern::Exact(name.clone()), of_host));
+    let wildcard = map.wildcard.iter().map(|(name, of_host)| (HostPattern::Wildcard(name.clone()), of_host));
+    let mut all: HashMap<_, Served> = HashMap::new();
+    let mut entry = |certificate: &Arc<Certificate>, host: Option<HostPattern>, default: bool| {
+        // Equal certificates in two Secrets are two rows, because each Secret is renewed separately.
+        let key = (certificate.secret.clone(), certificate.pair.digest);
+        let row = all.entry(key).or_insert_with(|| Served {
+            certificate: certificate.clone(),
+            hosts: Vec::new(),
+            default: false,
+        });
+        row.default |= default;
+        row.hosts.extend(host);
+    };
+    for (host, of_host) in exact.chain(wildcard) {
+        of_host.iter().for_each(|binding| entry(&binding.certificate, Some(host.clone()), false));
+    }
+    map.default.iter().for_each(|binding| entry(&binding.certificate, None, true));
+    for listener in snapshot.gateways.0.values().flat_map(|site| site.listeners.values()) {
+        let own = listener.certificates.iter().flat_map(|certificates| certificates.iter());
+        own.for_each(|binding| entry(&binding.certificate, None, false));
+        let relayed = listener.backends.values().map(|backend| &backend.route.host);
+        for host in listener.hosts.values().map(|host| &host.pattern).chain(relayed) {
+            let name = host.to_string();
+            listener.certificates_for(Some(&name)).for_each(|it| entry(it, Some(host.clone()), false));
+        }
+    }
+
+    let mut all: Vec<_> = all.into_values().collect();
+    for served in &mut all {
+        served.hosts.sort();
+        served.hosts.dedup();
+    }
+    all.sort_by(|a, b| order(a).cmp(&order(b)));
+    all
+}
+
+fn order(served: &Served) -> (&Option<ObjectName>, Algorithm, &[u8]) {
+    let Certificate { secret, pair, .. } = &*served.certificate;
+    (secret, pair.algorithm, &pair.digest)
+}
+
+/// OCSP stapling of a certificate.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub struct Ocsp {
+    pub state: OcspState,
+    /// `thisUpdate` of the OCSP response.
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    pub this_update: Option<i64>,
+    /// `nextUpdate` of the OCSP response, after which it is not sent.
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    pub next_update: Option<i64>,
+    /// Time of the next request to the responder.
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    pub next_fetch: Option<i64>,
+    pub last_error: Option<Arc<str>>,
+}
+
+impl Ocsp {
+    /// A certificate without a status is `pending`, unless no responder is asked for it.
+    pub fn of(certificate: &Certificate, snapshot: &Snapshot) -> Self {
+        let known = snapshot.certificates.stapling(&certificate.pair).map(|stapling| &stapling.status);
+        let state = match known {
+            _ if !snapshot.settings.enable_ocsp => OcspState::Disabled,
+            Some(status) => status.state,
+            None if certificate.pair.ocsp_responder.is_none() => OcspState::NoResponder,
+            None => OcspState::Pending,
+        };
+        let time = |pick: fn(&OcspStatus) -> Option<u64>| {
+            known.and_then(|status| pick(status)).and_then(|seconds| i64::try_from(seconds).ok())
+        };
+        Self {
+            state,
+            this_update: time(|status| status.this_update),
+            next_update: time(|status| status.next_update),
+            next_fetch: time(|status| status.next_fetch),
+            last_error: known.and_then(|status| status.last_error.clone()),
+        }
+    }
+}
+
+/// Name in the JSON API.
+pub fn algorithm_name(algorithm: Algorithm) -> &'static str {
+    match algorithm {
+        Algorithm::EcdsaP256 => "ECDSA P-256",
+        Algorithm::EcdsaP384 => "ECDSA P-384",
+        Algorithm::EcdsaP521 => "ECDSA P-521",
+        Algorithm::Ed25519 => "Ed25519",
+        Algorithm::Rsa => "RSA",
+    }
+}
+
+#[derive(Serialize)]
+pub struct CertificateJson<'a> {
+    names: &'a [HostPattern],
+    /// Namespace and name; null for the generated certificate.
+    secret: Option<String>,
+    serial: &'a str,
+    algorithm: &'static str,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    not_before: i64,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    not_after: i64,
+    /// SHA-256 of the leaf certificate, in hex.
+    fingerprint: String,
+    hosts: &'a [HostPattern],
+    default: bool,
+    ocsp: Ocsp,
+}
+
+impl<'a> CertificateJson<'a> {
+    pub fn new(served: &'a Served, snapshot: &Snapshot) -> Self {
+        let Served { certificate, hosts, default } = served;
+        let pair = &certificate.pair;
+        Self {
+            names: &pair.names,
+            secret: certificate.secret.as_ref().map(ObjectName::to_string),
+            serial: &pair.serial,
+            algorithm: algorithm_name(pair.algorithm),
+            not_before: pair.not_before,
+            not_after: pair.not_after,
+            fingerprint: pair.fingerprint.iter().map(|byte| format!("{byte:02x}")).collect(),
+            hosts,
+            default: *default,
+            ocsp: Ocsp::of(certificate, snapshot),
+        }
+    }
+}

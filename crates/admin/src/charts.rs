@@ -1,0 +1,74 @@
+//! Data of the charts: one list for each line, oldest sample first.
+
+use portcullis_base::names::HostPattern;
+use serde::Serialize;
+
+use super::changes::ChangeJson;
+use super::rfc3339;
+use crate::monitor::changes::Change;
+use crate::monitor::history::History;
+use crate::monitor::series::{Count, SAMPLES, STEP, Sample, Series};
+
+#[derive(Serialize)]
+pub struct Charts<'a> {
+    step: u32,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    end: i64,
+    /// Per second.
+    s2: Vec<f64>,
+    s3: Vec<f64>,
+    s4: Vec<f64>,
+    s5: Vec<f64>,
+    handshakes: Vec<f64>,
+    handshakes_failed: Vec<f64>,
+    /// In milliseconds.
+    p50: Vec<f64>,
+    p99: Vec<f64>,
+    /// Not counted by host.
+    connections: Option<Vec<u64>>,
+    marks: Vec<ChangeJson<'a>>,
+}
+
+impl<'a> Charts<'a> {
+    /// For the whole gateway if `host` is `None`. `changes` are newest first.
+    pub fn new(
+        history: &History,
+        host: Option<&HostPattern>,
+        changes: impl Iterator<Item = &'a Change>,
+    ) -> Self {
+        let idle = Series::default();
+        let series = host.map_or(&history.gateway, |host| history.of(host).unwrap_or(&idle));
+        let taken = || series.0.iter().skip(SAMPLES - history.connections.len());
+        let rate = |pick: fn(&Sample) -> Count| {
+            taken().map(|sample| rounded(f64::from(pick(sample).get()) / f64::from(STEP))).collect()
+        };
+        Self {
+            step: STEP,
+            end: history.end,
+            s2: rate(|sample| sample.classes[0]),
+            s3: rate(|sample| sample.classes[1]),
+            s4: rate(|sample| sample.classes[2]),
+            s5: rate(|sample| sample.classes[3]),
+            handshakes: rate(|sample| sample.handshakes),
+            handshakes_failed: rate(|sample| sample.handshakes_failed),
+            p50: taken().map(|sample| rounded(sample.p50.milliseconds())).collect(),
+            p99: taken().map(|sample| rounded(sample.p99.milliseconds())).collect(),
+            connections: host.is_none().then(|| history.connections.iter().copied().collect()),
+            marks: marks(changes, history.end),
+        }
+    }
+}
+
+/// One change for each step: the one with the worst effect, otherwise the newest.
+fn marks<'a>(changes: impl Iterator<Item = &'a Change>, end: i64) -> Vec<ChangeJson<'a>> {
+    let step = |change: &Change| (end - change.at) / i64::from(STEP);
+    let mut marks: Vec<_> = changes.filter(|change| step(change) < SAMPLES as i64).collect();
+    marks.sort_by_key(|change| (step(change), change.effect.is_none(), change.effect));
+    marks.dedup_by_key(|change| step(change));
+    marks.into_iter().map(ChangeJson::new).collect()
+}
+
+/// Shortens the JSON text of a number.
+pub fn rounded(number: f64) -> f64 {
+    (number * 1e4).round() / 1e4
+}

@@ -1,0 +1,67 @@
+//! `/api/v1/explain`: the steps that a request for a URL would take. [`dry_run`] decides them with the code of the
+//! workers; this module only describes the result.
+
+pub mod question;
+mod steps;
+
+use std::net::IpAddr;
+
+use http::StatusCode;
+use portcullis_base::names::HostPattern;
+use portcullis_proxy::dry_run::{self, Arrival, DryRun};
+use serde::Serialize;
+
+use self::question::Question;
+use self::steps::{Step, Steps};
+use super::query::{Query, Rejection};
+use super::{AdminState, to_json};
+use crate::monitor::problem::State;
+
+#[derive(Serialize)]
+struct Explanation<'a> {
+    url: &'a str,
+    client: IpAddr,
+    host: Option<&'a HostPattern>,
+    /// State of the worst step.
+    state: State,
+    /// Null if an endpoint responds, or if no HTTP response is sent.
+    status: Option<u16>,
+    steps: Vec<Step>,
+}
+
+pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+    let question = Question::new(query)?;
+    let observed = state.monitor.observe(now);
+    if !observed.survey.configuration.is_served {
+        let message = format!("the gateway is not ready: {}", state.view().unready().unwrap_or_default());
+        return Err(Rejection { status: StatusCode::SERVICE_UNAVAILABLE, message });
+    }
+    let snapshot = &observed.survey.configuration.snapshot;
+    let (site, name, client) = (question.site(snapshot), question.host.as_str(), question.client);
+    let arrival = Arrival { site, server_name: question.is_tls.then_some(name), client };
+    let run = dry_run::run(snapshot, arrival, question.request.clone());
+    let run = run.map_err(|error| Rejection::bad_request(format!("cannot explain this URL: {error}")))?;
+
+    let (host, listener) = (snapshot.host_pattern(site, Some(name)), snapshot.listener(site, Some(name)));
+    let mut steps = Steps::new(&question, &observed.survey, host, listener.map(|listener| &**listener));
+    let status = match run {
+        DryRun::HandshakeRejected(error) => {
+            steps.rejected_handshake(&error);
+            None
+        }
+        DryRun::Routed(certificate, routing) => {
+            steps.handshake(certificate.as_ref());
+            steps.request(&routing)
+        }
+    };
+    let steps = steps.list;
+    let state = steps.iter().map(|step| step.state).min().unwrap_or(State::Works);
+    Ok(to_json(&Explanation {
+        url: &question.url,
+        client,
+        host,
+        state,
+        status: status.map(u16::from),
+        steps,
+    }))
+}

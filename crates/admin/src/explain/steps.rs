@@ -1,0 +1,312 @@
+//! Describes each stage of a dry run.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use http::header::AUTHORIZATION;
+use portcullis_base::names::HostPattern;
+use portcullis_certs::map::Certificate;
+use portcullis_proxy::dry_run::{Forwarding, LocalResponse, Routing};
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::endpoint_health::FailureKind;
+use portcullis_snapshot::gateways::Listener;
+use portcullis_snapshot::hosts::Route;
+use portcullis_telemetry::reasons::Reason;
+use portcullis_tls::accept::HandshakeError;
+use serde::Serialize;
+
+use super::question::Question;
+use crate::monitor::checks::Checks;
+use crate::monitor::checks::certificates::TlsState;
+use crate::monitor::hosts::{ServedRoute, Share};
+use crate::monitor::problem::{Problem, Repair, State, date, plural};
+use crate::monitor::survey::{HostVerdict, Survey};
+use crate::routes::condition_names;
+
+const NAMED_PATHS: usize = 10;
+
+#[derive(Serialize)]
+pub struct Step {
+    stage: Stage,
+    pub state: State,
+    text: String,
+    object: Option<String>,
+    repair: Option<Repair>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+enum Stage {
+    #[serde(rename = "TLS")]
+    Tls,
+    Route,
+    Access,
+    Rewrite,
+    Backend,
+    Response,
+}
+
+pub struct Steps<'a> {
+    pub list: Vec<Step>,
+    question: &'a Question,
+    survey: &'a Survey,
+    /// Of the host that serves the name.
+    verdict: Option<&'a HostVerdict>,
+    listener: Option<&'a Listener>,
+    checks: Checks<'a>,
+}
+
+impl<'a> Steps<'a> {
+    pub fn new(
+        question: &'a Question,
+        survey: &'a Survey,
+        host: Option<&HostPattern>,
+        listener: Option<&'a Listener>,
+    ) -> Self {
+        let (verdict, checks) =
+            (host.and_then(|host| survey.find(host)), Checks::new(&survey.configuration, survey.at));
+        Self { list: Vec::new(), question, survey, verdict, listener, checks }
+    }
+
+    pub fn rejected_handshake(&mut self, error: &HandshakeError) {
+        let name = HostPattern::Exact(self.question.host.clone());
+        match (error, self.listener) {
+            (HandshakeError::UnrecognizedName, Some(_)) => {
+                self.add_problem(Stage::Tls, self.checks.certificate(&name, None, self.listener).problem);
+            }
+            _ => self.add(Stage::Tls, State::Fails, format!("The gateway has no route for {name}.")),
+        }
+        self.add(Stage::Response, State::Fails, "The gateway rejects the TLS handshake.");
+    }
+
+    pub fn handshake(&mut self, certificate: Option<&Arc<Certificate>>) {
+        let Some(certificate) = certificate else {
+            if self.question.is_tls {
+                self.add(Stage::Tls, State::Works, "The backend terminates TLS (passthrough).");
+            }
+            return;
+        };
+        let name = HostPattern::Exact(self.question.host.clone());
+        let mut tls = self.checks.certificate(&name, Some(certificate), self.listener);
+        // Diagnostics belong to the configured host, which can be a wildcard.
+        if let Some(verdict) = self.verdict.filter(|it| it.tls == tls.state && it.tls != TlsState::Valid) {
+            tls = self.checks.tls(&verdict.host);
+        }
+        match tls.problem {
+            // The missing route is the cause, so the certificate needs no repair.
+            Some(problem) if self.verdict.is_none() => {
+                self.add(Stage::Tls, problem.state, format!("{}.", problem.symptom))
+            }
+            Some(problem) => {
+                let message = format!("{}. {}", problem.symptom, problem.message);
+                self.add_problem(Stage::Tls, Some(Problem { message, ..problem }));
+            }
+            None => {
+                let text =
+                    format!("The certificate is valid until {}.", date(certificate.pair.accepted_until));
+                self.add_about(
+                    Stage::Tls,
+                    text,
+                    certificate.secret.as_ref().map(|it| format!("Secret {it}")),
+                );
+            }
+        }
+    }
+
+    /// Returns the status, if the gateway determines it.
+    pub fn request(&mut self, Routing { route, outcome }: &Routing) -> Option<StatusCode> {
+        let shares = route.as_ref().map(|route| self.shares_of(route)).unwrap_or_default();
+        match (shares.first(), outcome) {
+            (Some(first), _) => self.route(first, shares.len()),
+            (None, Ok(_)) => self.no_route(State::Degraded),
+            (None, Err(response)) if response.reason == Reason::NoRoute => self.no_route(State::Fails),
+            (None, Err(_)) => {}
+        }
+        match outcome {
+            Ok(forwarding) => self.forwarded(route.as_deref(), &shares, forwarding),
+            Err(response) => {
+                self.local_response(&shares, response);
+                Some(response.status)
+            }
+        }
+    }
+
+    /// All backends of the rule that `route` belongs to.
+    fn shares_of(&self, route: &Arc<Route>) -> Vec<&'a ServedRoute> {
+        let all = self.survey.find(&route.host).map_or(&[][..], |verdict| &verdict.host.routes);
+        let found = all.iter().find(|served| served.stands_for(route));
+        all.iter()
+            .filter(|served| found.is_some_and(|found| Arc::ptr_eq(&found.rule, &served.rule)))
+            .collect()
+    }
+
+    fn route(&mut self, served: &ServedRoute, backends: usize) {
+        let mut conditions = vec![served.path_type().to_owned()];
+        conditions.extend(served.conditions().into_iter().flat_map(condition_names));
+        let Route { host, path, .. } = &*served.route;
+        let mut text = format!("The rule for {host}{path} ({}) matches.", conditions.join(", "));
+        match served.share {
+            _ if backends == 1 => {}
+            Share::Weighted(_) => {
+                text += &format!(" {backends} backends share its requests; this is one of them.")
+            }
+            Share::Main | Share::Canary => text += " A canary gets some of its requests.",
+        }
+        self.add_about(Stage::Route, text, Some(served.owner().to_string()));
+    }
+
+    fn no_route(&mut self, state: State) {
+        let Question { host, request, .. } = self.question;
+        let text = match self.verdict {
+            Some(HostVerdict { host, .. }) => {
+                let rules = host.routes.iter().take(NAMED_PATHS);
+                let mut paths: Vec<_> =
+                    rules.map(|it| format!("{} ({})", it.route.path, it.path_type())).collect();
+                paths.dedup();
+                format!(
+                    "No rule matches {}. Rules of {}: {}.",
+                    request.uri().path(),
+                    host.pattern,
+                    paths.join(", ")
+                )
+            }
+            None => format!(
+                "No Ingress or route has the host {host} on this port. Check its spelling, and ingressClassName or parentRefs."
+            ),
+        };
+        self.add(Stage::Route, state, text);
+    }
+
+    fn local_response(
+        &mut self,
+        shares: &[&ServedRoute],
+        LocalResponse { status, reason, location }: &LocalResponse,
+    ) {
+        match *reason {
+            Reason::SourceDenied => {
+                let text = format!("An allowlist or denylist rejects the address {}.", self.question.client);
+                self.add(Stage::Access, State::Fails, text);
+            }
+            Reason::UnsupportedProtection | Reason::ClientAuthUnavailable => {
+                let problem = self.checks.settings().or_else(|| self.checks.host(&self.verdict?.host));
+                let problem = problem.or_else(|| self.checks.route(shares.first()?));
+                self.add_problem(Stage::Access, problem);
+            }
+            Reason::InvalidBackend | Reason::NoBackend => {
+                let problem = shares.iter().find_map(|served| self.checks.route(served));
+                self.add_problem(Stage::Backend, problem);
+            }
+            _ => {}
+        }
+        let location = location.as_ref().and_then(|location| location.to_str().ok());
+        let location = location.map(|location| format!(" to {location}")).unwrap_or_default();
+        let state = if status.as_u16() < 400 || *reason == Reason::Unauthorized {
+            State::Works
+        } else {
+            State::Fails
+        };
+        let repair = reason.repair().map(|repair| format!(" {repair}")).unwrap_or_default();
+        self.add(Stage::Response, state, format!("{status}{location}. {}{repair}", reason.description()));
+    }
+
+    fn forwarded(
+        &mut self,
+        route: Option<&Route>,
+        shares: &[&ServedRoute],
+        forwarding: &Forwarding,
+    ) -> Option<StatusCode> {
+        let request = &self.question.request;
+        let lacks_password = route.is_some_and(|route| self.access(route, forwarding.authenticates))
+            && !request.headers().contains_key(AUTHORIZATION);
+        if let Some(target) = forwarding.target.as_ref().filter(|target| *target != request.uri()) {
+            self.add(Stage::Rewrite, State::Works, format!("The backend gets {target}"));
+        }
+        let failure = self.backend(&forwarding.cluster, shares);
+        let (state, status, text) = match failure {
+            _ if lacks_password => (
+                State::Works,
+                Some(StatusCode::UNAUTHORIZED),
+                "401 Unauthorized. Browsers ask for the password.".into(),
+            ),
+            Some(_) if forwarding.target.is_none() => {
+                (State::Fails, None, "The gateway closes the connection.".into())
+            }
+            Some(status) => (State::Fails, failure, format!("{status}.")),
+            None if self.list.first().is_some_and(|tls| tls.state == State::Fails) => (
+                State::Degraded,
+                None,
+                "An endpoint responds only to clients that ignore the certificate.".into(),
+            ),
+            None => (State::Works, None, "An endpoint responds.".into()),
+        };
+        self.add(Stage::Response, state, text);
+        status
+    }
+
+    /// Returns whether the client needs a password.
+    fn access(&mut self, route: &Route, authenticates: bool) -> bool {
+        let (policy, client) = (&route.policy, self.question.client);
+        let is_listed = policy.sources.as_ref().is_some_and(|sources| sources.admit(client));
+        let needs_password = authenticates && policy.auth.is_some();
+        for (applies, text) in [
+            (is_listed, &*format!("The address {client} is allowed.")),
+            (policy.limits.is_some(), "The client must be within its rate and connection limits."),
+            (needs_password, "A user name and password are required."),
+            (
+                authenticates && policy.external_auth.is_some(),
+                "The authentication service must allow the request.",
+            ),
+        ] {
+            if applies {
+                self.add(Stage::Access, State::Works, text);
+            }
+        }
+        needs_password
+    }
+
+    /// Returns the status if no endpoint would get the request.
+    fn backend(&mut self, cluster: &Cluster, shares: &[&ServedRoute]) -> Option<StatusCode> {
+        for served in shares {
+            let problem = self.checks.route(served);
+            if served.backend() != Some(&cluster.key) {
+                self.add_problem(Stage::Backend, problem.map(|it| Problem { state: State::Degraded, ..it }));
+            } else if cluster.endpoints.is_empty() {
+                self.add_problem(Stage::Backend, problem);
+            }
+        }
+        if cluster.endpoints.is_empty() {
+            return Some(StatusCode::SERVICE_UNAVAILABLE);
+        }
+        let denied = self.checks.denied(cluster, Some(self.question.client));
+        let is_denied = denied.as_ref().is_some_and(|problem| problem.state == State::Fails);
+        self.add_problem(Stage::Access, denied);
+        if is_denied {
+            return Some(StatusCode::FORBIDDEN);
+        }
+        let Some(problem) = self.checks.unhealthy(cluster) else {
+            let text = format!("The backend has {}.", plural(cluster.endpoints.len(), "ready endpoint"));
+            self.add_about(Stage::Backend, text, Some(format!("Service {}", cluster.key)));
+            return None;
+        };
+        self.add_problem(Stage::Backend, Some(problem));
+        let unreachable = cluster.failing().filter(|(_, failure)| failure.kind == FailureKind::Connect);
+        (unreachable.count() == cluster.endpoints.len()).then_some(StatusCode::BAD_GATEWAY)
+    }
+
+    fn add(&mut self, stage: Stage, state: State, text: impl Into<String>) {
+        self.list.push(Step { stage, state, text: text.into(), object: None, repair: None });
+    }
+
+    fn add_about(&mut self, stage: Stage, text: String, object: Option<String>) {
+        self.list.push(Step { stage, state: State::Works, text, object, repair: None });
+    }
+
+    fn add_problem(&mut self, stage: Stage, problem: Option<Problem>) {
+        self.list.extend(problem.map(|problem| Step {
+            stage,
+            state: problem.state,
+            text: problem.message,
+            object: problem.object.as_ref().map(ToString::to_string),
+            repair: Some(problem.repair),
+        }));
+    }
+}

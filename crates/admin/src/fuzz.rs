@@ -1,0 +1,11 @@
+//! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
+
+use crate::explain::question::Question;
+use crate::query::Query;
+
+/// The request of `explain` must have a path, as those of clients do.
+pub fn admin_query(bytes: &[u8]) {
+    if let Ok(question) = Question::new(&Query::new(&format!("url={}", String::from_utf8_lossy(bytes)))) {
+        assert!(question.request.uri().path().starts_with('/'));
+    }
+}

@@ -1,0 +1,125 @@
+//! `/api/v1/host`: everything about one host.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use http::StatusCode;
+use ipnet::IpNet;
+use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+use portcullis_base::names::HostPattern;
+use serde::Serialize;
+
+use super::certificates::Served;
+use super::changes::ChangeJson;
+use super::charts::Charts;
+use super::expiry::CertificateDetails;
+use super::problems::ProblemJson;
+use super::query::{Query, Rejection};
+use super::routes::RouteDetails;
+use super::verdicts::VerdictJson;
+use super::{AdminState, rfc3339, to_json};
+use crate::monitor::changes::{Change, ChangeKind};
+use crate::monitor::errors::ErrorCount;
+use crate::monitor::reasons::describe;
+
+const CHANGES: usize = 8;
+const DIAGNOSTICS: usize = 20;
+
+#[derive(Serialize)]
+struct Answer<'a> {
+    #[serde(flatten)]
+    verdict: VerdictJson<'a>,
+    problems: Vec<ProblemJson<'a>>,
+    diagnostics: Vec<&'a Diagnostic>,
+    changes: Vec<ChangeJson<'a>>,
+    traffic: Charts<'a>,
+    routes: Vec<RouteDetails<'a>>,
+    errors: Vec<ErrorJson>,
+    denied: Vec<ErrorJson>,
+    certificate: Option<CertificateDetails<'a>>,
+}
+
+#[derive(Serialize)]
+struct ErrorJson {
+    reason: &'static str,
+    text: &'static str,
+    status: Option<u16>,
+    endpoint: Option<SocketAddr>,
+    policy: Option<String>,
+    count: u64,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    first: i64,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    last: i64,
+    clients: Vec<Clients>,
+}
+
+#[derive(Serialize)]
+struct Clients {
+    network: IpNet,
+    count: u64,
+}
+
+pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+    let name = query.required("name")?;
+    let pattern = if name == "*" { Some(HostPattern::Any) } else { HostPattern::parse(name).ok() };
+    let observed = state.monitor.observe(now);
+    let verdict = pattern.and_then(|pattern| observed.survey.find(&pattern)).ok_or_else(|| Rejection {
+        status: StatusCode::NOT_FOUND,
+        message: format!("no Ingress or route of this gateway has the host {}", quoted(name)),
+    })?;
+    let (host, configuration) = (&verdict.host.pattern, &observed.survey.configuration);
+    let (snapshot, objects) = (&configuration.snapshot, verdict.objects(configuration));
+
+    let reasons: BTreeSet<_> = verdict.problems.iter().map(|problem| problem.reason).collect();
+    let diagnostics = objects
+        .iter()
+        .flat_map(|object| configuration.about(object))
+        .filter(|it| it.severity > Severity::Info && !reasons.contains(it.reason));
+    let (log, name) = (state.monitor.changes(), host.to_string());
+    let object_names: Vec<_> = objects.iter().map(ToString::to_string).collect();
+    let changes = log.iter().filter(|change| concerns(change, &name, &object_names));
+    let errors = |denials| {
+        let all = observed.history.errors.of(host).iter();
+        all.filter(|it| it.error.is_denial() == denials).map(ErrorJson::new).collect()
+    };
+    let certificate = verdict.certificate.clone().map(|certificate| Served {
+        default: snapshot.certificates.default.iter().any(|it| it.certificate.secret == certificate.secret),
+        hosts: vec![host.clone()],
+        certificate,
+    });
+    Ok(to_json(&Answer {
+        verdict: VerdictJson::new(verdict, &observed),
+        problems: verdict.problems.iter().map(|problem| ProblemJson::new(problem, &[])).collect(),
+        diagnostics: diagnostics.take(DIAGNOSTICS).collect(),
+        changes: changes.clone().take(CHANGES).map(ChangeJson::new).collect(),
+        traffic: Charts::new(&observed.history, Some(host), changes),
+        routes: RouteDetails::of(&verdict.host, configuration),
+        errors: errors(false),
+        denied: errors(true),
+        certificate: certificate.as_ref().map(|served| CertificateDetails::new(served, snapshot, now)),
+    }))
+}
+
+/// A change names only its first hosts; the others are recognized by its object.
+fn concerns(change: &Change, host: &str, objects: &[String]) -> bool {
+    matches!(change.kind, ChangeKind::Setting | ChangeKind::Generation)
+        || change.hosts.iter().any(|named| named == host)
+        || change.more_hosts > 0 && objects.contains(&change.object)
+}
+
+impl ErrorJson {
+    fn new(ErrorCount { error, count, first, last, networks }: &ErrorCount) -> Self {
+        Self {
+            reason: error.cause.name(),
+            text: describe(error.cause),
+            status: error.status.map(u16::from),
+            endpoint: error.endpoint,
+            policy: error.policy.as_ref().map(ToString::to_string),
+            count: *count,
+            first: *first,
+            last: *last,
+            clients: networks.iter().map(|&(network, count)| Clients { network, count }).collect(),
+        }
+    }
+}

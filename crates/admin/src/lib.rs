@@ -1,0 +1,87 @@
+//! Admin port: health checks, metrics, a JSON API and a status page, all read-only. Also what the gateway reports
+//! elsewhere: [`status`] and Events of objects, and the replies of the [`admission`] webhook.
+//!
+//! The app runs [`serve`] on a thread of its own, so that it neither delays traffic nor waits for a compile. There is
+//! no authentication: the port listens on the loopback address by default, rejects unknown host names, and returns no
+//! private keys or Secret values.
+
+pub mod admission;
+mod api;
+mod certificates;
+mod changes;
+mod charts;
+mod expiry;
+mod explain;
+#[cfg(test)]
+mod fixtures;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
+mod host;
+pub mod metrics;
+pub mod monitor;
+mod overload;
+mod overview;
+mod page;
+mod policies;
+mod problems;
+mod query;
+mod rfc3339;
+mod routes;
+mod scrape;
+mod server;
+pub mod status;
+#[cfg(test)]
+mod tests;
+mod verdicts;
+pub mod view;
+
+use std::sync::Arc;
+
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::shared::Shared;
+use portcullis_telemetry::access_log::AccessLogs;
+use portcullis_telemetry::histogram::Histogram;
+use portcullis_telemetry::worker_stats::WorkerStats;
+use prometheus_client::registry::Registry;
+use serde::Serialize;
+use tokio::sync::watch;
+
+pub use self::server::serve;
+use self::view::View;
+use crate::monitor::Monitor;
+use crate::monitor::hosts::rules_of;
+
+/// Data for all responses of the admin port.
+pub struct AdminState {
+    pub shared: Shared,
+    pub workers: Vec<Arc<WorkerStats>>,
+    pub access_logs: Option<Arc<AccessLogs>>,
+    /// Time to apply configuration changes, in microseconds.
+    pub applied: Arc<Histogram>,
+    /// Metrics of components with their own registry, such as the workload CA.
+    pub registry: Option<Arc<Registry>>,
+    pub monitor: Arc<Monitor>,
+    pub view: watch::Receiver<Arc<View>>,
+}
+
+/// Falls back to an empty object, but the types of the API always serialize.
+fn to_json(answer: &impl Serialize) -> String {
+    serde_json::to_string(answer).unwrap_or_else(|_| "{}".into())
+}
+
+impl AdminState {
+    fn view(&self) -> Arc<View> {
+        self.view.borrow().clone()
+    }
+}
+
+fn hosts(snapshot: &Snapshot) -> impl Iterator<Item = &Host> {
+    let map = &snapshot.hosts;
+    let of_ingresses = map.exact.values().chain(map.wildcard.values()).chain(&map.any);
+    of_ingresses.chain(snapshot.gateways.hosts()).map(|host| &**host)
+}
+
+fn routes(snapshot: &Snapshot) -> impl Iterator<Item = &Route> {
+    hosts(snapshot).flat_map(rules_of).map(|(_, route)| &**route)
+}

@@ -1,0 +1,211 @@
+//! Table of all metric families, which defines names, types, labels and help texts; `docs/metrics.md` is generated
+//! from it. Metrics that ingress-nginx also has keep its names, so that dashboards and alerts continue to work;
+//! others start with `portcullis_`.
+
+#[derive(Debug)]
+pub struct Family {
+    pub name: &'static str,
+    pub kind: MetricType,
+    pub labels: &'static [&'static str],
+    /// One line, without characters that the text format would have to escape.
+    pub help: &'static str,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MetricType {
+    Counter,
+    Gauge,
+    Histogram,
+}
+
+impl Family {
+    /// Whether ingress-nginx has this metric too. Such metrics carry the labels of the controller.
+    pub fn is_of_ingress_nginx(&self) -> bool {
+        self.name.starts_with("nginx_ingress_controller_")
+    }
+}
+
+macro_rules! families {
+    ($($constant:ident: $kind:ident $name:literal $labels:tt $help:literal;)+) => {
+        $(pub static $constant: Family =
+            Family { name: $name, kind: MetricType::$kind, labels: &$labels, help: $help };)+
+
+         /// All families in output order.
+        #[cfg(test)]
+        pub static FAMILIES: &[&Family] = &[$(&$constant,)+];
+    };
+}
+
+const ROUTE: [&str; 6] = ["path", "namespace", "ingress", "service", "canary", "host"];
+
+families! {
+    // Traffic.
+    REQUESTS: Counter "nginx_ingress_controller_requests"
+        ["status", "method", "path", "namespace", "ingress", "service", "canary", "host"]
+        "Requests by route, status and method; host _unknown stands for hosts that are not configured.";
+    REQUEST_DURATION: Histogram "nginx_ingress_controller_request_duration_seconds" ROUTE
+        "Time from the request head to the end of the response, including the transfer to the client.";
+    RESPONSE_DURATION: Histogram "nginx_ingress_controller_response_duration_seconds" ROUTE
+        "Time from sending a request to the backend until its response head.";
+    HEADER_DURATION: Histogram "nginx_ingress_controller_header_duration_seconds" ROUTE
+        "Time until the response head of the backend; equal to response_duration_seconds.";
+    CONNECT_DURATION: Histogram "nginx_ingress_controller_connect_duration_seconds" ROUTE
+        "Time to open a connection to the backend, including TLS; 0 for requests that reuse one.";
+    REQUEST_SIZE: Histogram "nginx_ingress_controller_request_size" ROUTE
+        "Size of request bodies in bytes.";
+    RESPONSE_SIZE: Histogram "nginx_ingress_controller_response_size" ROUTE
+        "Size of response bodies in bytes.";
+    CONNECTIONS: Gauge "nginx_ingress_controller_nginx_process_connections" ["state"]
+        "Open client connections; the only state is active.";
+    CONNECTIONS_TOTAL: Counter "nginx_ingress_controller_nginx_process_connections_total" ["state"]
+        "Accepted client connections; the only state is accepted.";
+    REQUESTS_TOTAL: Counter "nginx_ingress_controller_nginx_process_requests_total" []
+        "Requests.";
+
+    // Certificates.
+    EXPIRE_TIME: Gauge "nginx_ingress_controller_ssl_expire_time_seconds"
+        ["namespace", "class", "host", "secret_name", "identifier"]
+        "Expiry (notAfter) of the certificates of each host, in Unix seconds; host _ is the default certificate.";
+    CERTIFICATE_INFO: Gauge "nginx_ingress_controller_ssl_certificate_info"
+        ["namespace", "class", "host", "secret_name", "identifier", "issuer_organization", "issuer_common_name", "serial_number", "public_key_algorithm"]
+        "Always 1; the labels describe the certificates of each host.";
+
+    // Configuration.
+    BUILD_INFO: Gauge "nginx_ingress_controller_build_info" ["release", "build", "repository"]
+        "Always 1; the labels contain the version.";
+    CONFIG_HASH: Gauge "nginx_ingress_controller_config_hash" []
+        "Hash of the settings, equal on replicas with the same settings.";
+    RELOAD_SUCCESSFUL: Gauge "nginx_ingress_controller_config_last_reload_successful" []
+        "0 if the last change of the settings was rejected or the last new generation failed to start.";
+    RELOAD_TIME: Gauge "nginx_ingress_controller_config_last_reload_successful_timestamp_seconds" []
+        "When settings were last applied, in Unix seconds.";
+    LEADER: Gauge "nginx_ingress_controller_leader_election_status" ["name"]
+        "1 on the leader, the replica that writes status and Events.";
+    ORPHAN_INGRESS: Gauge "nginx_ingress_controller_orphan_ingress" ["namespace", "ingress", "type"]
+        "1 for an Ingress whose Service has no endpoints (no-endpoint) or does not exist (no-service).";
+
+    // Without an equivalent in ingress-nginx.
+    READY: Gauge "portcullis_ready" []
+        "1 while the gateway is ready for traffic.";
+    REVISION: Gauge "portcullis_generation" []
+        "Revision of the current configuration snapshot; increases with each change.";
+    CONFIG_CHANGES: Counter "portcullis_config_changes_total" ["class"]
+        "Configuration changes by class: dynamic (applied in place), restart (required a new generation) and rejected (invalid settings). Restarts do not reset it.";
+    APPLY_DURATION: Histogram "portcullis_config_apply_duration_seconds" []
+        "Time to apply a configuration change.";
+    RESTART_PENDING: Gauge "portcullis_restart_pending" []
+        "Changed settings that take effect with the next generation.";
+    SOURCE_SYNCED: Gauge "portcullis_source_synced" ["source"]
+        "1 once the source has been read completely.";
+    SOURCE_STALE: Gauge "portcullis_source_stale" ["source"]
+        "1 while the objects of the source come from the cache in the state directory, because the source has been unreachable since the start.";
+    WATCH_UP: Gauge "portcullis_watch_up" ["source"]
+        "1 while the source reports changes.";
+    DIAGNOSTICS: Gauge "portcullis_diagnostics" ["severity", "reason"]
+        "Problems with objects and settings.";
+    HOSTS: Gauge "portcullis_hosts" []
+        "Hosts with routes.";
+    CLUSTERS: Gauge "portcullis_clusters" []
+        "Backends of all routes.";
+    ENDPOINTS: Gauge "portcullis_endpoints" []
+        "Endpoints of all backends.";
+    CERTIFICATE_ERRORS: Gauge "portcullis_certificate_errors" ["namespace", "secret_name", "reason"]
+        "1 for each error of a Secret, such as an invalid or expired certificate. The last good certificate may still be in use.";
+    CERTIFICATES: Gauge "portcullis_certificates" ["state"]
+        "Certificates by state: valid, expiring (within 14 days), expired or not_yet_valid.";
+    OCSP: Gauge "portcullis_ocsp_certificates" ["state"]
+        "Certificates by OCSP status.";
+    STAPLE_AGE: Gauge "portcullis_ocsp_staple_age_seconds" ["namespace", "secret_name", "serial_number"]
+        "Time since the thisUpdate of the stapled OCSP response.";
+    STAPLE_REMAINING: Gauge "portcullis_ocsp_staple_remaining_seconds"
+        ["namespace", "secret_name", "serial_number"]
+        "Time until the nextUpdate of the stapled OCSP response, after which it is not sent.";
+    WORKER_CONNECTIONS: Gauge "portcullis_worker_connections" ["worker"]
+        "Open client connections by worker.";
+    CONNECTIONS_EVICTED: Counter "portcullis_connections_evicted_total" []
+        "Idle client connections that were closed to make room for new ones, because a worker had reached max-connections or its limit on open files.";
+    LOAD_SHED: Counter "portcullis_load_shed_total" ["action"]
+        "Work that was left out or ended because a budget was used up: compression_skipped, mirror_skipped, idle_connection_closed, request_refused, connection_closed, backend_limit or request_buffer_full.";
+    MEMORY_LIMIT: Gauge "portcullis_memory_limit_bytes" []
+        "The setting memory-limit, or else the limit of the cgroup or the memory of the machine.";
+    MEMORY_USED: Gauge "portcullis_memory_used_bytes" ["part"]
+        "Memory that counts towards that limit: resident, sockets, or other_processes for the supervisor and other generations.";
+    HTTP2_CLOSED: Counter "portcullis_http2_connections_closed_total" ["reason"]
+        "HTTP/2 connections that were closed because of client behavior, by reason as in the access log: http2_flood, http2_resets, http2_header_timeout or http2_protocol_error.";
+    HTTP3_CONNECTIONS: Counter "portcullis_http3_connections_total" []
+        "HTTP/3 connections that completed the handshake.";
+    HTTP3_CLOSED: Counter "portcullis_http3_connections_closed_total" ["reason"]
+        "HTTP/3 connections that were closed because of client behavior, by reason as in the access log: http3_flood, http3_resets or http3_protocol_error.";
+    QUIC_RETRIES: Counter "portcullis_quic_retries_total" []
+        "Retry packets, with which QUIC clients must prove their address.";
+    QUIC_DROPPED: Counter "portcullis_quic_datagrams_dropped_total" ["reason"]
+        "Dropped QUIC datagrams by reason: buffer_full (raise net.core.rmem_max) or misrouted (should be 0).";
+    REQUESTS_IN_FLIGHT: Gauge "portcullis_requests_in_flight" []
+        "Requests in progress.";
+    HANDSHAKES: Counter "portcullis_tls_handshakes_total" ["result"]
+        "TLS handshakes by result: full, resumed or failed.";
+    HANDSHAKE_FAILURES: Counter "portcullis_tls_handshake_failures_total" ["reason"]
+        "Failed TLS handshakes by reason.";
+    SNI_NO_MATCH: Counter "portcullis_sni_no_match_total" []
+        "TLS handshakes with a server name (SNI) that has no certificate; they got the default certificate.";
+    DEFAULT_CERTIFICATE: Counter "portcullis_default_certificate_served_total" ["host_configured"]
+        "Full TLS handshakes with the default certificate; host_configured is true if the host has routes but no certificate of its own.";
+    CERTIFICATE_HANDSHAKES: Counter "portcullis_certificate_handshakes_total" ["namespace", "secret_name", "host"]
+        "Full TLS handshakes by certificate and host; host _ is the default certificate.";
+    HANDSHAKES_STAPLED: Counter "portcullis_tls_handshakes_stapled_total" []
+        "Full TLS handshakes with a valid OCSP response, which is sent to clients that request it.";
+    HANDSHAKES_UNSTAPLED: Counter "portcullis_tls_handshakes_unstapled_total" []
+        "Full TLS handshakes without an OCSP response although the certificate names a responder.";
+    MUST_STAPLE_UNSTAPLED: Counter "portcullis_must_staple_unstapled_total" []
+        "Full TLS handshakes without an OCSP response although the certificate requires one (must-staple).";
+    POLICY_DECISIONS: Counter "portcullis_policy_decisions_total" ["namespace", "policy", "reason"]
+        "Authorization decisions by policy and reason; policy is empty if no policy matched.";
+    POLICY_DANGLING: Gauge "portcullis_policy_dangling_keys" []
+        "References from workloads to missing policies, each of which denies all requests. Should be 0.";
+    POLICY_REJECTED: Gauge "portcullis_policies_rejected" []
+        "Invalid policies, for which the last valid version is used or all requests are denied. Should be 0.";
+    POLICY_DRY_RUN: Counter "portcullis_policy_dry_run_total" ["namespace", "policy", "action", "matched"]
+        "Requests and tunnels checked against policies in dry-run mode, and whether the policy matched. A matching DENY would reject the request.";
+    TUNNELS_OPEN: Gauge "portcullis_hbone_tunnels" []
+        "Open HBONE tunnels.";
+    TUNNELS: Counter "portcullis_hbone_tunnels_total" ["result"]
+        "Requested HBONE tunnels by result: opened, denied (by policy), refused (the destination is not a workload of this gateway) or unavailable.";
+    RELAYED_OPEN: Gauge "portcullis_relayed_connections" ["protocol"]
+        "Open connections that are relayed unchanged, by protocol: tls (ssl-passthrough), tcp or udp (sessions of UDP services).";
+    RELAYED: Counter "portcullis_relayed_connections_total" ["protocol", "result"]
+        "Connections to relay unchanged, by result: opened, denied or unavailable.";
+    UDP_DROPPED: Counter "portcullis_udp_datagrams_dropped_total" ["reason"]
+        "Dropped datagrams of UDP services and UDPRoutes, in both directions, by reason: buffer_full (raise net.core.rmem_max), queue_full, connection_limit, session_closed or send_failed.";
+    HANDSHAKES_IN_FLIGHT: Gauge "portcullis_tls_handshakes_in_flight" []
+        "TLS handshakes in progress.";
+    UPSTREAM_IDLE: Gauge "portcullis_upstream_idle_connections" []
+        "Idle connections to endpoints.";
+    PROXY_HEADERS_REFUSED: Counter "portcullis_proxy_headers_refused_total" []
+        "Connections that were closed because a required PROXY protocol header was missing or invalid.";
+    RESPONSES_BROKEN: Counter "portcullis_responses_broken_total" []
+        "Incomplete responses. The access log shows the reason: the client, the endpoint or a policy closed the connection.";
+    PANICS: Counter "portcullis_panics_total" []
+        "Panics while serving a connection or stream. Each one is a bug: please report it.";
+    ACCESS_LOG_DROPPED: Counter "portcullis_access_log_dropped_lines_total" []
+        "Access log lines dropped because standard output was not read fast enough.";
+    SPANS_EXPORTED: Counter "portcullis_spans_exported_total" []
+        "Spans that the collector received.";
+    SPANS_DROPPED: Counter "portcullis_spans_dropped_total" []
+        "Spans dropped because the queue was full or their export failed.";
+
+    // The process.
+    PROCESS_CPU: Counter "process_cpu_seconds_total" []
+        "CPU time.";
+    PROCESS_RESIDENT: Gauge "process_resident_memory_bytes" []
+        "Resident memory.";
+    PROCESS_VIRTUAL: Gauge "process_virtual_memory_bytes" []
+        "Virtual memory.";
+    PROCESS_THREADS: Gauge "process_threads" []
+        "Threads.";
+    PROCESS_FDS: Gauge "process_open_fds" []
+        "Open file descriptors.";
+    PROCESS_MAX_FDS: Gauge "process_max_fds" []
+        "Maximum number of open file descriptors.";
+    PROCESS_START: Gauge "process_start_time_seconds" []
+        "Start time of the process, in Unix seconds.";
+}

@@ -1,0 +1,381 @@
+//! Tests of the text format, of the number of series, and that `docs/metrics.md` is up to date.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fmt::Write;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::policies::{PolicySet, STATIC_STRICT};
+use portcullis_snapshot::workloads::Workload;
+use portcullis_telemetry::policy_stats::DryRunResult;
+use portcullis_telemetry::route_stats::Observation;
+use proptest::prelude::*;
+
+use super::exposition::Exposition;
+use super::families::{FAMILIES, MetricType};
+use crate::AdminState;
+use crate::fixtures::{Gateway, observe};
+
+#[derive(Debug, PartialEq)]
+struct Sample {
+    name: String,
+    labels: BTreeMap<String, String>,
+    value: f64,
+}
+
+fn render(state: &AdminState, now: i64) -> String {
+    let (sender, pieces) = std::sync::mpsc::channel();
+    let last = super::render(state, now, move |piece| sender.send(piece).is_ok());
+    pieces.into_iter().chain([last]).collect()
+}
+
+/// Parses the text format as strictly as Prometheus: one HELP and TYPE for each family, directly before its samples,
+/// and no duplicate series.
+fn parse(text: &str) -> Vec<Sample> {
+    let mut samples = Vec::new();
+    let mut announced = HashSet::new();
+    let mut family = (String::new(), String::new());
+    let mut series = HashSet::new();
+    let mut lines = text.lines();
+    while let Some(line) = lines.next() {
+        if let Some(help) = line.strip_prefix("# HELP ") {
+            let (name, help) = help.split_once(' ').unwrap();
+            assert!(!help.is_empty());
+            assert!(announced.insert(name.to_owned()), "{name} is announced twice");
+            let kind = lines.next().unwrap().strip_prefix(&format!("# TYPE {name} ")).unwrap();
+            family = (name.to_owned(), kind.to_owned());
+            continue;
+        }
+        let sample = parse_sample(line);
+        let suffix = sample.name.strip_prefix(&family.0).unwrap_or_else(|| panic!("{line} after {family:?}"));
+        match family.1.as_str() {
+            "histogram" => assert!(["_bucket", "_sum", "_count"].contains(&suffix), "{line}"),
+            "gauge" | "counter" => assert_eq!(suffix, "", "{line}"),
+            kind => panic!("{kind} is no type"),
+        }
+        let (key, _) = line.rsplit_once(' ').unwrap();
+        assert!(series.insert(key.to_owned()), "{key} occurs twice");
+        samples.push(sample);
+    }
+    samples
+}
+
+fn parse_sample(line: &str) -> Sample {
+    let (series, value) = line.rsplit_once(' ').unwrap();
+    let value = value.parse().unwrap();
+    let Some((name, labels)) = series.split_once('{') else {
+        return Sample { name: series.into(), labels: BTreeMap::new(), value };
+    };
+    let mut rest = labels.strip_suffix('}').unwrap();
+    let mut labels = BTreeMap::new();
+    while !rest.is_empty() {
+        let (label, quoted) = rest.split_once("=\"").unwrap();
+        let mut text = String::new();
+        let mut characters = quoted.char_indices();
+        let end = loop {
+            match characters.next().unwrap() {
+                (at, '"') => break at,
+                (_, '\\') => text.push(match characters.next().unwrap().1 {
+                    'n' => '\n',
+                    escaped @ ('\\' | '"') => escaped,
+                    other => panic!("\\{other} is no escape"),
+                }),
+                (_, plain) => text.push(plain),
+            }
+        };
+        assert!(labels.insert(label.to_owned(), text).is_none(), "{label} occurs twice: {line}");
+        rest = quoted[end + 1..].trim_start_matches(',');
+    }
+    Sample { name: name.into(), labels, value }
+}
+
+fn scrape(gateway: Gateway) -> Vec<Sample> {
+    parse(&render(&gateway.state().0, 1_800_000_000))
+}
+
+fn value(samples: &[Sample], name: &str, labels: &[(&str, &str)]) -> Option<f64> {
+    let fits = |sample: &&Sample| {
+        sample.name == name
+            && labels.iter().all(|(label, value)| sample.labels.get(*label).is_some_and(|v| v == value))
+    };
+    let mut found = samples.iter().filter(fits);
+    let first = found.next()?;
+    assert!(found.next().is_none(), "{name} {labels:?} is not one sample");
+    Some(first.value)
+}
+
+#[test]
+fn metrics_of_routes_can_be_excluded() {
+    let names = |gateway| scrape(gateway).into_iter().map(|sample| sample.name).collect::<HashSet<_>>();
+    let mut gateway = Gateway::sample();
+    Arc::make_mut(&mut gateway.snapshot.settings).exclude_socket_metrics =
+        vec!["nginx_ingress_controller_requests".into(), "request_size".into()];
+    let missing = ["requests", "request_size_bucket", "request_size_sum", "request_size_count"];
+    let missing = missing.map(|name| format!("nginx_ingress_controller_{name}"));
+    assert_eq!(&names(Gateway::sample()) - &names(gateway), missing.into());
+}
+
+#[test]
+fn metrics_of_ingress_nginx_are_available() {
+    let mut gateway = Gateway::sample();
+    gateway.view.pod = Some(ObjectName::new("ingress", "portcullis-0"));
+    gateway.view.leader = Some(true);
+    let samples = scrape(gateway);
+    let requests = "nginx_ingress_controller_requests";
+    let labels = [
+        ("status", "200"),
+        ("method", "GET"),
+        ("path", "/"),
+        ("namespace", "shop"),
+        ("ingress", "web"),
+        ("service", "web-service"),
+        ("canary", ""),
+        ("host", "shop.example.com"),
+        ("controller_class", "portcullis.dev/ingress-controller"),
+        ("controller_namespace", "ingress"),
+        ("controller_pod", "portcullis-0"),
+    ];
+    assert_eq!(value(&samples, requests, &labels), Some(1.0));
+    assert_eq!(value(&samples, requests, &[("host", "_unknown"), ("status", "404")]), Some(1.0));
+    let shop = [("host", "shop.example.com")];
+    let duration = "nginx_ingress_controller_request_duration_seconds";
+    assert_eq!(value(&samples, &format!("{duration}_count"), &shop), Some(2.0));
+    assert_eq!(value(&samples, &format!("{duration}_sum"), &shop), Some(0.06));
+    for (bound, count) in [("0.025", 0.0), ("0.05", 2.0), ("+Inf", 2.0)] {
+        let bucket = [("host", "shop.example.com"), ("le", bound)];
+        assert_eq!(value(&samples, &format!("{duration}_bucket"), &bucket), Some(count), "{bound}");
+    }
+    let size = [("host", "shop.example.com"), ("le", "1000")];
+    assert_eq!(value(&samples, "nginx_ingress_controller_request_size_bucket", &size), Some(2.0));
+    assert_eq!(value(&samples, "nginx_ingress_controller_response_size_bucket", &size), Some(0.0));
+
+    let certificate = [("host", "*.shop.example.com"), ("namespace", "shop"), ("secret_name", "tls")];
+    let expires = value(&samples, "nginx_ingress_controller_ssl_expire_time_seconds", &certificate).unwrap();
+    assert!(expires > 1_700_000_000.0);
+    let info = [
+        ("host", "blog.example.com"),
+        ("issuer_common_name", "Example \"Issuing\" CA"),
+        ("public_key_algorithm", "RSA"),
+    ];
+    assert_eq!(value(&samples, "nginx_ingress_controller_ssl_certificate_info", &info), Some(1.0));
+    let default = [("host", "_"), ("secret_name", "")];
+    assert!(value(&samples, "nginx_ingress_controller_ssl_expire_time_seconds", &default).is_some());
+
+    let orphan = [("namespace", "blog"), ("ingress", "gone"), ("type", "no-endpoint")];
+    assert_eq!(value(&samples, "nginx_ingress_controller_orphan_ingress", &orphan), Some(1.0));
+    for (name, expected) in [
+        ("nginx_ingress_controller_config_last_reload_successful", 1.0),
+        ("nginx_ingress_controller_leader_election_status", 1.0),
+        ("nginx_ingress_controller_nginx_process_connections", 1.0),
+        ("nginx_ingress_controller_build_info", 1.0),
+        ("portcullis_generation", 7.0),
+        ("portcullis_restart_pending", 1.0),
+        ("portcullis_ready", 1.0),
+    ] {
+        assert_eq!(value(&samples, name, &[]), Some(expected), "{name}");
+    }
+    for (class, expected) in [("dynamic", 5.0), ("restart", 1.0), ("rejected", 2.0)] {
+        let changes = value(&samples, "portcullis_config_changes_total", &[("class", class)]);
+        assert_eq!(changes, Some(expected), "{class}");
+    }
+    let diagnostic = [("severity", "error"), ("reason", "SecretNotFound")];
+    assert_eq!(value(&samples, "portcullis_diagnostics", &diagnostic), Some(1.0));
+    let failure = [("reason", "not_tls")];
+    assert_eq!(value(&samples, "portcullis_tls_handshake_failures_total", &failure), Some(1.0));
+}
+
+#[test]
+fn rejected_settings_set_the_reload_metric() {
+    let mut gateway = Gateway::sample();
+    gateway.view.settings.error = Some("settings.yaml:2: unknown setting".into());
+    let samples = scrape(gateway);
+    assert_eq!(value(&samples, "nginx_ingress_controller_config_last_reload_successful", &[]), Some(0.0));
+}
+
+#[test]
+fn routes_that_share_their_labels_are_one_series() {
+    let mut gateway = Gateway::new(Settings::default());
+    let endpoints = [Endpoint::Address(([192, 0, 2, 1], 80).into())];
+    for kind in [PathMatch::Exact, PathMatch::Prefix] {
+        let stats = gateway.add_route("a.example.com", (kind, "/x"), "a/web", &endpoints);
+        observe(&stats, &Method::GET, 200);
+    }
+    let samples = scrape(gateway);
+    let labels = [("host", "a.example.com"), ("path", "/x")];
+    assert_eq!(value(&samples, "nginx_ingress_controller_requests", &labels), Some(2.0));
+    assert_eq!(value(&samples, "nginx_ingress_controller_request_size_count", &labels), Some(2.0));
+}
+
+#[test]
+fn routes_without_requests_have_no_series() {
+    let mut gateway = Gateway::new(Settings::default());
+    gateway.route("a.example.com", "/", "a/web");
+    let samples = scrape(gateway);
+    assert!(samples.iter().all(|sample| !sample.labels.contains_key("path")));
+}
+
+/// Requests of unknown clients count as host `_unknown`, method `OTHER` and a status class.
+#[test]
+fn clients_cannot_create_unlimited_series() {
+    let gateway = Gateway::new(Settings::default());
+    for number in 0..200_000_u32 {
+        let method = Method::from_bytes(format!("M{number}").as_bytes()).unwrap();
+        let status = StatusCode::from_u16(u16::try_from(200 + number % 400).unwrap()).unwrap();
+        let worker = &gateway.workers[number as usize % 2];
+        let duration = Duration::from_micros(u64::from(number));
+        worker.unrouted.observe(&Observation {
+            method: &method,
+            status,
+            duration,
+            upstream: None,
+            received: 0,
+            sent: 0,
+        });
+        worker.handshakes_failed.count(&format!("reason {number}"));
+    }
+    let samples = scrape(gateway);
+    assert!(samples.len() < 300, "{} series", samples.len());
+    let unknown = samples.iter().filter(|sample| sample.name == "nginx_ingress_controller_requests");
+    assert_eq!(unknown.map(|sample| sample.value).sum::<f64>(), 200_000.0);
+    let methods: HashSet<_> = samples.iter().filter_map(|sample| sample.labels.get("method")).collect();
+    assert_eq!(methods, HashSet::from([&"OTHER".to_owned()]));
+}
+
+#[test]
+fn each_route_with_requests_adds_the_same_number_of_series() {
+    let count = |hosts: usize| {
+        let mut gateway = Gateway::new(Settings::default());
+        for number in 0..hosts {
+            let stats = gateway.route(&format!("h{number}.example.com"), "/", "a/web");
+            observe(&stats, &Method::GET, 200);
+        }
+        let text = render(&gateway.state().0, 0);
+        text.lines().filter(|line| line.contains("path=\"/\"")).count()
+    };
+    assert_eq!(count(1_000), 1_000 * count(1));
+}
+
+#[test]
+fn missing_policies_and_dry_runs_are_counted() {
+    let mut gateway = Gateway::new(Settings::default());
+    let key = ObjectName::new("istio-system", STATIC_STRICT);
+    let policies = Arc::new(PolicySet::default().workload("shop", &[key]));
+    let workload = Workload { pod: None, principal: None, host_network: false, hbone: false, policies };
+    gateway.snapshot.workloads.by_address.insert([10, 0, 0, 1].into(), [workload].into());
+    let tried = DryRunResult { policy: ObjectName::new("shop", "tried"), action: "DENY", matches: true };
+    for worker in &gateway.workers {
+        worker.policies.add_dry_run([(tried.clone(), 3)].into_iter());
+    }
+    gateway.workers[1].tunnels.denied.add_one();
+    let samples = scrape(gateway);
+    assert_eq!(value(&samples, "portcullis_policy_dangling_keys", &[]), Some(1.0));
+    let labels = [("policy", "tried"), ("action", "DENY"), ("matched", "true")];
+    assert_eq!(value(&samples, "portcullis_policy_dry_run_total", &labels), Some(6.0));
+    assert_eq!(value(&samples, "portcullis_hbone_tunnels_total", &[("result", "denied")]), Some(1.0));
+}
+
+#[test]
+fn the_metrics_of_a_registry_are_appended() {
+    let mut registry = prometheus_client::registry::Registry::default();
+    let counter: prometheus_client::metrics::counter::Counter = Default::default();
+    counter.inc();
+    registry.register("portcullis_ca_signed", "Certificates signed", counter);
+    let (mut state, _view) = Gateway::sample().state();
+    state.registry = Some(Arc::new(registry));
+    let samples = parse(&render(&state, 0));
+    assert_eq!(value(&samples, "portcullis_ca_signed_total", &[]), Some(1.0));
+}
+
+#[test]
+fn family_names_follow_prometheus_conventions() {
+    let mut names = HashSet::new();
+    for family in FAMILIES {
+        let name = family.name;
+        assert!(names.insert(name), "{name} is there twice");
+        assert!(["nginx_ingress_controller_", "portcullis_", "process_"].iter().any(|p| name.starts_with(p)));
+        assert!(!family.help.contains(['\\', '\n']) && family.help.ends_with('.'), "{name}");
+        // ingress-nginx does not follow the convention, and its names are kept.
+        let is_counter = family.kind == MetricType::Counter && !name.starts_with("nginx_ingress_controller_");
+        assert_eq!(
+            name.ends_with("_total"),
+            is_counter
+                || name.starts_with("nginx_ingress_controller_nginx_process_") && name.ends_with("_total"),
+            "{name}"
+        );
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_label_value_can_be_parsed(value in any::<String>()) {
+        let mut out = Exposition::new(&[("controller_pod", &value)], |_| false);
+        out.family(&super::families::CONNECTIONS).add(&[&value], 1);
+        // Prometheus ends lines only at line feeds, but `str::lines` also strips a carriage return before them.
+        let text = out.into_text();
+        let sample = parse_sample(text.split('\n').nth(2).unwrap());
+        prop_assert_eq!(&sample.labels["state"], &value);
+        prop_assert_eq!(&sample.labels["controller_pod"], &value);
+    }
+}
+
+const INTRODUCTION: &str = "\
+# Metrics
+
+<!-- Generated from crates/admin/src/metrics/families.rs: cargo xtask generate pages -->
+
+`/metrics` on the admin port, in the Prometheus text format.
+
+- Metrics that ingress-nginx also has keep its names and labels (`nginx_ingress_controller_…`), so that its dashboards
+  and alerts continue to work. They also have `controller_class` and, in a pod, `controller_namespace` and
+  `controller_pod`.
+- `service` is the Service that handled the request. `canary` is `namespace-service-port` for a canary, or empty.
+- `host` is a host of an Ingress, `_` for rules without a host, and `_unknown` for requests to any other host. `path`
+  is the path in the Ingress.
+- The number of series depends only on the configuration, not on clients: unusual methods count as `OTHER`, and after
+  24 combinations of method and status on one route, further ones count as `OTHER` with a status class (`4xx`).
+- A route has series from its first request until it is deleted. With thousands of routes, omit histograms with
+  [`exclude-socket-metrics`](settings.md#exclude-socket-metrics).
+- Histograms of requests have no `status` and `method` labels; `nginx_ingress_controller_requests` has both.
+- With the workload CA enabled, there are also metrics with the names of Istio's CA.
+
+These metrics of ingress-nginx have no equivalent: `success` and `errors` (reloads of nginx), and the connection
+states `reading`, `writing`, `waiting` and `handled`.
+
+## All metrics
+";
+
+/// Metrics that the OCSP source registers itself.
+const OF_THE_OCSP_SOURCE: &str = "\
+- `portcullis_ocsp_fetches_total`, counter: Requests for OCSP responses by result.
+  - Labels: `result`
+- `portcullis_ocsp_fetch_duration_seconds`, histogram: Time of a request for an OCSP response, including name resolution.
+";
+
+fn markdown() -> String {
+    let mut page = format!("{INTRODUCTION}\n");
+    for family in FAMILIES {
+        let kind = format!("{:?}", family.kind).to_lowercase();
+        let labels: Vec<_> = family.labels.iter().map(|label| format!("`{label}`")).collect();
+        writeln!(page, "- `{}`, {kind}: {}", family.name, family.help).unwrap();
+        if !labels.is_empty() {
+            writeln!(page, "  - Labels: {}", labels.join(", ")).unwrap();
+        }
+    }
+    portcullis_base::text::wrap_markdown(&(page + OF_THE_OCSP_SOURCE))
+}
+
+#[test]
+fn the_documentation_lists_all_families() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md");
+    if std::env::var_os("PORTCULLIS_UPDATE_DOCS").is_some() {
+        std::fs::write(&file, markdown()).unwrap();
+    }
+    let written = std::fs::read_to_string(file).unwrap_or_default();
+    assert!(written == markdown(), "run cargo xtask generate pages");
+}

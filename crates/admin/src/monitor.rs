@@ -1,0 +1,202 @@
+//! Failures with their start time and cause: the data of the admin page and of `portcullis hosts` and `problems`.
+//!
+//! ```text
+//! control loop ──Configuration──► checks ──► Survey ──differences──► ChangeLog
+//! counters of workers ──► History ───┘
+//! ```
+//!
+//! One thread samples the counters and surveys all hosts every 15 s. After a change, it checks the affected hosts.
+//! Workers never wait for it. See ADR 34.
+
+pub mod affected;
+pub mod changes;
+pub mod checks;
+pub mod configuration;
+mod differences;
+pub mod errors;
+pub mod history;
+pub mod hosts;
+pub mod inventory;
+pub mod problem;
+pub mod publishing;
+pub mod reasons;
+mod repairs;
+pub mod series;
+pub mod survey;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+use std::{io, mem};
+
+use portcullis_base::clock::now;
+use portcullis_telemetry::worker_stats::WorkerStats;
+use serde::{Deserialize, Serialize};
+
+use self::affected::Affected;
+use self::changes::{Change, ChangeLog};
+use self::configuration::Configuration;
+use self::history::History;
+use self::publishing::Publishing;
+use self::series::STEP;
+use self::survey::{Onsets, Survey};
+
+/// After a survey, the thread rests this many times as long, so that constant changes cost 2 % of a core.
+const REST: u32 = 50;
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+
+pub struct Monitor {
+    workers: Vec<Arc<WorkerStats>>,
+    /// Locked only briefly, like `saved`, because the control loop uses it.
+    input: Mutex<Input>,
+    /// Locked during a survey.
+    observed: Mutex<Observed>,
+    saved: Mutex<SavedMonitor>,
+    pub publishing: Publishing,
+    thread: OnceLock<Thread>,
+}
+
+struct Input {
+    configuration: Arc<Configuration>,
+    /// Hosts affected by changes since the last survey.
+    affected: Affected,
+}
+
+pub struct Observed {
+    pub survey: Survey,
+    pub history: History,
+}
+
+/// State for the next generation. Versions can differ: never change the meaning of a field.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SavedMonitor {
+    changes: ChangeLog,
+    onsets: Arc<Onsets>,
+}
+
+impl Monitor {
+    pub fn new(configuration: Configuration, workers: Vec<Arc<WorkerStats>>) -> Arc<Self> {
+        let configuration = Arc::new(configuration);
+        let observed =
+            Observed { survey: Survey::empty(configuration.clone()), history: History::new(now()) };
+        Arc::new(Self {
+            workers,
+            input: Mutex::new(Input { configuration, affected: Affected::All }),
+            observed: Mutex::new(observed),
+            saved: Mutex::default(),
+            publishing: Publishing::default(),
+            thread: OnceLock::new(),
+        })
+    }
+
+    /// Starts the thread, which ends after the monitor is dropped.
+    ///
+    /// # Errors
+    /// The thread could not be started.
+    pub fn start(self: &Arc<Self>) -> io::Result<()> {
+        let monitor = Arc::downgrade(self);
+        let started = thread::Builder::new().name("monitor".into()).spawn(move || run(&monitor))?;
+        self.thread.get_or_init(|| started.thread().clone());
+        Ok(())
+    }
+
+    /// `affected` are the hosts that can differ from the previous configuration.
+    pub fn configure(&self, configuration: Configuration, affected: Affected) {
+        let mut input = lock(&self.input);
+        let previous = mem::replace(&mut input.configuration, Arc::new(configuration));
+        input.affected.add(affected);
+        drop((input, previous));
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
+        }
+    }
+
+    pub fn configuration(&self) -> Arc<Configuration> {
+        lock(&self.input).configuration.clone()
+    }
+
+    /// Blocks for a survey of all hosts, unless the last one is of this second and of the current configuration.
+    pub fn observe(&self, now: i64) -> MutexGuard<'_, Observed> {
+        self.survey(Affected::All, now)
+    }
+
+    /// Checks the hosts that changes have affected, and those that are `wanted`.
+    fn survey(&self, mut wanted: Affected, now: i64) -> MutexGuard<'_, Observed> {
+        let mut observed = lock(&self.observed);
+        let Observed { survey, history } = &mut *observed;
+        // Another thread may have been faster with a later time, and an expired certificate must stay expired.
+        let now = if survey.at.abs_diff(now) < STEP.into() { now.max(survey.at) } else { now };
+        history.collect(&self.workers, now);
+        let configuration = {
+            let mut input = lock(&self.input);
+            wanted.add(mem::take(&mut input.affected));
+            input.configuration.clone()
+        };
+        if survey.at == now && survey.is_complete_for(&configuration) {
+            return observed;
+        }
+        let onsets = lock(&self.saved).onsets.clone();
+        let before = survey.take(&wanted);
+        let after = before.next(configuration, &wanted, history, &onsets, now);
+        // Until then there are no hosts, which must not erase the onsets of the previous generation.
+        let is_served = after.configuration.is_served;
+        if is_served {
+            self.record(differences::between(&before, &after));
+        }
+        let keeps_onsets = wanted != Affected::All && !before.has_problems() && !after.has_problems();
+        survey.merge(after, &wanted);
+        if is_served && !keeps_onsets {
+            let onsets = Arc::new(survey.onsets());
+            lock(&self.saved).onsets = onsets;
+        }
+        observed
+    }
+
+    /// Ends a step of the charts.
+    pub fn sample(&self, now: i64) {
+        let Observed { survey, history } = &mut *self.observe(now);
+        history.sample(survey.verdicts.iter().map(|verdict| &verdict.host), &self.workers, now);
+    }
+
+    pub fn record(&self, changes: impl IntoIterator<Item = Change>) {
+        let mut saved = lock(&self.saved);
+        changes.into_iter().for_each(|change| saved.changes.push(change));
+    }
+
+    pub fn changes(&self) -> ChangeLog {
+        lock(&self.saved).changes.clone()
+    }
+
+    pub fn save_state(&self) -> SavedMonitor {
+        lock(&self.saved).clone()
+    }
+
+    pub fn restore_state(&self, saved: SavedMonitor) {
+        *lock(&self.saved) = saved;
+    }
+}
+
+fn run(monitor: &Weak<Monitor>) {
+    let step = Duration::from_secs(STEP.into());
+    let mut due = Instant::now() + step;
+    loop {
+        thread::park_timeout(due.saturating_duration_since(Instant::now()));
+        let Some(monitor) = monitor.upgrade() else { return };
+        let started = Instant::now();
+        if started >= due {
+            monitor.sample(now());
+            due = started + step;
+        } else {
+            drop(monitor.survey(Affected::default(), now()));
+        }
+        let rest = (started.elapsed() * REST).max(MIN_PAUSE);
+        thread::sleep(rest.min(due.saturating_duration_since(Instant::now())));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,81 @@
+//! The hosts that must be checked after a change. A host that is missing here is only noticed later: at the next sample
+//! or request to the admin port, which check all hosts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_store::{Changes, Store};
+
+/// With more, checking all hosts is simpler and costs little more.
+const MAX_HOSTS: usize = 100;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Affected {
+    /// Exact hosts of Ingresses.
+    Hosts(BTreeSet<HostPattern>),
+    All,
+}
+
+impl Default for Affected {
+    fn default() -> Self {
+        Self::Hosts(BTreeSet::new())
+    }
+}
+
+impl Affected {
+    /// `after` was compiled from `before` and `changes`.
+    pub fn by(store: &Store, changes: &Changes, before: &Snapshot, after: &Snapshot) -> Self {
+        let is_replaced = |key: &&ClusterKey| {
+            [false, true].map(|by_service| key.reached(by_service)).iter().any(|key| {
+                before.clusters.get(key).map(Arc::as_ptr) != after.clusters.get(key).map(Arc::as_ptr)
+            })
+        };
+        let mut clusters = changes.clusters.iter().filter(is_replaced);
+        // Without a change of objects, the settings changed or a time has come.
+        let is_general = changes.is_empty()
+            || changes.all_hosts
+            || changes.policies
+            || !changes.staples.is_empty()
+            || !(changes.pods.is_empty() && changes.services.is_empty() || after.workloads.is_empty())
+            || !Arc::ptr_eq(&before.settings, &after.settings)
+            || !Arc::ptr_eq(&before.gateways, &after.gateways)
+            || !Arc::ptr_eq(&before.certificates.default, &after.certificates.default);
+        if is_general || clusters.any(|key| store.gateways().uses(key)) {
+            return Self::All;
+        }
+        let sets = changes.clusters.iter().filter(is_replaced).flat_map(|key| store.routes_to(key));
+        let of_clusters = sets.flat_map(|set| &set.hosts).map(|rules| &rules.host);
+        let mut affected = Self::default();
+        affected.extend(changes.hosts.iter().chain(&changes.certificates).chain(of_clusters).cloned());
+        affected
+    }
+
+    pub fn contains(&self, host: &HostPattern) -> bool {
+        match self {
+            Self::Hosts(hosts) => hosts.contains(host),
+            Self::All => true,
+        }
+    }
+
+    pub fn add(&mut self, other: Self) {
+        match other {
+            Self::Hosts(hosts) => self.extend(hosts),
+            Self::All => *self = Self::All,
+        }
+    }
+
+    fn extend(&mut self, added: impl IntoIterator<Item = HostPattern>) {
+        let Self::Hosts(hosts) = self else { return };
+        for host in added {
+            // The certificate of a wildcard also serves other hosts.
+            if !matches!(host, HostPattern::Exact(_)) || hosts.len() == MAX_HOSTS {
+                *self = Self::All;
+                return;
+            }
+            hosts.insert(host);
+        }
+    }
+}

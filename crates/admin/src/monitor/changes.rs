@@ -1,0 +1,160 @@
+//! The list of recent changes. The next generation inherits it: never change the meaning of a field.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_settings::Class;
+use portcullis_settings::field::display;
+use serde::{Deserialize, Serialize};
+
+use super::problem::State;
+
+/// Each kind has its own limit, so that endpoints, which change all day, do not displace a replaced certificate.
+const MAX_PER_KIND: usize = 200;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ChangeKind {
+    Certificate,
+    Route,
+    Endpoint,
+    Setting,
+    Generation,
+    /// A host started or stopped to fail.
+    State,
+    /// A kind of another version.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Change {
+    /// In Unix seconds.
+    pub at: i64,
+    pub kind: ChangeKind,
+    /// Such as `Certificate replaced`.
+    pub text: String,
+    /// Such as `Secret shop/tls`, or the key of a setting.
+    pub object: String,
+    pub detail: String,
+    /// The first affected hosts.
+    pub hosts: Vec<String>,
+    pub more_hosts: usize,
+    pub effect: Option<State>,
+}
+
+impl Change {
+    /// Empty without a namespaced object.
+    fn namespace(&self) -> &str {
+        let name = self.object.split_once(' ').and_then(|(_, name)| name.split_once('/'));
+        name.map_or("", |(namespace, _)| namespace)
+    }
+
+    pub fn of_setting(change: &portcullis_settings::SettingChange, at: i64) -> Self {
+        // Longer values, such as URLs and snippets, can contain credentials.
+        const MAX_VALUE_LENGTH: usize = 12;
+        let (old, new) = (display(&change.old), display(&change.new));
+        let is_short = old.len().max(new.len()) <= MAX_VALUE_LENGTH;
+        let detail = if is_short { format!("{new:?}, was {old:?}") } else { String::new() };
+        let text = match change.class {
+            Class::Dynamic => "Setting changed",
+            Class::Restart(_) => "Setting changed, requires a restart",
+        };
+        Self {
+            at,
+            kind: ChangeKind::Setting,
+            text: text.into(),
+            object: change.key.into(),
+            detail,
+            ..Self::default()
+        }
+    }
+
+    /// `crashed`: the previous generation did.
+    pub fn of_generation(generation: u64, crashed: bool, at: i64) -> Self {
+        let text = match (generation, crashed) {
+            (..=1, _) => "Gateway started",
+            (_, false) => "Workers restarted",
+            (_, true) => "Workers restarted after a crash",
+        };
+        Self {
+            at,
+            kind: ChangeKind::Generation,
+            text: text.into(),
+            object: format!("Generation {generation}"),
+            detail: concat!("version ", env!("CARGO_PKG_VERSION")).into(),
+            ..Self::default()
+        }
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct ChangeLog(VecDeque<Arc<Change>>);
+
+impl ChangeLog {
+    /// Beyond the limit, removes the oldest change of the namespace that has the most.
+    pub fn push(&mut self, change: Change) {
+        let kind = change.kind;
+        self.0.push_front(Arc::new(change));
+        let mut namespaces = HashMap::<&str, (usize, usize)>::default();
+        for (place, known) in self.0.iter().enumerate().filter(|(_, known)| known.kind == kind) {
+            let (count, oldest) = namespaces.entry(known.namespace()).or_default();
+            (*count, *oldest) = (*count + 1, place);
+        }
+        if namespaces.values().map(|(count, _)| count).sum::<usize>() > MAX_PER_KIND
+            && let Some((_, oldest)) = namespaces.into_values().max()
+        {
+            self.0.remove(oldest);
+        }
+    }
+
+    /// Newest first.
+    pub fn iter(&self) -> impl Iterator<Item = &Change> + Clone {
+        self.0.iter().map(|change| &**change)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frequent_changes_displace_only_their_own_kind() {
+        let mut log = ChangeLog::default();
+        log.push(Change { kind: ChangeKind::Certificate, ..Change::default() });
+        (1..=1000).for_each(|at| log.push(Change { at, kind: ChangeKind::Endpoint, ..Change::default() }));
+        assert!(log.iter().map(|change| change.at).eq((801..=1000).rev().chain([0])));
+    }
+
+    #[test]
+    fn changes_of_another_version_are_read() {
+        let log: ChangeLog = serde_json::from_str(r#"[{"at": 7, "kind": "new", "new": 1}]"#).unwrap();
+        assert!(log.iter().map(|change| (change.at, change.kind)).eq([(7, ChangeKind::Other)]));
+    }
+
+    #[test]
+    fn long_values_of_settings_are_left_out() {
+        let detail = |new: &str| {
+            let change = portcullis_settings::SettingChange {
+                key: "key",
+                class: Class::Dynamic,
+                old: "1m".into(),
+                new: new.into(),
+            };
+            Change::of_setting(&change, 0).detail
+        };
+        assert_eq!([detail("5m"), detail("https://user:password@auth.example")], [r#""5m", was "1m""#, ""]);
+    }
+
+    #[test]
+    fn frequent_changes_displace_only_their_own_namespace() {
+        let mut log = ChangeLog::default();
+        log.push(Change { object: "Service quiet/web".into(), ..Change::default() });
+        (1..=1000)
+            .for_each(|at| log.push(Change { at, object: "Service busy/web".into(), ..Change::default() }));
+        assert!(log.iter().map(|change| change.at).eq((802..=1000).rev().chain([0])));
+    }
+}

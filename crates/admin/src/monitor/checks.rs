@@ -1,0 +1,142 @@
+//! Finds the problems of a host from the point of view of its clients.
+
+mod backends;
+pub mod certificates;
+pub mod policies;
+mod traffic;
+
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_compile::report::Subject;
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::hosts::{REFUSED_OBJECT, RouteAction};
+
+use super::configuration::Configuration;
+use super::hosts::{ServedHost, ServedRoute, Share};
+use super::problem::{Problem, State, sentence};
+use super::repairs::Repairs;
+
+pub struct Checks<'a> {
+    configuration: &'a Configuration,
+    repairs: Repairs<'a>,
+    now: i64,
+    /// Many hosts can share a backend with many endpoints.
+    backends: HashMap<Arc<ClusterKey>, Option<Problem>>,
+}
+
+impl<'a> Checks<'a> {
+    pub fn new(configuration: &'a Configuration, now: i64) -> Self {
+        Self { configuration, repairs: Repairs(configuration), now, backends: HashMap::default() }
+    }
+
+    /// Problems that clients meet after the handshake.
+    pub fn requests(&mut self, host: &ServedHost) -> Vec<Problem> {
+        let mut problems: Vec<_> = self.settings().into_iter().chain(self.host(host)).collect();
+        for shares in host.routes.chunk_by(|a, b| Arc::ptr_eq(&a.rule, &b.rule)) {
+            let found: Vec<_> = shares.iter().filter_map(|it| Some((it.share, self.route(it)?))).collect();
+            let failing = found.iter().filter(|(_, problem)| problem.state == State::Fails).count();
+            problems.extend(found.into_iter().map(|(share, problem)| match share {
+                Share::Canary | Share::Weighted(_) if failing < shares.len() => {
+                    Problem { state: State::Degraded, symptom: "Backend lost", ..problem }
+                }
+                _ => problem,
+            }));
+        }
+        problems
+    }
+
+    pub fn route(&mut self, served: &ServedRoute) -> Option<Problem> {
+        match &served.route.action {
+            RouteAction::Forward(key) => self.backend(served, key),
+            RouteAction::Refuse(annotation) => Some(self.closed(served, annotation)),
+            RouteAction::Fail => Some(self.without_backend(served, "500 response")),
+            RouteAction::NotFound => Some(self.without_backend(served, "404 response")),
+            RouteAction::Redirect(_) | RouteAction::Split(_) => None,
+        }
+    }
+
+    pub fn settings(&self) -> Option<Problem> {
+        let key = self.configuration.snapshot.settings.unenforced_restrictions.first()?;
+        Some(Problem {
+            state: State::Fails,
+            reason: "UnenforcedRestriction",
+            symptom: "503 response",
+            object: None,
+            message: format!(
+                "All routes are closed: the setting {key} restricts access, but is invalid or not supported."
+            ),
+            repair: self.repairs.setting(key),
+            since: self.now,
+        })
+    }
+
+    /// Problems of all routes of a host.
+    pub fn host(&self, host: &ServedHost) -> Option<Problem> {
+        let (configuration, route) = (self.configuration, host.routes.first()?);
+        let passthrough = host.ingress.as_ref().and_then(|rules| rules.passthrough.as_ref());
+        if let Some(annotation) = passthrough.and_then(|passthrough| passthrough.closed_by) {
+            return Some(Problem { symptom: "Closed connection", ..self.closed(route, annotation) });
+        }
+        let auth = host.client_auth.as_ref()?;
+        let listeners = host.tls_listeners.iter().filter_map(|it| configuration.inventory.listener(&it.id));
+        let of_listeners = listeners.flat_map(|listener| configuration.about(&listener.owner));
+        let of_host = configuration.report.about(&Subject::Host(host.pattern.clone()));
+        let mut all = of_host.iter().chain(configuration.about(&route.owner())).chain(of_listeners);
+        let error = all.find(|it| {
+            is_error(it) && (it.field.contains("auth-tls") || it.reason.contains("CACertificate"))
+        });
+        let fallback = ("ClientCaMissing", "Client certificates cannot be verified.".into());
+        let action = "Provide a valid CA for client certificates, or correct the reference to it";
+        let problem = || self.of_object(route, "Rejected clients", error, fallback, action);
+        match auth.check() {
+            None => Some(problem()),
+            Some(_) => error.map(|_| Problem { state: State::Degraded, ..problem() }),
+        }
+    }
+
+    fn closed(&self, route: &ServedRoute, annotation: &str) -> Problem {
+        if annotation == REFUSED_OBJECT {
+            let error = self.configuration.about(&route.owner()).find(|it| is_error(it));
+            let fallback = ("RouteClosed", "The route is closed, because its object is refused.".into());
+            return self.of_object(route, "503 response", error, fallback, "Correct the refused object");
+        }
+        let error = self.configuration.about(&route.owner()).find(|it| it.field.contains(annotation));
+        let message = format!("The route is closed, because {annotation} is invalid or not supported.");
+        let action = format!("Correct or remove {annotation}");
+        self.of_object(route, "503 response", error, ("RouteClosed", message), &action)
+    }
+
+    fn without_backend(&self, route: &ServedRoute, symptom: &'static str) -> Problem {
+        let error = self.configuration.about(&route.owner()).find(|it| is_error(it));
+        let fallback = ("InvalidBackend", "A rule has no valid backend.".into());
+        self.of_object(route, symptom, error, fallback, "Correct the backend")
+    }
+
+    /// A failure with the reason and message of `diagnostic`, or else of `fallback`.
+    fn of_object(
+        &self,
+        route: &ServedRoute,
+        symptom: &'static str,
+        diagnostic: Option<&Diagnostic>,
+        fallback: (&'static str, String),
+        action: &str,
+    ) -> Problem {
+        let object = diagnostic.and_then(|it| it.object.clone()).unwrap_or_else(|| route.owner());
+        let (reason, message) = diagnostic.map_or(fallback, |it| (it.reason, sentence(&it.message)));
+        Problem {
+            state: State::Fails,
+            reason,
+            symptom,
+            message: format!("{object}: {message}"),
+            repair: self.repairs.edit(&object, action),
+            object: Some(object),
+            since: self.now,
+        }
+    }
+}
+
+fn is_error(diagnostic: &Diagnostic) -> bool {
+    diagnostic.severity == Severity::Error
+}

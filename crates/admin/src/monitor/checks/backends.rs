@@ -1,0 +1,90 @@
+//! Backends without endpoints, and endpoints that fail.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::kind::Kind;
+use portcullis_compile::report::Subject;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::endpoint_health::FailureKind;
+
+use super::Checks;
+use crate::monitor::hosts::ServedRoute;
+use crate::monitor::problem::{Problem, State, plural, sentence};
+
+impl Checks<'_> {
+    pub(super) fn backend(&mut self, served: &ServedRoute, key: &Arc<ClusterKey>) -> Option<Problem> {
+        let clusters = &self.configuration.snapshot.clusters;
+        let usable = |key: &ClusterKey| clusters.get(key).filter(|cluster| !cluster.endpoints.is_empty());
+        let Some(cluster) = usable(key) else {
+            let problem = self.without_endpoints(served, key);
+            return Some(match served.route.fallback.as_deref().and_then(usable) {
+                Some(_) => Problem { state: State::Degraded, symptom: "Default backend", ..problem },
+                None => problem,
+            });
+        };
+        if let Some(known) = self.backends.get(key) {
+            return known.clone();
+        }
+        let problems = self.denied(cluster, None).into_iter().chain(self.unhealthy(cluster));
+        let worst = problems.min_by_key(|problem| problem.state);
+        if cluster.endpoints.len() > 1 {
+            self.backends.insert(key.clone(), worst.clone());
+        }
+        worst
+    }
+
+    fn without_endpoints(&self, served: &ServedRoute, key: &ClusterKey) -> Problem {
+        let service = &key.service;
+        let diagnostics = self.configuration.report.about(&Subject::Cluster(key.clone()));
+        // Diagnostics about the Service itself concern its health check.
+        let diagnostic =
+            diagnostics.iter().find(|it| it.object.as_ref().is_none_or(|it| it.kind != Kind::Service));
+        let reason = diagnostic.map_or("NoEndpoints", |it| it.reason);
+        let message = match (self.configuration.inventory.not_ready(key).len(), diagnostic) {
+            (0, Some(diagnostic)) => sentence(&diagnostic.message),
+            (0, None) => format!("Service {service} has no endpoint."),
+            (count, _) => format!("Service {service} has {}, but none is ready.", plural(count, "endpoint")),
+        };
+        let repair = match reason {
+            "NoEndpoints" => self.repairs.endpoints(service),
+            _ => {
+                self.repairs.edit(&served.owner(), &format!("Provide Service {key}, or correct the backend"))
+            }
+        };
+        let object = Some(ObjectRef::new(Kind::Service, service));
+        Problem {
+            state: State::Fails,
+            reason,
+            symptom: "503 response",
+            object,
+            message,
+            repair,
+            since: self.now,
+        }
+    }
+
+    pub fn unhealthy(&self, cluster: &Cluster) -> Option<Problem> {
+        let (endpoint, failure) = cluster.failing().max_by_key(|(_, failure)| failure.since)?;
+        let (service, all) = (&cluster.key.service, cluster.endpoints.len());
+        let fault = match failure.kind {
+            FailureKind::Connect => "accepts no connections",
+            FailureKind::Check => "fails its health check",
+        };
+        let none_left = if all > 1 { format!(" All {all} endpoints are unhealthy.") } else { String::new() };
+        let (state, symptom, rest) = match all.saturating_sub(cluster.failing().count()) {
+            0 if failure.kind == FailureKind::Connect => (State::Fails, "502 response", none_left),
+            0 => (State::Fails, "Unhealthy backend", none_left),
+            left => (State::Degraded, "Endpoint lost", format!(" Healthy endpoints: {left} of {all}.")),
+        };
+        Some(Problem {
+            state,
+            reason: "EndpointUnhealthy",
+            symptom,
+            object: Some(ObjectRef::new(Kind::Service, service)),
+            message: format!("Endpoint {endpoint} of Service {service} {fault}.{rest}"),
+            repair: self.repairs.backend(service, endpoint),
+            since: failure.since,
+        })
+    }
+}

@@ -1,0 +1,238 @@
+//! The certificate of a host as a browser judges it. Which CAs clients trust is not known.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::Certificate;
+use portcullis_certs::ocsp::OcspState;
+use portcullis_compile::report::Subject;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::{Listener, ListenerMode};
+use serde::Serialize;
+
+use super::{Checks, is_error};
+use crate::monitor::hosts::ServedHost;
+use crate::monitor::problem::{Problem, Repair, State, date, sentence};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TlsState {
+    Valid,
+    /// The host is meant for plain HTTP.
+    Plain,
+    Passthrough,
+    /// The generated default certificate.
+    Fake,
+    WrongName,
+    Expired,
+    NotYetValid,
+    Revoked,
+    /// A listener without a certificate rejects handshakes.
+    Missing,
+}
+
+pub struct Tls {
+    pub state: TlsState,
+    pub certificate: Option<Arc<Certificate>>,
+    pub problem: Option<Problem>,
+}
+
+impl TlsState {
+    /// For [`HostPattern::Any`], the names of the certificate do not matter.
+    pub fn of(certificate: &Certificate, host: &HostPattern, snapshot: &Snapshot, now: i64) -> Self {
+        let pair = &certificate.pair;
+        let stapling = snapshot.certificates.stapling(pair);
+        if certificate.secret.is_none() {
+            Self::Fake
+        } else if *host != HostPattern::Any && !pair.covers(host) {
+            Self::WrongName
+        } else if now > pair.accepted_until {
+            Self::Expired
+        } else if now < pair.accepted_from {
+            Self::NotYetValid
+        } else if stapling.is_some_and(|stapling| stapling.status.state == OcspState::Revoked) {
+            Self::Revoked
+        } else {
+            Self::Valid
+        }
+    }
+
+    pub fn symptom(self) -> &'static str {
+        match self {
+            Self::Valid => "Valid certificate",
+            Self::Plain => "Plain HTTP",
+            Self::Passthrough => "TLS of the backend",
+            Self::Fake => "Fake certificate",
+            Self::WrongName => "Wrong certificate",
+            Self::Expired => "Expired certificate",
+            Self::NotYetValid => "Certificate not yet valid",
+            Self::Revoked => "Revoked certificate",
+            Self::Missing => "Failed handshake",
+        }
+    }
+}
+
+/// Less than a week and less than a third of the lifetime is left. Without the second condition, short-lived
+/// certificates would always be reported.
+pub fn expires_soon(pair: &KeyPair, now: i64) -> bool {
+    const WEEK: i64 = 7 * 24 * 3600;
+    let third = pair.not_after.saturating_sub(pair.not_before) / 3;
+    (0..WEEK.min(third)).contains(&pair.accepted_until.saturating_sub(now))
+}
+
+impl Checks<'_> {
+    /// The worst result among the listeners and key algorithms of the host.
+    pub fn tls(&self, host: &ServedHost) -> Tls {
+        let (map, pattern) = (&self.configuration.snapshot.certificates, &host.pattern);
+        // As a server name, `*.example.com` finds the wildcard of `example.com`.
+        let name = pattern.to_string();
+        let without = |state| Tls { state, certificate: None, problem: None };
+        let of_listeners = host.tls_listeners.iter().map(|listener| {
+            if listener.mode == ListenerMode::TlsPassthrough {
+                return without(TlsState::Passthrough);
+            }
+            let judge = |certificate| self.certificate(pattern, certificate, Some(&**listener));
+            let default = map.default.iter().filter(|_| listener.uses_default_certificate);
+            let certificates =
+                listener.certificates_for(Some(&name)).chain(default.map(|it| &it.certificate));
+            worst(certificates.map(|it| judge(Some(it)))).unwrap_or_else(|| judge(None))
+        });
+        let of_ingress = || {
+            let rules = host.ingress.as_ref()?;
+            if rules.passthrough.is_some() {
+                return Some(without(TlsState::Passthrough));
+            }
+            // No certificate can cover the names that rules without a host serve.
+            let wants_tls = rules.has_tls && *pattern != HostPattern::Any;
+            let uses_default = wants_tls || map.default.iter().any(|it| it.certificate.pair.covers(pattern));
+            let certificates = map.find(&name).or(uses_default.then_some(&map.default))?;
+            let tls =
+                worst(certificates.iter().map(|it| self.certificate(pattern, Some(&it.certificate), None)))?;
+            Some(Tls { problem: self.not_issued(host, tls.state).or(tls.problem), ..tls })
+        };
+        worst(of_listeners).or_else(of_ingress).unwrap_or_else(|| without(TlsState::Plain))
+    }
+
+    /// Judges the certificate that a listener, or else an Ingress, presents for `host`.
+    pub fn certificate(
+        &self,
+        host: &HostPattern,
+        certificate: Option<&Arc<Certificate>>,
+        listener: Option<&Listener>,
+    ) -> Tls {
+        let snapshot = &self.configuration.snapshot;
+        let state = certificate.map_or(TlsState::Missing, |it| TlsState::of(it, host, snapshot, self.now));
+        let problem = certificate.and_then(|certificate| self.of_certificate(state, certificate));
+        let problem = problem.or_else(|| self.of_reference(state, host, listener));
+        Tls { state, certificate: certificate.cloned(), problem }
+    }
+
+    /// ACME or the local CA cannot issue or renew the certificate.
+    fn not_issued(&self, host: &ServedHost, tls: TlsState) -> Option<Problem> {
+        let mut all = host.routes.iter().flat_map(|route| self.configuration.about(&route.owner()));
+        let diagnostic = all.find(|it| {
+            it.reason == "CertificateNotIssued" && it.message.contains(&format!(" {}:", host.pattern))
+        })?;
+        let text =
+            "Remove the cause of this error, or name a Secret with a certificate in the Ingress".into();
+        Some(Problem {
+            state: if tls == TlsState::Valid { State::Degraded } else { State::Fails },
+            reason: diagnostic.reason,
+            symptom: if tls == TlsState::Valid { "Certificate not renewed" } else { tls.symptom() },
+            object: diagnostic.object.clone(),
+            message: sentence(&diagnostic.message),
+            repair: Repair { text, ..self.repairs.tls_entry(&host.pattern) },
+            since: self.now,
+        })
+    }
+
+    /// A problem of the certificate that is in use.
+    fn of_certificate(&self, state: TlsState, certificate: &Certificate) -> Option<Problem> {
+        let (secret, pair) = (certificate.secret.as_ref()?, &certificate.pair);
+        let (from, until) = (pair.accepted_from, pair.accepted_until);
+        let (reason, fault, since) = match state {
+            TlsState::Expired => ("CertificateExpired", format!("expired on {}", date(until)), until),
+            TlsState::NotYetValid => {
+                ("CertificateNotYetValid", format!("is not valid before {}", date(from)), self.now)
+            }
+            TlsState::Revoked => ("CertificateRevoked", "was revoked by its CA".into(), self.now),
+            _ => return None,
+        };
+        let is_leaf = state == TlsState::Revoked || !(pair.not_before..=pair.not_after).contains(&self.now);
+        let subject = if is_leaf { "The certificate" } else { "An intermediate certificate" };
+        Some(Problem {
+            state: State::Fails,
+            reason,
+            symptom: state.symptom(),
+            object: Some(ObjectRef::new(Kind::Secret, secret)),
+            message: format!("{subject} in Secret {secret} {fault}."),
+            repair: self.repairs.certificate(secret),
+            since,
+        })
+    }
+
+    /// A problem of the Secret that should be in use. The host is degraded while its last good certificate is valid.
+    fn of_reference(
+        &self,
+        tls: TlsState,
+        host: &HostPattern,
+        listener: Option<&Listener>,
+    ) -> Option<Problem> {
+        let (secret, diagnostic) = self.reference(host, listener);
+        let (state, symptom) = match tls {
+            TlsState::Valid => {
+                diagnostic.filter(|it| is_error(it)).map(|_| (State::Degraded, "Fallback certificate"))?
+            }
+            _ => (State::Fails, tls.symptom()),
+        };
+        let (reason, message) = match (diagnostic, secret) {
+            (Some(it), Some(secret)) if it.reason == "SecretNotFound" && state == State::Fails => {
+                (it.reason, format!("Secret {secret} does not exist."))
+            }
+            (Some(it), _) => (it.reason, sentence(&it.message)),
+            (None, Some(secret)) => {
+                ("HostMismatch", format!("The certificate in Secret {secret} does not cover the host."))
+            }
+            (None, None) => ("NoCertificate", "No certificate covers the host.".into()),
+        };
+        let owner = diagnostic.and_then(|it| it.object.as_ref());
+        let repair = match (secret, owner) {
+            (None, Some(owner)) if listener.is_some() => {
+                self.repairs.edit(owner, "Provide what the listener refers to, or correct it")
+            }
+            (Some(secret), _) => self.repairs.certificate(secret),
+            (None, _) => self.repairs.tls_entry(host),
+        };
+        let object = secret.map(|secret| ObjectRef::new(Kind::Secret, secret)).or_else(|| owner.cloned());
+        Some(Problem { state, reason, symptom, object, message, repair, since: self.now })
+    }
+
+    /// The Secret that is configured for the host, and the most severe diagnostic about that reference.
+    fn reference(
+        &self,
+        host: &HostPattern,
+        listener: Option<&Listener>,
+    ) -> (Option<&ObjectName>, Option<&Diagnostic>) {
+        let configuration = self.configuration;
+        if let Some(source) = listener.and_then(|listener| configuration.inventory.listener(&listener.id)) {
+            let error =
+                configuration.about(&source.owner).find(|it| it.field == source.field && is_error(it));
+            return match error.map(|it| it.reason) {
+                Some("InvalidCertificateRef") => (source.secret.as_ref(), error),
+                // A listener that is invalid for another reason presents no certificate either.
+                Some(_) if listener.is_some_and(|it| it.certificates.is_empty()) => (None, error),
+                _ => (source.secret.as_ref(), None),
+            };
+        }
+        let diagnostics = configuration.report.about(&Subject::Certificates(host.clone()));
+        (configuration.inventory.secret_of(host), diagnostics.iter().max_by_key(|it| it.severity))
+    }
+}
+
+fn worst(all: impl Iterator<Item = Tls>) -> Option<Tls> {
+    all.min_by_key(|tls| tls.problem.as_ref().map_or(State::Works, |problem| problem.state))
+}

@@ -1,0 +1,112 @@
+//! Authorization policies that close a backend to clients without a mesh identity, such as browsers.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::policies::{
+    Action, Authorization, ConnectionAttributes, Decision, Reason, Values, is_peer_authentication,
+};
+
+use super::Checks;
+use crate::monitor::problem::{Problem, State};
+
+/// Each address takes a decision of its own. With more, an endpoint is not reported as closed to all clients.
+const MAX_BOUNDARIES: usize = 200;
+
+impl Checks<'_> {
+    /// Without `client`, only endpoints that deny every client address count.
+    pub fn denied(&self, cluster: &Cluster, client: Option<IpAddr>) -> Option<Problem> {
+        let (snapshot, service) = (&self.configuration.snapshot, &cluster.key.service);
+        let mut denials = cluster.endpoints.iter().filter_map(|it| denial(snapshot, cluster, it, client));
+        let decision = denials.next()?;
+        let (denying, all) = (1 + denials.count(), cluster.endpoints.len());
+        let (state, backend) = if denying == all {
+            (State::Fails, format!("Service {service}"))
+        } else {
+            (State::Degraded, format!("{denying} of {all} endpoints of Service {service}"))
+        };
+        let clients = client.map_or("browsers".into(), |client| client.to_string());
+        let policy =
+            decision.policy.map(|policy| (ObjectRef::new(Kind::AuthorizationPolicy, policy), policy));
+        let (policy, message) = match (policy, decision.reason) {
+            (Some((_, name)), _) if is_peer_authentication(name) => {
+                (None, format!("A PeerAuthentication in STRICT mode closes {backend} to {clients}."))
+            }
+            (Some((policy, _)), Reason::Denied | Reason::NoneAllowed) => {
+                let message = format!("{policy} closes {backend} to {clients}.");
+                (Some(policy), message)
+            }
+            _ => (None, format!("Policies close {backend} to {clients}: {decision}.")),
+        };
+        Some(Problem {
+            state,
+            reason: "PolicyDenies",
+            symptom: "403 response",
+            message,
+            repair: match &policy {
+                Some(policy) => self.repairs.edit(policy, "Allow the clients of this host"),
+                None => self.repairs.policies(),
+            },
+            object: policy.or_else(|| Some(ObjectRef::new(Kind::Service, service))),
+            since: self.now,
+        })
+    }
+}
+
+/// The decision if `endpoint` denies `client`, or else all client addresses. If no ALLOW policy matches, it names the
+/// first one.
+pub fn denial<'a>(
+    snapshot: &'a Snapshot,
+    cluster: &Cluster,
+    endpoint: &Endpoint,
+    client: Option<IpAddr>,
+) -> Option<Decision<'a>> {
+    let (workloads, namespace) = (&snapshot.workloads, &cluster.key.service.namespace);
+    if workloads.is_empty() {
+        return None;
+    }
+    let address = match endpoint {
+        Endpoint::Address(address) => *address,
+        Endpoint::Name { port, .. } => SocketAddr::from((Ipv4Addr::UNSPECIFIED, *port)),
+    };
+    let (destination, port) = (address.ip(), address.port());
+    if workloads.is_undecidable(destination, &snapshot.settings.mesh_root_namespace) {
+        return Some(Decision { allowed: false, policy: None, reason: Reason::Undecidable });
+    }
+    let decide = |source| {
+        workloads.decide(namespace, &ConnectionAttributes { principal: None, source, destination, port })
+    };
+    let policies = || workloads.at(destination, namespace).iter().flat_map(|it| it.policies.policies());
+    let mut decision = decide(client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
+    let others = policies().flat_map(|policy| boundaries(policy)).chain([Ipv6Addr::UNSPECIFIED.into()]);
+    let may_allow = || {
+        let others: Vec<_> = others.take(MAX_BOUNDARIES + 1).collect();
+        others.len() > MAX_BOUNDARIES || others.into_iter().any(|source| decide(source).allowed)
+    };
+    if decision.allowed || client.is_none() && may_allow() {
+        return None;
+    }
+    if decision.reason == Reason::NoneAllowed {
+        decision.policy = policies().find(|policy| policy.action == Action::Allow).map(|policy| &policy.name);
+    }
+    Some(decision)
+}
+
+/// The client addresses at which a decision can change: the first in and the first after each network.
+fn boundaries(policy: &Authorization) -> impl Iterator<Item = IpAddr> {
+    let matches = policy.groups.iter().flat_map(|group| &group.rules).flat_map(|rule| &rule.matches);
+    let networks = matches.flat_map(|it| &it.conditions).flat_map(|condition| match &condition.values {
+        Values::SourceIps(networks) => &networks[..],
+        _ => &[],
+    });
+    networks.flat_map(|network| {
+        let after = match network.broadcast() {
+            IpAddr::V4(last) => Ipv4Addr::from_bits(last.to_bits().wrapping_add(1)).into(),
+            IpAddr::V6(last) => Ipv6Addr::from_bits(last.to_bits().wrapping_add(1)).into(),
+        };
+        [network.network(), after]
+    })
+}

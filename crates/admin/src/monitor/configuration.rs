@@ -1,0 +1,44 @@
+//! Input of the monitor. Its parts are immutable and shared with the control loop, so publishing one copies nothing.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef};
+use portcullis_compile::report::Report;
+use portcullis_snapshot::Snapshot;
+
+use super::inventory::Inventory;
+
+const MAX_SEARCHED: usize = 200;
+
+pub struct Configuration {
+    pub snapshot: Arc<Snapshot>,
+    pub report: Report,
+    pub inventory: Inventory,
+    /// Diagnostics from the report and all other sources.
+    pub diagnostics: DiagnosticSet,
+    /// `false` until the generation serves traffic.
+    pub is_served: bool,
+}
+
+impl Configuration {
+    pub fn new(
+        snapshot: Arc<Snapshot>,
+        report: Report,
+        inventory: Inventory,
+        diagnostics: DiagnosticSet,
+    ) -> Self {
+        Self { snapshot, report, inventory, diagnostics, is_served: true }
+    }
+
+    pub fn at_startup(snapshot: Arc<Snapshot>) -> Self {
+        Self {
+            is_served: false,
+            ..Self::new(snapshot, Report::default(), Inventory::default(), DiagnosticSet::default())
+        }
+    }
+
+    /// The most severe first. Checks search them for each route, so their number is limited.
+    pub fn about<'a>(&'a self, object: &ObjectRef) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
+        self.diagnostics.about(object).take(MAX_SEARCHED)
+    }
+}

@@ -1,0 +1,197 @@
+//! Derives changes from two surveys: one for each object, however many hosts it affects.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{ObjectRef, Short};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::hosts::{RouteAction, RoutePolicy};
+
+use super::changes::{Change, ChangeKind};
+use super::hosts::{ServedRoute, positions};
+use super::problem::{State, date, plural};
+use super::survey::{HostVerdict, Survey};
+
+/// Further changes of one kind in one survey are only counted.
+const MAX_AT_ONCE: usize = 50;
+const NAMED_HOSTS: usize = 5;
+
+type Key = (ChangeKind, &'static str, Option<ObjectRef>);
+
+/// By their addresses, because many routes share a policy that is expensive to compare.
+type EqualPolicies = BTreeMap<[*const RoutePolicy; 2], bool>;
+
+struct Differences<'a> {
+    before: &'a Survey,
+    after: &'a Survey,
+    /// With the details of the first host.
+    found: BTreeMap<Key, (Change, BTreeSet<&'a HostPattern>)>,
+    endpoints: BTreeMap<&'a ClusterKey, Option<(&'static str, String)>>,
+    equal_policies: EqualPolicies,
+}
+
+/// Causes come before their effects. The first configuration of a generation is no change.
+pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
+    if !before.configuration.is_served {
+        return Vec::new();
+    }
+    let mut differences = Differences {
+        before,
+        after,
+        found: BTreeMap::new(),
+        endpoints: BTreeMap::new(),
+        equal_policies: BTreeMap::new(),
+    };
+    let is_reconfigured =
+        before.is_partial || !Arc::ptr_eq(&before.configuration.snapshot, &after.configuration.snapshot);
+    let (mut earlier, mut later) = (before.in_order(), after.in_order());
+    for new in &after.verdicts {
+        let (host, old) = (&new.host.pattern, earlier(&new.host.pattern));
+        differences.state(old, new);
+        if is_reconfigured {
+            differences.routes(host, old.map_or(&[], |old| &old.host.routes), &new.host.routes);
+            differences.endpoints(new);
+            if let Some(old) = old {
+                differences.certificate(old, new);
+            }
+        }
+    }
+    for old in before.verdicts.iter().filter(|old| later(&old.host.pattern).is_none()) {
+        differences.routes(&old.host.pattern, &old.host.routes, &[]);
+    }
+    differences.into_changes()
+}
+
+impl<'a> Differences<'a> {
+    fn add(&mut self, key: Key, host: &'a HostPattern, detail: String) -> &mut Change {
+        let (change, hosts) = self.found.entry(key).or_insert_with_key(|(kind, text, object)| {
+            let (at, object) = (self.after.at, object.as_ref().map(ToString::to_string).unwrap_or_default());
+            (
+                Change { at, kind: *kind, text: (*text).into(), object, detail, ..Change::default() },
+                BTreeSet::new(),
+            )
+        });
+        hosts.insert(host);
+        change
+    }
+
+    fn state(&mut self, old: Option<&HostVerdict>, new: &'a HostVerdict) {
+        let (text, problem, detail) = match (old.and_then(|old| old.problems.first()), new.problems.first()) {
+            (None, None) => return,
+            (Some(a), Some(b)) if (a.state, a.reason, &a.object) == (b.state, b.reason, &b.object) => return,
+            (Some(old), None) => ("Host works again", old, ""),
+            (_, Some(new)) if new.state == State::Fails => ("Host fails", new, new.symptom),
+            (_, Some(new)) => ("Host degraded", new, new.symptom),
+        };
+        let key = (ChangeKind::State, text, problem.object.clone());
+        self.add(key, &new.host.pattern, detail.into()).effect = Some(new.state());
+    }
+
+    fn certificate(&mut self, old: &HostVerdict, new: &'a HostVerdict) {
+        let pair = |verdict: &HostVerdict| {
+            let own = verdict.certificate.as_ref().filter(|certificate| certificate.secret.is_some());
+            own.map(|certificate| (certificate.pair.digest, certificate.pair.accepted_until))
+        };
+        let (text, detail) = match (pair(old), pair(new)) {
+            (Some(old), Some(new)) if old != new => {
+                ("Certificate replaced", format!("valid until {}, was {}", date(new.1), date(old.1)))
+            }
+            (None, Some((_, until))) => ("Certificate added", format!("valid until {}", date(until))),
+            (Some(_), None) => ("Certificate removed", String::new()),
+            _ => return,
+        };
+        self.add((ChangeKind::Certificate, text, new.secret().or(old.secret())), &new.host.pattern, detail);
+    }
+
+    fn routes(&mut self, host: &'a HostPattern, old: &[ServedRoute], new: &[ServedRoute]) {
+        if old.iter().map(|it| Arc::as_ptr(&it.route)).eq(new.iter().map(|it| Arc::as_ptr(&it.route))) {
+            return;
+        }
+        // A changed default alters the options of all routes, and is listed as a setting.
+        let [before, after] = [self.before, self.after].map(|survey| &survey.configuration.snapshot.settings);
+        let has_same_defaults = Arc::ptr_eq(before, after);
+        let mut equal = std::mem::take(&mut self.equal_policies);
+        let mut add = |text, route: &ServedRoute, rest: &str| {
+            let detail = format!("{} to {}{rest}", Short(&route.route.path), destination(route));
+            self.add((ChangeKind::Route, text, Some(route.owner())), host, detail);
+        };
+        for (route, position) in new.iter().zip(positions(new, old)) {
+            match position.and_then(|position| old.get(position)) {
+                None => add("Route added", route, ""),
+                Some(old) if destination(old) != destination(route) => {
+                    add("Route changed", route, &format!(", was {}", destination(old)));
+                }
+                Some(old) if has_same_defaults && !has_same_options(old, route, &mut equal) => {
+                    add("Route changed", route, " has new options");
+                }
+                Some(_) => {}
+            }
+        }
+        for (route, _) in old.iter().zip(positions(old, new)).filter(|(_, position)| position.is_none()) {
+            add("Route removed", route, "");
+        }
+        self.equal_policies = equal;
+    }
+
+    fn endpoints(&mut self, verdict: &'a HostVerdict) {
+        let [before, after] = [self.before, self.after].map(|survey| &survey.configuration.snapshot.clusters);
+        for key in verdict.host.backends() {
+            let both = before.get(key).zip(after.get(key)).filter(|(old, new)| !Arc::ptr_eq(old, new));
+            let Some((old, new)) = both else { continue };
+            if let Some((text, detail)) =
+                self.endpoints.entry(key).or_insert_with(|| compare(old, new)).clone()
+            {
+                let service = ObjectRef::new(Kind::Service, &key.service);
+                self.add((ChangeKind::Endpoint, text, Some(service)), &verdict.host.pattern, detail);
+            }
+        }
+    }
+
+    fn into_changes(self) -> Vec<Change> {
+        let all: Vec<_> = self.found.into_values().collect();
+        let mut changes = Vec::new();
+        for same_kind in all.chunk_by(|(a, _), (b, _)| a.kind == b.kind) {
+            if let Some((Change { at, kind, .. }, _)) = same_kind.get(MAX_AT_ONCE) {
+                let text = plural(same_kind.len() - MAX_AT_ONCE, "more change");
+                changes.push(Change { at: *at, kind: *kind, text, ..Change::default() });
+            }
+            changes.extend(same_kind.iter().take(MAX_AT_ONCE).map(|(change, hosts)| Change {
+                hosts: hosts.iter().take(NAMED_HOSTS).map(ToString::to_string).collect(),
+                more_hosts: hosts.len().saturating_sub(NAMED_HOSTS),
+                ..change.clone()
+            }));
+        }
+        changes
+    }
+}
+
+fn destination(route: &ServedRoute) -> String {
+    match &route.route.action {
+        RouteAction::Forward(key) => key.to_string(),
+        RouteAction::Redirect(_) => "a redirect".into(),
+        _ => "no backend".into(),
+    }
+}
+
+fn has_same_options(old: &ServedRoute, new: &ServedRoute, equal: &mut EqualPolicies) -> bool {
+    let canary = |route: &ServedRoute| route.rule.canary.as_ref().map(|canary| canary.rules.clone());
+    let (a, b) = (&old.route, &new.route);
+    *equal.entry([&a.policy, &b.policy].map(Arc::as_ptr)).or_insert_with(|| a.policy == b.policy)
+        && (&a.action, &a.rewrite) == (&b.action, &b.rewrite)
+        && canary(old) == canary(new)
+}
+
+fn compare(old: &Cluster, new: &Cluster) -> Option<(&'static str, String)> {
+    let first_missing = |from: &Cluster, other: &Cluster| {
+        let others: HashSet<_> = other.endpoints.iter().collect();
+        from.endpoints.iter().find(|endpoint| !others.contains(endpoint)).cloned()
+    };
+    let (text, endpoint) = match (first_missing(old, new), first_missing(new, old)) {
+        (Some(lost), None) => ("Endpoint lost", lost),
+        (Some(lost), Some(_)) => ("Endpoint replaced", lost),
+        (None, added) => ("Endpoint added", added?),
+    };
+    Some((text, format!("{endpoint}; {} ready, was {}", new.endpoints.len(), old.endpoints.len())))
+}

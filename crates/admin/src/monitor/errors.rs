@@ -1,0 +1,82 @@
+//! The last errors and denied clients of each host.
+
+use ahash::HashMap;
+use ipnet::IpNet;
+use portcullis_base::names::HostPattern;
+use portcullis_telemetry::host_events::HostError;
+
+/// Limits; the entry that was seen least recently is dropped first.
+const HOSTS: usize = 1000;
+const ERRORS_PER_HOST: usize = 12;
+const NETWORKS_PER_ERROR: usize = 4;
+
+#[derive(Default)]
+pub struct RecentErrors(HashMap<HostPattern, Vec<ErrorCount>>);
+
+pub struct ErrorCount {
+    /// Without a network.
+    pub error: HostError,
+    pub count: u64,
+    /// When the monitor first and last read it, in Unix seconds.
+    pub first: i64,
+    pub last: i64,
+    /// The latest first.
+    pub networks: Vec<(IpNet, u64)>,
+}
+
+impl RecentErrors {
+    /// The latest first.
+    pub fn of(&self, host: &HostPattern) -> &[ErrorCount] {
+        self.0.get(host).map_or(&[], Vec::as_slice)
+    }
+
+    pub fn add(&mut self, errors: impl IntoIterator<Item = ((HostPattern, HostError), u64)>, now: i64) {
+        for ((host, mut error), count) in errors {
+            let network = error.network.take();
+            let list = self.0.entry(host).or_default();
+            let known = list.extract_if(.., |known| known.error == error).next();
+            let mut entry =
+                known.unwrap_or(ErrorCount { error, count: 0, first: now, last: now, networks: Vec::new() });
+            entry.count += count;
+            entry.last = now;
+            if let Some(network) = network {
+                let known = entry.networks.extract_if(.., |(known, _)| *known == network).next();
+                entry.networks.truncate(NETWORKS_PER_ERROR - 1);
+                entry.networks.insert(0, (network, count + known.map_or(0, |(_, count)| count)));
+            }
+            list.truncate(ERRORS_PER_HOST - 1);
+            list.insert(0, entry);
+        }
+        if self.0.len() > HOSTS {
+            let mut all: Vec<_> = self.0.drain().collect();
+            all.sort_by_key(|(_, list)| list.first().map(|latest| latest.last));
+            self.0.extend(all.into_iter().rev().take(HOSTS));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::StatusCode;
+    use portcullis_telemetry::reasons::Cause;
+
+    use super::*;
+
+    #[test]
+    fn the_latest_hosts_errors_and_networks_are_kept() {
+        let host = |number: u16| HostPattern::parse(&format!("{number}.example")).unwrap();
+        let failed = |status| HostError::new(Cause::Backend, StatusCode::from_u16(status).ok());
+        let denied = |network| failed(403).with_client([10, 0, network, 1].into());
+        let mut errors = RecentErrors::default();
+        errors.add((1..2000).map(|number| ((host(number), failed(500)), 1)), 1);
+        errors.add((500..599).map(|status| ((host(0), failed(status)), 1)), 2);
+        errors.add((0..10).map(|network| ((host(0), denied(network)), 1)), 3);
+        errors.add([((host(0), denied(8)), 5)], 4);
+
+        assert_eq!((errors.0.len(), errors.of(&host(0)).len()), (HOSTS, ERRORS_PER_HOST));
+        let latest = &errors.of(&host(0))[0];
+        assert_eq!((latest.count, latest.first, latest.last), (15, 3, 4));
+        let networks: Vec<_> = latest.networks.iter().map(|(it, count)| format!("{it} {count}")).collect();
+        assert_eq!(networks, ["10.0.8.0/24 6", "10.0.9.0/24 1", "10.0.7.0/24 1", "10.0.6.0/24 1"]);
+    }
+}

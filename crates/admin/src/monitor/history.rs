@@ -1,0 +1,116 @@
+//! Recent traffic and errors of the gateway and of each host.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::names::HostPattern;
+use portcullis_telemetry::host_events::HandshakeCounts;
+use portcullis_telemetry::worker_stats::WorkerStats;
+
+use super::errors::RecentErrors;
+use super::hosts::ServedHost;
+use super::series::{PER_MINUTE, SAMPLES, STEP, Sample, Series, Totals};
+
+#[derive(Default)]
+pub struct History {
+    /// Time of the last sample, in Unix seconds.
+    pub end: i64,
+    pub gateway: Series,
+    /// Open client connections, for each sample that was taken.
+    pub connections: VecDeque<u64>,
+    pub errors: RecentErrors,
+    /// Only hosts that have had traffic.
+    hosts: HashMap<HostPattern, HostHistory>,
+    unrouted: Totals,
+    handshakes: HandshakeCounts,
+}
+
+#[derive(Default)]
+struct HostHistory {
+    /// At the last sample.
+    totals: Totals,
+    /// Since the last sample.
+    handshakes: HandshakeCounts,
+    /// Freed after 15 minutes without traffic.
+    series: Option<Box<Series>>,
+    is_configured: bool,
+}
+
+const _: () = assert!(size_of::<(HostPattern, HostHistory)>() + size_of::<Series>() <= 1000);
+
+impl History {
+    pub fn new(now: i64) -> Self {
+        Self { end: now, ..Self::default() }
+    }
+
+    /// `None` without traffic in the last 15 minutes.
+    pub fn of(&self, host: &HostPattern) -> Option<&Series> {
+        self.hosts.get(host)?.series.as_deref()
+    }
+
+    /// Rate of a count of the last minute, which is shorter just after the start.
+    pub fn per_second(&self, count: u64) -> f64 {
+        count as f64 / self.connections.len().clamp(1, PER_MINUTE) as f64 / f64::from(STEP)
+    }
+
+    /// Reads the events that the workers have handed over.
+    pub fn collect(&mut self, workers: &[Arc<WorkerStats>], now: i64) {
+        for events in workers.iter().map(|worker| worker.host_events.take()) {
+            self.errors.add(events.errors, now);
+            for (host, handshakes) in events.handshakes {
+                self.hosts.entry(host).or_default().handshakes.add(handshakes);
+            }
+        }
+    }
+
+    pub fn sample<'a>(
+        &mut self,
+        hosts: impl Iterator<Item = &'a ServedHost>,
+        workers: &[Arc<WorkerStats>],
+        now: i64,
+    ) {
+        let unrouted = Totals::of(workers.iter().flat_map(|worker| worker.unrouted.counters()));
+        let mut requests = self.unrouted.advance(unrouted);
+        for host in hosts {
+            let totals = Totals::of(host.counters());
+            if totals != Totals::default() || self.hosts.contains_key(&host.pattern) {
+                requests.add(self.hosts.entry(host.pattern.clone()).or_default().sample(totals));
+            }
+        }
+        self.hosts.retain(|_, host| std::mem::take(&mut host.is_configured));
+
+        let before = std::mem::replace(&mut self.handshakes, handshakes_of(workers));
+        let completed = self.handshakes.completed.wrapping_sub(before.completed);
+        let failed = self.handshakes.failed.wrapping_sub(before.failed);
+        self.gateway.push(Sample::new(&requests, HandshakeCounts { completed, failed }));
+        if self.connections.len() == SAMPLES {
+            self.connections.pop_front();
+        }
+        self.connections.push_back(workers.iter().map(|worker| worker.connections.get()).sum());
+        self.end = now;
+    }
+}
+
+impl HostHistory {
+    /// Returns the requests since the last sample.
+    fn sample(&mut self, totals: Totals) -> Totals {
+        let requests = self.totals.advance(totals);
+        let sample = Sample::new(&requests, std::mem::take(&mut self.handshakes));
+        if sample != Sample::default() || self.series.is_some() {
+            self.series.get_or_insert_default().push(sample);
+            self.series.take_if(|series| series.is_idle());
+        }
+        self.is_configured = true;
+        requests
+    }
+}
+
+/// Leaves out connections that close before a ClientHello, such as the health checks of load balancers.
+fn handshakes_of(workers: &[Arc<WorkerStats>]) -> HandshakeCounts {
+    let completed =
+        workers.iter().map(|worker| worker.handshakes_full.get() + worker.handshakes_resumed.get());
+    let failures = workers.iter().flat_map(|worker| worker.handshakes_failed.iter());
+    let failed = failures.filter(|(reason, _)| *reason != "closed").map(|(_, count)| count);
+    HandshakeCounts { completed: completed.sum::<u64>() as u32, failed: failed.sum::<u64>() as u32 }
+}

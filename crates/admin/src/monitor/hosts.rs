@@ -1,0 +1,234 @@
+//! Hosts of Ingresses and of the Gateway API in one form: a name with a flat list of routes.
+
+use std::collections::BTreeMap;
+use std::hash::Hash;
+use std::iter::{once, successors};
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::client_auth::ClientAuth;
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::conditions::Conditions;
+use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey};
+use portcullis_snapshot::hosts::{Host, Route, RouteAction};
+use portcullis_snapshot::paths::PathMatch;
+use portcullis_telemetry::route_stats::Counters;
+
+use super::affected::Affected;
+
+#[derive(Clone)]
+pub struct ServedHost {
+    pub pattern: HostPattern,
+    /// The rules of Ingresses, unless a Gateway serves the host in their place.
+    pub ingress: Option<Arc<Host>>,
+    /// Listeners of Gateways that serve the host over TLS.
+    pub tls_listeners: Vec<Arc<Listener>>,
+    /// If listeners differ, one that rejects all clients takes precedence.
+    pub client_auth: Option<Arc<ClientAuth>>,
+    pub routes: Vec<ServedRoute>,
+}
+
+/// A rule with one of its backends.
+#[derive(Clone)]
+pub struct ServedRoute {
+    pub route: Arc<Route>,
+    /// Has the conditions; differs from `route` for a canary or a weighted backend.
+    pub rule: Arc<Route>,
+    pub path_match: PathMatch,
+    pub share: Share,
+    /// `rule` and `route` on other listeners.
+    copies: Vec<[Arc<Route>; 2]>,
+}
+
+/// Which requests of its rule a route gets.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Share {
+    Main,
+    Canary,
+    /// With its position among the backends.
+    Weighted(usize),
+}
+
+/// Sorted by pattern.
+pub fn served_hosts(snapshot: &Snapshot) -> Vec<ServedHost> {
+    served_hosts_among(snapshot, &Affected::All)
+}
+
+pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<ServedHost> {
+    let mut all = BTreeMap::new();
+    let ingresses = &snapshot.hosts;
+    let of_ingresses: Vec<_> = match wanted {
+        Affected::All => {
+            ingresses.exact.values().chain(ingresses.wildcard.values()).chain(&ingresses.any).collect()
+        }
+        Affected::Hosts(hosts) => hosts.iter().filter_map(|host| ingresses.get(host)).collect(),
+    };
+    for host in of_ingresses.into_iter().filter(|host| !is_replaced(snapshot, &host.pattern)) {
+        let served = entry(&mut all, &host.pattern);
+        served.ingress = Some(host.clone());
+        served.add_host(host);
+    }
+    for site in snapshot.gateways.0.values() {
+        for listener in site.listeners.values() {
+            for host in listener.hosts.values().filter(|host| wanted.contains(&host.pattern)) {
+                let served = entry(&mut all, &host.pattern);
+                served.tls_listeners.extend(site.is_tls.then(|| listener.clone()));
+                served.add_host(host);
+            }
+            if matches!(listener.mode, ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate) {
+                for backend in listener.backends.values().filter(|it| wanted.contains(&it.route.host)) {
+                    let served = entry(&mut all, &backend.route.host);
+                    served.tls_listeners.push(listener.clone());
+                    served.add(once((PathMatch::Prefix, &backend.route)));
+                }
+            }
+        }
+    }
+    all.into_values().collect()
+}
+
+fn entry<'a>(all: &'a mut BTreeMap<HostPattern, ServedHost>, pattern: &HostPattern) -> &'a mut ServedHost {
+    all.entry(pattern.clone()).or_insert_with(|| ServedHost {
+        pattern: pattern.clone(),
+        ingress: None,
+        tls_listeners: Vec::new(),
+        client_auth: None,
+        routes: Vec::with_capacity(1),
+    })
+}
+
+/// Whether Gateways serve the host of an Ingress on both ports.
+fn is_replaced(snapshot: &Snapshot, pattern: &HostPattern) -> bool {
+    let has_listener = |site| snapshot.listener(site, Some(&pattern.to_string())).is_some();
+    !snapshot.gateways.0.is_empty() && has_listener(SiteKey::Http) && has_listener(SiteKey::Https)
+}
+
+/// Includes those that share a path and differ in their conditions.
+pub fn rules_of(host: &Host) -> impl Iterator<Item = (PathMatch, &Arc<Route>)> {
+    host.routes.entries().flat_map(|(path_match, _, first)| {
+        let chain = successors(Some(first), |rule| rule.conditional.as_ref()?.otherwise.as_ref());
+        chain.map(move |rule| (path_match, rule))
+    })
+}
+
+fn shares_of(rule: &Arc<Route>) -> Vec<(Share, &Arc<Route>)> {
+    match (&rule.action, &rule.canary) {
+        (RouteAction::Split(split), _) => (0..).map(Share::Weighted).zip(split.routes()).collect(),
+        (_, Some(canary)) => vec![(Share::Main, rule), (Share::Canary, &canary.route)],
+        (_, None) => vec![(Share::Main, rule)],
+    }
+}
+
+impl ServedHost {
+    fn add_host(&mut self, host: &Host) {
+        let both = self.client_auth.iter().chain(&host.client_auth);
+        self.client_auth = both.min_by_key(|auth| auth.check().is_some()).cloned();
+        self.add(rules_of(host));
+    }
+
+    /// A rule that another listener has contributed is listed once.
+    fn add<'a>(&mut self, rules: impl Iterator<Item = (PathMatch, &'a Arc<Route>)>) {
+        let shares = rules.flat_map(|(path_match, rule)| {
+            shares_of(rule).into_iter().map(move |(share, route)| ServedRoute {
+                route: route.clone(),
+                rule: rule.clone(),
+                path_match,
+                share,
+                copies: Vec::new(),
+            })
+        });
+        if self.routes.is_empty() {
+            return self.routes.extend(shares);
+        }
+        let added: Vec<_> = shares.collect();
+        let known = positions(&added, &self.routes);
+        for (new, position) in added.into_iter().zip(known) {
+            match position.and_then(|position| self.routes.get_mut(position)) {
+                Some(known) => known.copies.push([new.rule, new.route]),
+                None => self.routes.push(new),
+            }
+        }
+    }
+
+    pub fn has_tls(&self) -> bool {
+        !self.tls_listeners.is_empty() || self.ingress.as_ref().is_some_and(|host| host.has_tls)
+    }
+
+    /// Without duplicates.
+    pub fn backends(&self) -> Vec<&Arc<ClusterKey>> {
+        let mut keys: Vec<_> = self.routes.iter().filter_map(ServedRoute::backend).collect();
+        keys.sort();
+        keys.dedup();
+        keys
+    }
+
+    pub fn counters(&self) -> Vec<&Counters> {
+        distinct_counters(self.routes.iter().flat_map(ServedRoute::on_all_listeners))
+    }
+}
+
+impl ServedRoute {
+    pub fn owner(&self) -> ObjectRef {
+        ObjectRef::new(self.route.kind, &self.route.ingress)
+    }
+
+    pub fn backend(&self) -> Option<&Arc<ClusterKey>> {
+        match &self.route.action {
+            RouteAction::Forward(key) => Some(key),
+            _ => None,
+        }
+    }
+
+    pub fn conditions(&self) -> Option<&Conditions> {
+        self.rule.conditional.as_ref().map(|conditional| &conditional.conditions)
+    }
+
+    pub fn path_type(&self) -> &'static str {
+        match self.path_match {
+            PathMatch::Exact => "Exact",
+            PathMatch::Prefix => "Prefix",
+            PathMatch::Pattern => "RegularExpression",
+            PathMatch::Text => "ImplementationSpecific",
+        }
+    }
+
+    /// Equal for routes that come from the same object and get the same requests.
+    fn place(&self) -> impl Eq + Hash {
+        let Route { path, kind, ingress, .. } = &*self.route;
+        (path, self.path_match, self.share, kind, ingress, self.conditions())
+    }
+
+    /// Whether `matched` is this route or its rule, on any listener.
+    pub fn stands_for(&self, matched: &Arc<Route>) -> bool {
+        [&self.rule, &self.route]
+            .into_iter()
+            .chain(self.copies.iter().flatten())
+            .any(|it| Arc::ptr_eq(it, matched))
+    }
+
+    pub fn counters(&self) -> impl Iterator<Item = &Counters> {
+        distinct_counters(self.on_all_listeners()).into_iter()
+    }
+
+    fn on_all_listeners(&self) -> impl Iterator<Item = &Arc<Route>> {
+        once(&self.route).chain(self.copies.iter().map(|[_, route]| route))
+    }
+}
+
+/// For each of `routes`, the position of the first one in `others` from the same object and for the same requests.
+pub fn positions(routes: &[ServedRoute], others: &[ServedRoute]) -> Vec<Option<usize>> {
+    let by_place: HashMap<_, _> =
+        others.iter().enumerate().rev().map(|(position, other)| (other.place(), position)).collect();
+    routes.iter().map(|route| by_place.get(&route.place()).copied()).collect()
+}
+
+/// The listeners and backends of a rule may share their counters.
+fn distinct_counters<'a>(routes: impl Iterator<Item = &'a Arc<Route>>) -> Vec<&'a Counters> {
+    let mut all: Vec<_> = routes.flat_map(|route| route.stats.counters()).collect();
+    all.sort_by_key(|counters| std::ptr::from_ref(*counters));
+    all.dedup_by(|a, b| std::ptr::eq(*a, *b));
+    all
+}

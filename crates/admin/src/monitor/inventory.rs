@@ -1,0 +1,106 @@
+//! Facts from the store that explain a problem, but that the data plane does not need. The cost of an update depends
+//! on the size of the change.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::shared_map::SharedMap;
+use portcullis_compile::not_ready_endpoints;
+use portcullis_compile::report::{Report, Subject};
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_store::{Changes, Store};
+
+#[derive(Clone, Default)]
+pub struct Inventory {
+    not_ready: SharedMap<ClusterKey, Arc<[SocketAddr]>>,
+    /// Only for hosts with a diagnostic about their certificate.
+    secrets: SharedMap<HostPattern, ObjectName>,
+    /// By the ID of the listener.
+    listeners: Arc<BTreeMap<String, ListenerSource>>,
+}
+
+/// Where a listener of the Gateway API is defined.
+#[derive(Clone)]
+pub struct ListenerSource {
+    pub owner: ObjectRef,
+    pub field: String,
+    pub secret: Option<ObjectName>,
+}
+
+impl Inventory {
+    /// `report` must include `changes`.
+    pub fn update(&mut self, store: &Store, changes: &Changes, report: &Report) {
+        for key in &changes.clusters {
+            let addresses = not_ready_endpoints(store, key);
+            if addresses.is_empty() {
+                self.not_ready.remove(key);
+            } else {
+                self.not_ready.insert(key.clone(), addresses.into_iter().collect());
+            }
+        }
+        let all = changes.all_hosts.then(|| store.hosts());
+        for host in changes.hosts.iter().chain(&changes.certificates).chain(all.iter().flatten()) {
+            let has_problem = !report.about(&Subject::Certificates(host.clone())).is_empty();
+            match has_problem.then(|| secret_for(store, host)).flatten() {
+                Some(secret) => self.secrets.insert(host.clone(), secret.clone()),
+                None => self.secrets.remove(host),
+            };
+        }
+        if changes.gateways {
+            self.update_gateways(store);
+        }
+    }
+
+    fn update_gateways(&mut self, store: &Store) {
+        let objects = store.gateways();
+        let sets = objects.gateways().into_iter().flat_map(|it| objects.sets_of(&it.metadata.name));
+        let gateways = objects.gateways().into_iter().map(|it| (Kind::Gateway, &it.metadata, &it.listeners));
+        let sets = sets.map(|it| (Kind::ListenerSet, &it.metadata, &it.listeners));
+        let mut sources = Vec::new();
+        for (kind, metadata, listeners) in gateways.chain(sets) {
+            for (index, listener) in listeners.iter().enumerate() {
+                let source = ListenerSource {
+                    owner: ObjectRef::new(kind, &metadata.name),
+                    field: format!("spec.listeners[{index}]"),
+                    secret: listener
+                        .tls
+                        .as_ref()
+                        .and_then(|tls| Some(tls.certificates.first()?.name.clone())),
+                };
+                sources.push((format!("{}/{}", source.owner, listener.name), source));
+            }
+        }
+        self.listeners = Arc::new(sources.into_iter().collect());
+    }
+
+    pub fn not_ready(&self, key: &ClusterKey) -> &[SocketAddr] {
+        self.not_ready.get(key).map_or(&[], |addresses| addresses)
+    }
+
+    /// The Secret that an Ingress names for a host whose certificate has a problem.
+    pub fn secret_of(&self, host: &HostPattern) -> Option<&ObjectName> {
+        self.secrets.get(host)
+    }
+
+    pub fn listener(&self, id: &str) -> Option<&ListenerSource> {
+        self.listeners.get(id)
+    }
+}
+
+/// Prefers an entry of `spec.tls` with exactly this host to one with a wildcard or without hosts.
+fn secret_for<'a>(store: &'a Store, host: &HostPattern) -> Option<&'a ObjectName> {
+    let (sets, wildcard) = (store.routes_for(host), host.wildcard());
+    let named = sets.iter().find_map(|set| set.tls.naming(host).next());
+    let implied = || {
+        sets.iter().find_map(|set| {
+            let names = wildcard.iter().chain([&HostPattern::Any]);
+            names.filter_map(|name| set.tls.naming(name).next()).min_by_key(|entry| entry.index)
+        })
+    };
+    named.or_else(implied)?.secret.name()
+}

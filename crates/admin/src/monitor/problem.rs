@@ -1,0 +1,93 @@
+//! A reason why a host does not work for its clients.
+
+use portcullis_base::diagnostics::ObjectRef;
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use time::macros::format_description;
+
+/// Ordered from worst to best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    /// Clients get an error, at least on one path.
+    Fails,
+    /// Some requests fail, or all will without a repair.
+    Degraded,
+    Works,
+}
+
+#[derive(Clone, Debug)]
+pub struct Problem {
+    pub state: State,
+    /// A CamelCase word; that of the diagnostic if there is one.
+    pub reason: &'static str,
+    /// Effect on clients, such as `503 response`.
+    pub symptom: &'static str,
+    /// The object to repair.
+    pub object: Option<ObjectRef>,
+    pub message: String,
+    pub repair: Repair,
+    /// In Unix seconds.
+    pub since: i64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Repair {
+    pub text: String,
+    /// Commands or a manifest to copy.
+    pub code: String,
+}
+
+impl Problem {
+    /// Equal for all hosts that the same fault affects.
+    pub fn cause(&self) -> String {
+        match &self.object {
+            Some(object) => format!("{} {object}", self.reason),
+            None => self.reason.to_owned(),
+        }
+    }
+}
+
+/// Adds a capital letter and a full stop, which some messages of diagnostics lack.
+pub fn sentence(message: &str) -> String {
+    let mut text = message.trim_end_matches('.').to_owned() + ".";
+    let starts_with_word =
+        message.split(' ').next().is_some_and(|word| word.chars().all(char::is_alphabetic));
+    if let Some(first) = text.get_mut(..1).filter(|_| starts_with_word) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
+/// Unix seconds for a message.
+pub fn date(seconds: i64) -> String {
+    let format = format_description!("[year]-[month]-[day] [hour]:[minute] UTC");
+    let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
+    time.and_then(|time| time.format(format).ok()).unwrap_or_else(|| seconds.to_string())
+}
+
+/// Such as `1 host` or `10,000 hosts`.
+pub fn plural(count: usize, noun: &str) -> String {
+    let mut digits = count.to_string();
+    for at in (1..digits.len()).rev().skip(2).step_by(3) {
+        digits.insert(at, ',');
+    }
+    format!("{digits} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sentences_keep_the_case_of_names() {
+        assert_eq!(sentence("the Secret is missing"), "The Secret is missing.");
+        assert_eq!(sentence("shop.example uses it."), "shop.example uses it.");
+    }
+
+    #[test]
+    fn counts_have_separators() {
+        let texts = [1, 999, 1000, 1_234_567].map(|count| plural(count, "host"));
+        assert_eq!(texts, ["1 host", "999 hosts", "1,000 hosts", "1,234,567 hosts"]);
+    }
+}

@@ -1,0 +1,35 @@
+//! The causes of errors as sentences.
+
+use portcullis_telemetry::reasons::{Cause, Reason};
+
+pub fn describe(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Refusal(reason) => reason.description(),
+        Cause::Exchange(failure) => describe_failure(failure),
+        Cause::Backend => "The backend responded with a server error.",
+        Cause::Handshake => "The TLS handshake failed, usually because the client rejected the certificate.",
+    }
+}
+
+fn describe_failure(name: &str) -> &'static str {
+    match name {
+        "backend_limit" => Reason::BackendLimit.description(),
+        "client_host" => "The request is invalid.",
+        "client_body" => "The request body was incomplete, too slow or too large.",
+        "memory_limit" => Reason::MemoryLimit.description(),
+        "policy_changed" | "policy_denied" => "An authorization policy of the backend denies the client.",
+        "upstream_address_refused" => "The name of the backend leads to a local address or the API server.",
+        "upstream_body_truncated" | "upstream_closed" => "The endpoint closed the connection too early.",
+        "upstream_connect_failed" | "upstream_connect_timeout" => "The endpoint is unreachable.",
+        "upstream_connect_refused" => "The endpoint refused the connection.",
+        "upstream_invalid_response" => {
+            "The response of the endpoint is not valid HTTP: check backend-protocol."
+        }
+        "upstream_name_not_found" => "The DNS name of the backend does not resolve.",
+        "upstream_no_endpoint" => "The Service has no ready endpoint.",
+        "upstream_send_timeout" | "upstream_timeout" => "The endpoint did not respond in time.",
+        _ if name.starts_with("upstream_cert") => "The certificate of the endpoint failed verification.",
+        _ if name.starts_with("upstream_tls") => "TLS to the endpoint failed: check backend-protocol.",
+        _ => "The request to the endpoint failed.",
+    }
+}

@@ -1,0 +1,208 @@
+//! Traffic of the last 15 minutes in 840 bytes.
+
+use portcullis_telemetry::histogram::DURATION_BOUNDS;
+use portcullis_telemetry::host_events::HandshakeCounts;
+use portcullis_telemetry::route_stats::Counters;
+
+/// Seconds between samples.
+pub const STEP: u32 = 15;
+pub const SAMPLES: usize = 60;
+pub const PER_MINUTE: usize = 60 / STEP as usize;
+
+/// Sum of the counters of some routes. It wraps around, because only differences are used.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// 1xx and 2xx, 3xx, 4xx, 5xx.
+    classes: [u32; 4],
+    /// Cumulative buckets of the request duration.
+    durations: [u32; 12],
+}
+
+impl Totals {
+    pub fn of<'a>(all: impl IntoIterator<Item = &'a Counters>) -> Self {
+        let mut totals = Self::default();
+        for counters in all {
+            let [upgraded, ok, redirected, rejected, failed] = counters.by_class();
+            let durations = counters.request_duration.cumulative().map(|(_, count)| count);
+            let counts = [upgraded + ok, redirected, rejected, failed].into_iter().chain(durations);
+            totals.values().zip(counts).for_each(|(sum, count)| *sum = sum.wrapping_add(count as u32));
+        }
+        totals
+    }
+
+    pub fn add(&mut self, mut other: Self) {
+        self.values().zip(other.values()).for_each(|(sum, count)| *sum = sum.wrapping_add(*count));
+    }
+
+    /// Moves on to `now` and returns the increase. A sum decreases when a route is removed, which counts as 0.
+    pub fn advance(&mut self, now: Self) -> Self {
+        let mut increase = now;
+        for (count, before) in increase.values().zip(self.values()) {
+            *count = count.wrapping_sub(*before).cast_signed().max(0).cast_unsigned();
+        }
+        *self = now;
+        increase
+    }
+
+    fn values(&mut self) -> impl Iterator<Item = &mut u32> {
+        self.classes.iter_mut().chain(&mut self.durations)
+    }
+
+    /// Interpolates within a bucket, as Prometheus does.
+    fn quantile(&self, share: f64) -> Latency {
+        let [.., all] = self.durations;
+        if all == 0 {
+            return Latency::default();
+        }
+        let rank = f64::from(all) * share;
+        let (mut lower, mut below) = (0.0, 0.0);
+        for (bound, count) in DURATION_BOUNDS.into_iter().zip(self.durations.map(f64::from)) {
+            let upper = bound as f64 / 1000.0;
+            if count >= rank {
+                return Latency::new(lower + (upper - lower) * (rank - below) / (count - below));
+            }
+            (lower, below) = (upper, count);
+        }
+        Latency::new(lower)
+    }
+}
+
+/// A count with 12 significant bits and 4 bits of shift: exact up to 4,095, then within 0.05 %.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Count(u16);
+
+impl Count {
+    const MAX_VALUE: u32 = 0xfff << 15;
+
+    fn new(count: u32) -> Self {
+        let count = count.min(Self::MAX_VALUE);
+        let shift = (u32::BITS - count.leading_zeros()).saturating_sub(12);
+        Self((shift << 12 | count >> shift) as u16)
+    }
+
+    pub fn get(self) -> u32 {
+        u32::from(self.0 & 0xfff) << (self.0 >> 12)
+    }
+}
+
+/// A duration from 1 ms to 60 s on a logarithmic scale, within 2.2 %. 0 stands for no requests.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Latency(u8);
+
+impl Latency {
+    const PER_DOUBLING: f64 = 16.0;
+
+    fn new(milliseconds: f64) -> Self {
+        Self(((milliseconds.log2() * Self::PER_DOUBLING).round() as u8).max(1))
+    }
+
+    pub fn milliseconds(self) -> f64 {
+        if self.0 == 0 { 0.0 } else { (f64::from(self.0) / Self::PER_DOUBLING).exp2() }
+    }
+}
+
+/// The traffic of one step.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Sample {
+    /// 1xx and 2xx, 3xx, 4xx, 5xx.
+    pub classes: [Count; 4],
+    pub handshakes: Count,
+    pub handshakes_failed: Count,
+    pub p50: Latency,
+    pub p99: Latency,
+}
+
+impl Sample {
+    pub fn new(requests: &Totals, handshakes: HandshakeCounts) -> Self {
+        Self {
+            classes: requests.classes.map(Count::new),
+            handshakes: Count::new(handshakes.completed),
+            handshakes_failed: Count::new(handshakes.failed),
+            p50: requests.quantile(0.5),
+            p99: requests.quantile(0.99),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Minute {
+    pub requests: u64,
+    pub server_errors: u64,
+    pub handshakes: u64,
+    pub handshakes_failed: u64,
+}
+
+impl Minute {
+    /// A failed handshake counts as a failed request: clients that reject a certificate never send theirs.
+    pub fn attempts(self) -> u64 {
+        self.requests + self.handshakes_failed
+    }
+
+    pub fn errors(self) -> u64 {
+        self.server_errors + self.handshakes_failed
+    }
+}
+
+/// Oldest first.
+pub struct Series(pub [Sample; SAMPLES]);
+
+impl Default for Series {
+    fn default() -> Self {
+        Self([Sample::default(); SAMPLES])
+    }
+}
+
+impl Series {
+    pub fn push(&mut self, sample: Sample) {
+        self.0.copy_within(1.., 0);
+        self.0[SAMPLES - 1] = sample;
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.0.iter().rev().all(|sample| *sample == Sample::default())
+    }
+
+    pub fn minutes(&self) -> impl DoubleEndedIterator<Item = Minute> {
+        self.0.chunks(PER_MINUTE).map(|samples| {
+            let sum = |pick: fn(&Sample) -> u32| samples.iter().map(pick).map(u64::from).sum();
+            Minute {
+                requests: sum(|sample| sample.classes.map(Count::get).iter().sum()),
+                server_errors: sum(|sample| sample.classes[3].get()),
+                handshakes: sum(|sample| sample.handshakes.get()),
+                handshakes_failed: sum(|sample| sample.handshakes_failed.get()),
+            }
+        })
+    }
+
+    pub fn last_minute(&self) -> Minute {
+        self.minutes().next_back().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn counts_keep_their_precision(small in 0..4096u32, large in 0..=Count::MAX_VALUE) {
+            prop_assert_eq!(Count::new(small).get(), small);
+            prop_assert!(large - Count::new(large).get() <= large / 2000);
+            prop_assert_eq!(Count::new(u32::MAX - small).get(), Count::MAX_VALUE);
+        }
+
+        #[test]
+        fn latencies_keep_their_precision(milliseconds in 1.1..60_000.0) {
+            prop_assert!((Latency::new(milliseconds).milliseconds() / milliseconds - 1.0).abs() < 0.022);
+        }
+    }
+
+    #[test]
+    fn an_overflow_is_an_increase_and_a_removed_route_is_none() {
+        let mut totals = Totals { classes: [u32::MAX, 500, 0, 0], ..Totals::default() };
+        let increase = totals.advance(Totals { classes: [4, 100, 7, 0], ..Totals::default() });
+        assert_eq!(increase.classes, [5, 0, 7, 0]);
+    }
+}

@@ -1,0 +1,179 @@
+//! The state of all hosts at one time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_certs::map::Certificate;
+
+use super::affected::Affected;
+use super::checks::Checks;
+use super::checks::certificates::{Tls, TlsState};
+use super::configuration::Configuration;
+use super::history::History;
+use super::hosts::{ServedHost, ServedRoute, served_hosts_among};
+use super::problem::{Problem, State};
+use super::series::STEP;
+
+/// When each current cause was first seen with its current effect, in Unix seconds.
+pub type Onsets = BTreeMap<String, i64>;
+
+/// Seconds until the errors from before a repair have left the last minute of the history.
+const SETTLING: i64 = 60 + 2 * STEP as i64;
+
+pub struct Survey {
+    /// In Unix seconds.
+    pub at: i64,
+    pub configuration: Arc<Configuration>,
+    /// Sorted by host.
+    pub verdicts: Vec<HostVerdict>,
+    /// Only some hosts were checked at this time and with this configuration.
+    pub(super) is_partial: bool,
+}
+
+#[derive(Clone)]
+pub struct HostVerdict {
+    pub host: ServedHost,
+    pub tls: TlsState,
+    pub certificate: Option<Arc<Certificate>>,
+    /// The worst first, and one for each cause.
+    pub problems: Vec<Problem>,
+    /// Until then, errors in the traffic are attributed to a known problem.
+    explained_until: i64,
+}
+
+impl Survey {
+    pub fn empty(configuration: Arc<Configuration>) -> Self {
+        Self { at: 0, configuration, verdicts: Vec::new(), is_partial: false }
+    }
+
+    pub(super) fn is_complete_for(&self, configuration: &Arc<Configuration>) -> bool {
+        !self.is_partial && Arc::ptr_eq(&self.configuration, configuration)
+    }
+
+    /// A survey with only the verdicts of `hosts`. [`merge`](Self::merge) must follow.
+    pub(super) fn take(&mut self, hosts: &Affected) -> Self {
+        let verdicts = match hosts {
+            Affected::All => mem::take(&mut self.verdicts),
+            // Copied, because removing them would move all later ones.
+            Affected::Hosts(hosts) => hosts.iter().filter_map(|host| self.find(host)).cloned().collect(),
+        };
+        Self { verdicts, configuration: self.configuration.clone(), ..*self }
+    }
+
+    /// Replaces the verdicts of `hosts` with those in `newer`.
+    pub(super) fn merge(&mut self, newer: Self, hosts: &Affected) {
+        let Affected::Hosts(hosts) = hosts else { return *self = newer };
+        (self.at, self.configuration, self.is_partial) = (newer.at, newer.configuration, true);
+        let mut newer = newer.verdicts.into_iter().peekable();
+        for host in hosts {
+            match (self.position(host), newer.next_if(|verdict| verdict.host.pattern == *host)) {
+                (Ok(position), Some(verdict)) => self.verdicts[position] = verdict,
+                (Ok(position), None) => drop(self.verdicts.remove(position)),
+                (Err(position), Some(verdict)) => self.verdicts.insert(position, verdict),
+                (Err(_), None) => {}
+            }
+        }
+    }
+
+    /// Checks `hosts`.
+    #[must_use]
+    pub(super) fn next(
+        &self,
+        configuration: Arc<Configuration>,
+        hosts: &Affected,
+        history: &History,
+        onsets: &Onsets,
+        now: i64,
+    ) -> Self {
+        let mut checks = Checks::new(&configuration, now);
+        let hosts = if !self.verdicts.is_empty() && self.is_complete_for(&configuration) {
+            self.verdicts.iter().map(|verdict| verdict.host.clone()).collect()
+        } else {
+            served_hosts_among(&configuration.snapshot, hosts)
+        };
+        let mut earlier = self.in_order();
+        let verdicts = hosts.into_iter().map(|host| {
+            let Tls { state: tls, certificate, problem } = checks.tls(&host);
+            let mut problems: Vec<_> = problem.into_iter().chain(checks.requests(&host)).collect();
+            let mut explained_until = earlier(&host.pattern).map_or(0, |verdict| verdict.explained_until);
+            if problems.iter().any(|problem| problem.state == State::Fails) {
+                explained_until = now + SETTLING;
+            } else if now >= explained_until {
+                problems.extend(checks.traffic(&host, history));
+            }
+            problems.sort_by_key(|problem| problem.state);
+            let mut causes = BTreeSet::new();
+            problems.retain(|problem| causes.insert(problem.cause()));
+            problems.shrink_to_fit();
+            for problem in &mut problems {
+                problem.since = onsets.get(&onset_key(problem)).copied().unwrap_or(problem.since);
+            }
+            HostVerdict { host, tls, certificate, problems, explained_until }
+        });
+        Self {
+            at: now,
+            verdicts: verdicts.collect(),
+            configuration: configuration.clone(),
+            is_partial: false,
+        }
+    }
+
+    pub fn find(&self, host: &HostPattern) -> Option<&HostVerdict> {
+        self.verdicts.get(self.position(host).ok()?)
+    }
+
+    fn position(&self, host: &HostPattern) -> Result<usize, usize> {
+        self.verdicts.binary_search_by(|verdict| verdict.host.pattern.cmp(host))
+    }
+
+    pub(super) fn has_problems(&self) -> bool {
+        self.verdicts.iter().any(|verdict| !verdict.problems.is_empty())
+    }
+
+    /// A faster [`find`](Self::find) for hosts in ascending order.
+    pub fn in_order<'a>(&'a self) -> impl FnMut(&HostPattern) -> Option<&'a HostVerdict> {
+        let mut rest = self.verdicts.iter().peekable();
+        move |host| {
+            while rest.next_if(|verdict| verdict.host.pattern < *host).is_some() {}
+            rest.next_if(|verdict| verdict.host.pattern == *host)
+        }
+    }
+
+    pub fn onsets(&self) -> Onsets {
+        let problems = self.verdicts.iter().flat_map(|verdict| &verdict.problems);
+        problems.map(|problem| (onset_key(problem), problem.since)).collect()
+    }
+}
+
+fn onset_key(problem: &Problem) -> String {
+    format!("{} {}", u8::from(problem.state == State::Fails), problem.cause())
+}
+
+impl HostVerdict {
+    pub fn state(&self) -> State {
+        self.problems.first().map_or(State::Works, |problem| problem.state)
+    }
+
+    pub fn secret(&self) -> Option<ObjectRef> {
+        Some(ObjectRef::new(Kind::Secret, self.certificate.as_ref()?.secret.as_ref()?))
+    }
+
+    /// The objects that the host depends on.
+    pub fn objects(&self, configuration: &Configuration) -> BTreeSet<ObjectRef> {
+        let routes = self.host.routes.iter();
+        let backends = routes.clone().filter_map(ServedRoute::backend);
+        let listeners =
+            self.host.tls_listeners.iter().filter_map(|it| configuration.inventory.listener(&it.id));
+        routes
+            .map(ServedRoute::owner)
+            .chain(backends.map(|key| ObjectRef::new(Kind::Service, &key.service)))
+            .chain(listeners.map(|listener| listener.owner.clone()))
+            .chain(self.problems.iter().filter_map(|problem| problem.object.clone()))
+            .chain(self.secret())
+            .collect()
+    }
+}

@@ -1,0 +1,140 @@
+//! A survey of the affected hosts must find what a survey of all hosts finds.
+
+use portcullis_certs::testing::certificates::Authority;
+use portcullis_compile::{Compiled, compile};
+use portcullis_settings::Settings;
+use portcullis_store::objects::{Decoded, Diagnostics, Kind, Object, ObjectName};
+use portcullis_store::{Event, Store};
+use portcullis_tls::tickets::Tickets;
+use serde_json::{Value, json};
+
+use super::inventory::Inventory;
+use super::*;
+
+struct Gateway {
+    store: Store,
+    compiled: Compiled,
+    inventory: Inventory,
+    /// Checks only the affected hosts.
+    partial: Arc<Monitor>,
+    complete: Arc<Monitor>,
+    now: i64,
+}
+
+impl Gateway {
+    fn new() -> Self {
+        let (settings, now) = (Arc::new(Settings::default()), now());
+        let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
+        let compiled = Compiled::empty(&settings, &tickets, now).unwrap();
+        let monitor =
+            || Monitor::new(Configuration::at_startup(Arc::new(compiled.snapshot.clone())), Vec::new());
+        let (partial, complete) = (monitor(), monitor());
+        Self { store: Store::new(), compiled, inventory: Inventory::default(), partial, complete, now }
+    }
+
+    /// Returns the affected hosts, after comparing the results of both monitors.
+    fn change(&mut self, events: impl IntoIterator<Item = Event>) -> String {
+        self.now += 1;
+        events.into_iter().for_each(|event| self.store.apply(event));
+        let (changes, before) = (self.store.take_changes(), self.compiled.clone());
+        self.compiled = compile(&self.store, &changes, &before.snapshot.settings, &before, self.now);
+        let Compiled { snapshot, report, .. } = &self.compiled;
+        self.inventory.update(&self.store, &changes, report);
+        let affected = || Affected::by(&self.store, &changes, &before.snapshot, snapshot);
+        let found =
+            [(&self.partial, affected()), (&self.complete, Affected::All)].map(|(monitor, affected)| {
+                let (snapshot, diagnostics) = (Arc::new(snapshot.clone()), report.all().cloned().collect());
+                monitor.configure(
+                    Configuration::new(snapshot, report.clone(), self.inventory.clone(), diagnostics),
+                    affected,
+                );
+                let observed = monitor.survey(Affected::default(), self.now);
+                let verdicts = observed.survey.verdicts.iter();
+                let verdicts: Vec<_> = verdicts
+                    .map(|it| format!("{} {:?} {:?}", it.host.pattern, it.tls, it.problems))
+                    .collect();
+                json!({ "verdicts": verdicts, "saved": monitor.save_state() })
+            });
+        assert_eq!(found[0], found[1]);
+        match affected() {
+            Affected::Hosts(hosts) => hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+            Affected::All => "all".into(),
+        }
+    }
+}
+
+fn apply(api_version: &str, kind: &str, name: &str, mut document: Value) -> Event {
+    document["metadata"]["name"] = name.into();
+    let text = document.to_string();
+    match Object::decode(api_version, kind, &serde_json::from_str(&text).unwrap(), &mut Diagnostics::new()) {
+        Decoded::Object(object) => Event::Apply(object),
+        _ => panic!("invalid: {text}"),
+    }
+}
+
+fn ingress(name: &str, host: &str, service: &str) -> Event {
+    let backend = json!({ "service": { "name": service, "port": { "number": 80 } } });
+    let paths = json!([{ "path": "/", "pathType": "Prefix", "backend": backend }]);
+    let (tls, rule) =
+        (json!({ "hosts": [host], "secretName": name }), json!({ "host": host, "http": { "paths": paths } }));
+    apply("networking.k8s.io/v1", "Ingress", name, json!({ "spec": { "tls": [tls], "rules": [rule] } }))
+}
+
+fn secret(name: &str, host: &str) -> Event {
+    let pair = Authority::new("test").leaf(&[host]).issue();
+    let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
+    apply("v1", "Secret", name, json!({ "type": "kubernetes.io/tls", "stringData": data }))
+}
+
+fn service(name: &str, addresses: &[&str]) -> [Event; 2] {
+    let slice = json!({
+        "metadata": { "labels": { "kubernetes.io/service-name": name } },
+        "addressType": "IPv4",
+        "ports": [{ "port": 80 }],
+        "endpoints": addresses.iter().map(|address| json!({ "addresses": [address] })).collect::<Vec<_>>(),
+    });
+    let service = apply("v1", "Service", name, json!({ "spec": { "ports": [{ "port": 80 }] } }));
+    [service, apply("discovery.k8s.io/v1", "EndpointSlice", name, slice)]
+}
+
+#[test]
+fn a_change_checks_only_its_hosts_and_finds_the_same() {
+    let delete = |kind, name| Event::Delete(kind, ObjectName::new("default", name));
+    let mut gateway = Gateway::new();
+    gateway.change(["web", "api"].into_iter().flat_map(|name| service(name, &["192.0.2.1"])));
+    assert_eq!(gateway.change([ingress("c", "c.example", "web"), secret("c", "c.example")]), "c.example");
+    assert_eq!(
+        gateway.change([ingress("a", "a.example", "web"), ingress("d", "d.example", "api")]),
+        "a.example d.example"
+    );
+    assert_eq!(gateway.change([secret("a", "a.example")]), "a.example");
+    assert_eq!(gateway.change([secret("a", "a.example")]), "a.example");
+    assert_eq!(gateway.change(service("web", &[])), "a.example c.example");
+    assert_eq!(gateway.change(service("web", &["192.0.2.2"])), "a.example c.example");
+    assert_eq!(gateway.change(service("web", &[])), "a.example c.example");
+    assert_eq!(gateway.change([ingress("c", "b.example", "api")]), "b.example c.example");
+    assert_eq!(gateway.change([delete(Kind::Ingress, "a")]), "a.example");
+    assert_eq!(gateway.change([ingress("any", "*.example", "api"), secret("any", "*.example")]), "all");
+    assert_eq!(
+        gateway.change((0..101).map(|it| ingress(&format!("h{it}"), &format!("h{it}.test"), "api"))),
+        "all"
+    );
+    let texts: Vec<_> = gateway.partial.changes().iter().map(|change| change.text.clone()).collect();
+    for expected in ["Certificate replaced", "Endpoint lost", "Host works again", "Route removed"] {
+        assert!(texts.iter().any(|text| text == expected), "{expected}: {texts:?}");
+    }
+}
+
+#[test]
+fn the_admin_port_finds_what_a_partial_survey_has_missed() {
+    let mut gateway = Gateway::new();
+    gateway.change(service("web", &["192.0.2.1"]));
+    let empty = gateway.partial.configuration();
+    gateway.change([ingress("a", "a.example", "web")]);
+    let (snapshot, diagnostics) = (empty.snapshot.clone(), empty.diagnostics.clone());
+    let configuration = Configuration::new(snapshot, empty.report.clone(), Inventory::default(), diagnostics);
+    gateway.partial.configure(configuration, Affected::default());
+    assert_eq!(gateway.partial.survey(Affected::default(), gateway.now).survey.verdicts.len(), 1);
+    assert_eq!(gateway.partial.observe(gateway.now).survey.verdicts.len(), 0);
+    assert_eq!(gateway.partial.changes().iter().next().unwrap().text, "Route removed");
+}

@@ -1,0 +1,83 @@
+//! Recent load shedding as rows of `problems`.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_telemetry::overload::{OverloadStats, Shedding};
+use portcullis_telemetry::worker_stats::WorkerStats;
+
+/// How long a row stays, in seconds.
+const RECENT: i64 = 300;
+
+pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
+    let row = |action| {
+        let all = workers.iter().map(|worker| &worker.overload);
+        let latest = all.clone().max_by_key(|stats| stats.last(action))?;
+        let (age, total) = (now - latest.last(action), all.map(|stats| stats.total(action)).sum::<u64>());
+        let (reason, effect, repair) = describe(action, latest);
+        let message =
+            format!("{effect}: {total} in this generation, the last {} s ago. {repair}", age.max(0));
+        let (severity, field) = (Severity::Warning, String::new());
+        (total > 0 && age <= RECENT).then_some(Diagnostic {
+            severity,
+            file: None,
+            object: None,
+            field,
+            reason,
+            message,
+        })
+    };
+    Shedding::ALL.into_iter().rev().filter_map(row).collect()
+}
+
+fn describe(action: Shedding, stats: &OverloadStats) -> (&'static str, &'static str, String) {
+    let memory = stats.memory.get().cloned().unwrap_or_default();
+    let (used, limit) = (memory.used() >> 20, memory.limit.get() >> 20);
+    let raise = format!("The gateway now uses {used} of {limit} MiB; raise memory-limit or add replicas.");
+    match action {
+        Shedding::Compression => {
+            ("CompressionSkipped", "Responses sent without compression to save memory", raise)
+        }
+        Shedding::Mirror => {
+            ("MirrorSkipped", "Requests not mirrored", format!("Check whether the mirror is slow. {raise}"))
+        }
+        Shedding::IdleConnection => ("MemoryLimit", "Idle connections closed at the memory limit", raise),
+        Shedding::Request => ("MemoryLimit", "Requests refused at the memory limit", raise),
+        Shedding::Connection => ("MemoryLimit", "Connections reset at the memory limit", raise),
+        Shedding::RequestBuffer => {
+            let repair =
+                "Raise request-buffer-limit, or set proxy-request-buffering to off for large uploads.";
+            (
+                "RequestBufferFull",
+                "Requests refused because there was no room to buffer their body",
+                repair.into(),
+            )
+        }
+        Shedding::BackendLimit => {
+            let backend = stats.backend().unwrap_or_else(|| "the backend".into());
+            let repair =
+                format!("Check why {backend} is slow, or raise max-connections and the limit on open files.");
+            ("BackendLimit", "Requests refused because their backend had too many in flight", repair)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_has_the_sum_of_all_workers_and_expires() {
+        let workers: [Arc<WorkerStats>; 2] = Default::default();
+        assert_eq!(diagnostics(&workers, 100), []);
+        workers[0].overload.count(Shedding::BackendLimit, 1000);
+        workers[1].overload.count(Shedding::BackendLimit, 1010);
+        workers[1].overload.set_backend("shop/web:80".into());
+        let [row] = &diagnostics(&workers, 1015)[..] else { panic!("not one row") };
+        assert!(
+            row.message.contains("2 in this generation, the last 5 s ago. Check why shop/web:80 is"),
+            "{row}"
+        );
+        assert_eq!(diagnostics(&workers, 1011 + RECENT), []);
+    }
+}

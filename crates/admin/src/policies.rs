@@ -1,0 +1,274 @@
+//! `/api/v1/policies`: the authorization policies of each workload, and their decisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
+use portcullis_compile::LAST_GOOD_STAYS;
+use portcullis_compile::policies::NAME_TAKEN;
+use portcullis_snapshot::policies::{Authorization, Reason};
+use portcullis_snapshot::workloads::{Workload, Workloads};
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_telemetry::policy_stats::DryRunResult;
+use portcullis_telemetry::worker_stats::WorkerStats;
+use portcullis_tls::spiffe::SpiffeId;
+use serde::Serialize;
+
+use super::AdminState;
+
+#[derive(Serialize)]
+pub struct PoliciesResponse {
+    /// Sorted by address. Entries without a pod apply to all other addresses of a namespace.
+    workloads: Vec<WorkloadJson>,
+    decisions: Vec<Decisions>,
+    /// Decisions of policies in dry-run mode.
+    dry_run: Vec<DryRun>,
+    /// Invalid policies, and what is used instead.
+    rejected: Vec<Rejected>,
+}
+
+#[derive(Serialize)]
+struct DryRun {
+    policy: String,
+    action: String,
+    /// How many requests matched the policy, and how many did not.
+    matched: u64,
+    not_matched: u64,
+}
+
+#[derive(Serialize)]
+struct Rejected {
+    object: ObjectRef,
+    /// `last-good`, `closed`, or `compiled` if another policy has the same name.
+    in_force: &'static str,
+    #[serde(rename = "findings")]
+    diagnostics: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct WorkloadJson {
+    pod: Option<String>,
+    namespace: Option<String>,
+    address: Option<String>,
+    principal: Option<SpiffeId>,
+    policies: Vec<PolicyJson>,
+    /// References to missing policies; they deny all requests.
+    dangling: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct PolicyJson {
+    name: String,
+    action: String,
+    dry_run: bool,
+}
+
+#[derive(Serialize)]
+struct Decisions {
+    policy: Option<String>,
+    reason: &'static str,
+    count: u64,
+}
+
+impl PoliciesResponse {
+    pub fn of(state: &AdminState) -> Self {
+        let snapshot = state.shared.load();
+        let decisions = decisions(&state.workers).into_iter();
+        Self {
+            workloads: workloads(&snapshot.workloads),
+            decisions: decisions
+                .map(|((policy, reason), count)| Decisions {
+                    policy: policy.map(|policy| policy.to_string()),
+                    reason,
+                    count,
+                })
+                .collect(),
+            dry_run: dry_run(&state.workers),
+            rejected: rejected(state.view().diagnostics.iter()),
+        }
+    }
+}
+
+fn dry_run(workers: &[Arc<WorkerStats>]) -> Vec<DryRun> {
+    let mut all = BTreeMap::<(String, String), (u64, u64)>::new();
+    for (DryRunResult { policy, action, matches }, count) in dry_run_results(workers) {
+        let (matched, not_matched) = all.entry((policy.to_string(), action.to_string())).or_default();
+        *(if matches { matched } else { not_matched }) += count;
+    }
+    let row = |((policy, action), (matched, not_matched))| DryRun { policy, action, matched, not_matched };
+    all.into_iter().map(row).collect()
+}
+
+pub(super) fn dry_run_results(workers: &[Arc<WorkerStats>]) -> BTreeMap<DryRunResult, u64> {
+    let mut all = BTreeMap::new();
+    for (tried, count) in workers.iter().flat_map(|worker| worker.policies.read_dry_run()) {
+        *all.entry(tried).or_default() += count;
+    }
+    all
+}
+
+/// Invalid policies, derived from the diagnostics.
+fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Rejected> {
+    let mut all = BTreeMap::<&ObjectRef, Rejected>::new();
+    for diagnostic in diagnostics {
+        let Some(object) = diagnostic.object.as_ref().filter(|object| is_policy(object)) else { continue };
+        let stays = diagnostic.reason == LAST_GOOD_STAYS;
+        // If a policy is defined twice, the first definition is used.
+        if !stays && (diagnostic.severity != Severity::Error || diagnostic.reason == DUPLICATE) {
+            continue;
+        }
+        let rejected = all.entry(object).or_insert_with(|| Rejected {
+            object: object.clone(),
+            in_force: "closed",
+            diagnostics: Vec::new(),
+        });
+        if stays {
+            rejected.in_force = "last-good"
+        } else {
+            rejected.diagnostics.push(format!("{}: {}", diagnostic.field, diagnostic.message))
+        }
+        if diagnostic.reason == NAME_TAKEN {
+            rejected.in_force = "compiled";
+        }
+    }
+    all.into_values().collect()
+}
+
+fn is_policy(object: &ObjectRef) -> bool {
+    matches!(object.kind, Kind::Authorization | Kind::AuthorizationPolicy | Kind::PeerAuthentication)
+}
+
+/// Totals for `/api/v1/status`.
+#[derive(Serialize)]
+pub struct Summary {
+    /// Workloads with at least one policy.
+    workloads: usize,
+    /// Policies that apply to a workload, including those in dry-run mode.
+    policies: usize,
+    dry_run: usize,
+    dangling: usize,
+    /// The first references to missing policies, without duplicates.
+    dangling_keys: Vec<String>,
+    rejected: usize,
+    denied: u64,
+}
+
+impl Summary {
+    pub fn of(state: &AdminState) -> Self {
+        let snapshot = state.shared.load();
+        let (mut policies, mut workloads) = (BTreeMap::new(), 0);
+        let all = &snapshot.workloads;
+        for workload in all.by_address.values().chain(all.by_namespace.values()).flat_map(|at| at.iter()) {
+            let mut any = false;
+            for policy in workload.policies.policies() {
+                any = true;
+                policies.insert(policy.name.clone(), policy.dry_run);
+            }
+            workloads += usize::from(any && workload.pod.is_some());
+        }
+        let admits = [Reason::NoAllowPolicy, Reason::Allowed].map(Reason::label);
+        let decided = decisions(&state.workers);
+        let denied = decided.iter().filter(|((_, reason), _)| !admits.contains(reason));
+        Self {
+            workloads,
+            dry_run: policies.values().filter(|dry_run| **dry_run).count(),
+            policies: policies.len(),
+            dangling: dangling(all).count(),
+            dangling_keys: first_of(dangling(all)),
+            rejected: count_rejected(state),
+            denied: denied.map(|(_, count)| count).sum(),
+        }
+    }
+}
+
+/// Decisions of all workers by policy and reason.
+pub(super) fn decisions(workers: &[Arc<WorkerStats>]) -> BTreeMap<(Option<ObjectName>, &'static str), u64> {
+    let mut all = BTreeMap::new();
+    for (policy, reason, count) in workers.iter().flat_map(|worker| worker.policies.read()) {
+        *all.entry((policy, reason)).or_default() += count;
+    }
+    all
+}
+
+/// References from workloads to missing policies.
+pub(super) fn dangling(workloads: &Workloads) -> impl Iterator<Item = &ObjectName> {
+    let all = workloads.by_address.values().flat_map(|at| at.iter());
+    all.flat_map(|workload| workload.policies.dangling())
+}
+
+fn first_of<'a>(keys: impl Iterator<Item = &'a ObjectName>) -> Vec<String> {
+    const NAMED: usize = 5;
+    keys.collect::<BTreeSet<_>>().into_iter().take(NAMED).map(ToString::to_string).collect()
+}
+
+pub(super) fn count_rejected(state: &AdminState) -> usize {
+    rejected(state.view().diagnostics.iter()).len()
+}
+
+fn workloads(workloads: &Workloads) -> Vec<WorkloadJson> {
+    let mut pods: Vec<_> = workloads.by_address.iter().collect();
+    pods.sort_by_key(|(address, _)| **address);
+    let pods = pods.into_iter().flat_map(|(address, at)| {
+        at.iter().map(|workload| WorkloadJson {
+            address: Some(address.to_string()),
+            namespace: workload.pod.as_ref().map(|pod| pod.namespace.to_string()),
+            ..WorkloadJson::of(workload)
+        })
+    });
+    let mut namespaces: Vec<_> = workloads.by_namespace.iter().collect();
+    namespaces.sort_by_key(|(namespace, _)| (*namespace).clone());
+    let rest = namespaces.into_iter().flat_map(|(namespace, at)| {
+        at.iter().map(|workload| WorkloadJson {
+            namespace: Some(namespace.to_string()),
+            ..WorkloadJson::of(workload)
+        })
+    });
+    pods.chain(rest).collect()
+}
+
+impl WorkloadJson {
+    fn of(workload: &Workload) -> Self {
+        let policy = |policy: &Arc<Authorization>| PolicyJson {
+            name: policy.name.to_string(),
+            action: policy.action.to_string(),
+            dry_run: policy.dry_run,
+        };
+        Self {
+            pod: workload.pod.as_ref().map(ToString::to_string),
+            namespace: None,
+            address: None,
+            principal: workload.principal.clone(),
+            policies: workload.policies.policies().map(policy).collect(),
+            dangling: workload.policies.dangling().iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_policies_report_their_fallback() {
+        let diagnostic = |name: &str, severity, field: &str, reason| {
+            let object = ObjectRef::new(Kind::Authorization, &ObjectName::new("shop", name));
+            Diagnostic::new(severity, object, field, reason, "why")
+        };
+        let diagnostics = [
+            diagnostic("closed", Severity::Error, "groups", "InvalidAuthorization"),
+            diagnostic("stays", Severity::Error, "groups", "InvalidAuthorization"),
+            diagnostic("stays", Severity::Warning, "", LAST_GOOD_STAYS),
+            diagnostic("taken", Severity::Error, "name", NAME_TAKEN),
+            diagnostic("twice", Severity::Error, "", DUPLICATE),
+            diagnostic("odd", Severity::Warning, "groups", "Any"),
+        ];
+        let told = |it: Rejected| format!("{} {} {:?}", it.object.name, it.in_force, it.diagnostics);
+        let told: Vec<_> = rejected(&diagnostics).into_iter().map(told).collect();
+        let expected = [
+            r#"closed closed ["groups: why"]"#,
+            r#"stays last-good ["groups: why"]"#,
+            r#"taken compiled ["name: why"]"#,
+        ];
+        assert_eq!(told, expected);
+    }
+}

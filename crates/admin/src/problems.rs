@@ -1,0 +1,111 @@
+//! `/api/v1/problems`: each cause that affects hosts once, then the remaining errors and warnings.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
+use portcullis_base::names::HostPattern;
+use serde::Serialize;
+
+use super::query::{Query, Rejection, Search};
+use super::{AdminState, overload, rfc3339, to_json};
+use crate::monitor::problem::{Problem, Repair, State};
+use crate::monitor::survey::Survey;
+
+const NAMED_HOSTS: usize = 5;
+
+#[derive(Serialize)]
+pub struct ProblemJson<'a> {
+    state: State,
+    reason: &'static str,
+    cause: String,
+    symptom: &'static str,
+    object: Option<&'a ObjectRef>,
+    message: &'a str,
+    repair: &'a Repair,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    since: i64,
+    hosts: Vec<&'a HostPattern>,
+    more_hosts: usize,
+}
+
+impl<'a> ProblemJson<'a> {
+    pub fn new(problem: &'a Problem, hosts: &[&'a HostPattern]) -> Self {
+        Self {
+            state: problem.state,
+            reason: problem.reason,
+            cause: problem.cause(),
+            symptom: problem.symptom,
+            object: problem.object.as_ref(),
+            message: &problem.message,
+            repair: &problem.repair,
+            since: problem.since,
+            hosts: hosts.iter().take(NAMED_HOSTS).copied().collect(),
+            more_hosts: hosts.len().saturating_sub(NAMED_HOSTS),
+        }
+    }
+}
+
+pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        problems: Vec<ProblemJson<'a>>,
+        diagnostics: Vec<&'a Diagnostic>,
+        /// Left out of both lists because of the limit.
+        more: usize,
+        not_ready_because: Option<String>,
+    }
+    let (view, observed, limit) = (state.view(), state.monitor.observe(now), query.limit()?);
+    let mut causes = causes(&observed.survey);
+    let shed = overload::diagnostics(&state.workers, now);
+    let mut diagnostics: Vec<_> =
+        shed.iter().chain(other_diagnostics(&observed.survey, &view.diagnostics)).collect();
+    if let Some(search) = query.search() {
+        causes.retain(|(problem, hosts)| matches(problem, hosts, &search));
+        diagnostics.retain(|diagnostic| search.finds(diagnostic));
+    }
+    let more = causes.len().saturating_sub(limit) + diagnostics.len().saturating_sub(limit);
+    diagnostics.truncate(limit);
+    let problems = causes.iter().take(limit).map(|(problem, hosts)| ProblemJson::new(problem, hosts));
+    Ok(to_json(&Answer {
+        problems: problems.collect(),
+        diagnostics,
+        more,
+        not_ready_because: view.unready(),
+    }))
+}
+
+/// The worst first, then the newest.
+fn causes(survey: &Survey) -> Vec<(&Problem, Vec<&HostPattern>)> {
+    let mut causes = BTreeMap::new();
+    for verdict in &survey.verdicts {
+        for problem in &verdict.problems {
+            let cause = causes.entry((problem.state, problem.reason, &problem.object));
+            cause.or_insert((problem, Vec::new())).1.push(&verdict.host.pattern);
+        }
+    }
+    let mut causes: Vec<_> = causes.into_values().collect();
+    causes.sort_by_key(|(problem, _)| (problem.state, Reverse(problem.since)));
+    causes
+}
+
+/// Errors and warnings, except those that the problem of a host stands for.
+pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a Diagnostic> {
+    let mut reported = HashSet::new();
+    for verdict in survey.verdicts.iter().filter(|verdict| verdict.state() != State::Works) {
+        let reasons: HashSet<_> = verdict.problems.iter().map(|problem| problem.reason).collect();
+        for object in verdict.objects(&survey.configuration) {
+            reported.extend(reasons.iter().map(|reason| (Some(object.clone()), *reason)));
+        }
+    }
+    let is_other = |it: &&Diagnostic| {
+        it.severity > Severity::Info && !reported.contains(&(it.object.clone(), it.reason))
+    };
+    all.iter().filter(is_other).collect()
+}
+
+fn matches(problem: &Problem, hosts: &[&HostPattern], search: &Search) -> bool {
+    search.finds(problem.cause())
+        || search.finds(&problem.message)
+        || hosts.iter().any(|host| search.finds(host))
+}

@@ -1,0 +1,87 @@
+//! Query parameters of the JSON API, and the errors that they can cause.
+
+use std::str::FromStr;
+
+use http::StatusCode;
+use percent_encoding::percent_decode_str;
+use portcullis_base::diagnostics::quoted;
+
+pub struct Query(Vec<(String, String)>);
+
+#[derive(Debug)]
+pub struct Rejection {
+    pub status: StatusCode,
+    pub message: String,
+}
+
+/// The parameter `q`: a text to find, ignoring case.
+pub struct Search(String);
+
+impl Query {
+    /// Parameters with an empty value count as missing.
+    pub fn new(query: &str) -> Self {
+        let decode =
+            |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
+        let pairs =
+            query.split('&').filter_map(|pair| pair.split_once('=')).filter(|(_, value)| !value.is_empty());
+        Self(pairs.map(|(name, value)| (decode(name), decode(value))).collect())
+    }
+
+    pub fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    pub fn get(&self, name: &'static str) -> Option<&str> {
+        self.all(name).next()
+    }
+
+    pub fn required(&self, name: &'static str) -> Result<&str, Rejection> {
+        self.get(name).ok_or_else(|| Rejection::bad_request(format!("the parameter {name} is missing")))
+    }
+
+    pub fn parse<T: FromStr>(&self, name: &'static str, expected: &str) -> Result<Option<T>, Rejection> {
+        let parse = |value: &str| value.parse().map_err(|_| Rejection::invalid(name, value, expected));
+        self.get(name).map(parse).transpose()
+    }
+
+    /// The most rows of a list.
+    pub fn limit(&self) -> Result<usize, Rejection> {
+        Ok(self.parse("limit", "a number")?.unwrap_or(usize::MAX))
+    }
+
+    pub fn search(&self) -> Option<Search> {
+        self.get("q").map(|text| Search(text.to_lowercase()))
+    }
+}
+
+impl Search {
+    pub fn finds(&self, text: impl ToString) -> bool {
+        text.to_string().to_lowercase().contains(&self.0)
+    }
+}
+
+impl Rejection {
+    pub fn bad_request(message: String) -> Self {
+        Self { status: StatusCode::BAD_REQUEST, message }
+    }
+
+    pub fn invalid(name: &str, value: &str, expected: &str) -> Self {
+        Self::bad_request(format!("invalid {name} {}: expected {expected}", quoted(value)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn an_encoded_value_is_decoded(value in ".+", rest in ".*") {
+            let query = Query::new(&format!("q={}&{rest}", utf8_percent_encode(&value, NON_ALPHANUMERIC)));
+            prop_assert_eq!(query.get("q"), Some(&*value));
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! `/api/v1/hosts`, and the routes of `/api/v1/host` with the state of each endpoint.
+
+use std::borrow::Cow;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ahash::{HashMap, HashSet};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
+use portcullis_snapshot::conditions::Conditions;
+use portcullis_snapshot::endpoint_health::{Failure, FailureKind};
+use portcullis_snapshot::hosts::{BackendProtocol, REFUSED_OBJECT, RouteAction};
+use serde::Serialize;
+
+use super::{AdminState, rfc3339, to_json};
+use crate::monitor::checks::policies::denial;
+use crate::monitor::configuration::Configuration;
+use crate::monitor::hosts::{ServedHost, ServedRoute, Share, served_hosts};
+
+pub fn hosts(state: &AdminState) -> String {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        hosts: Vec<HostJson<'a>>,
+    }
+    #[derive(Serialize)]
+    struct HostJson<'a> {
+        host: &'a HostPattern,
+        tls: bool,
+        routes: Vec<RouteJson<'a>>,
+    }
+    let snapshot = state.shared.load();
+    let all = served_hosts(&snapshot);
+    let mut unhealthy = PerBackend::new(all.iter().map(|host| host.routes.len()).sum());
+    let hosts = all.iter().map(|host| HostJson {
+        host: &host.pattern,
+        tls: host.has_tls(),
+        routes: host
+            .routes
+            .iter()
+            .map(|route| RouteJson::new(route, &snapshot.clusters, &mut unhealthy))
+            .collect(),
+    });
+    to_json(&Answer { hosts: hosts.collect() })
+}
+
+/// Lists of endpoints, which each route of a backend repeats. The routes of one response share a limit.
+struct PerBackend<T> {
+    known: HashMap<Arc<ClusterKey>, Rc<[T]>>,
+    limit: usize,
+}
+
+impl<T> PerBackend<T> {
+    const MAX_PER_RESPONSE: usize = 200_000;
+
+    fn new(routes: usize) -> Self {
+        Self { known: HashMap::default(), limit: (Self::MAX_PER_RESPONSE / routes.max(1)).max(1) }
+    }
+
+    fn of(&mut self, cluster: Option<&Arc<Cluster>>, list: impl FnOnce(&Cluster) -> Vec<T>) -> Rc<[T]> {
+        let Some(cluster) = cluster else { return Rc::default() };
+        let limited = || list(cluster).into_iter().take(self.limit).collect();
+        self.known.entry(cluster.key.clone()).or_insert_with(limited).clone()
+    }
+}
+
+#[derive(Serialize)]
+struct RouteJson<'a> {
+    path: &'a str,
+    /// Name of the Ingress, or of the object of `kind`.
+    ingress: String,
+    /// Only for routes of the Gateway API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kind: Option<Kind>,
+    /// Service and port; null if the route forwards to no backend.
+    backend: Option<String>,
+    protocol: &'static str,
+    /// This route gets a share of the requests of the one before it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    canary: bool,
+    endpoints: usize,
+    /// Endpoints that are skipped while a healthy one exists.
+    unhealthy: Rc<[UnhealthyJson]>,
+    /// Why requests get an error response.
+    unavailable: Option<Cow<'static, str>>,
+    requests: u64,
+    /// Requests with a status of 500 or more.
+    failed: u64,
+}
+
+#[derive(Serialize)]
+struct UnhealthyJson {
+    endpoint: String,
+    reason: &'static str,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    since: i64,
+}
+
+impl UnhealthyJson {
+    fn new((endpoint, failure): (&Endpoint, Failure)) -> Self {
+        Self { endpoint: endpoint.to_string(), reason: failure.kind.name(), since: failure.since }
+    }
+}
+
+impl<'a> RouteJson<'a> {
+    fn new(
+        served: &'a ServedRoute,
+        clusters: &ClusterMap,
+        unhealthy: &mut PerBackend<UnhealthyJson>,
+    ) -> Self {
+        let route = &served.route;
+        let cluster = served.backend().and_then(|key| clusters.get(key));
+        let unavailable = match &route.action {
+            RouteAction::Forward(_) => cluster.and_then(|cluster| cluster.unavailable).map(Cow::Borrowed),
+            RouteAction::Refuse(REFUSED_OBJECT) => Some("closed: the object is refused".into()),
+            RouteAction::Refuse(annotation) => {
+                Some(format!("closed: the annotation {annotation} is invalid or not supported").into())
+            }
+            RouteAction::NotFound => Some("resource backends are not supported".into()),
+            RouteAction::Fail => Some("the route has no valid backend".into()),
+            RouteAction::Redirect(_) | RouteAction::Split(_) => None,
+        };
+        let classes = || served.counters().map(|counters| counters.by_class());
+        Self {
+            path: &route.path,
+            ingress: route.ingress.to_string(),
+            kind: Some(served.route.kind).filter(|kind| *kind != Kind::Ingress),
+            backend: served.backend().map(ToString::to_string),
+            protocol: protocol_name(route.policy.protocol),
+            canary: served.share == Share::Canary,
+            endpoints: cluster.map_or(0, |cluster| cluster.endpoints.len()),
+            unhealthy: unhealthy.of(cluster, |cluster| cluster.failing().map(UnhealthyJson::new).collect()),
+            unavailable,
+            requests: classes().flatten().sum(),
+            failed: classes().map(|[.., failed]| failed).sum(),
+        }
+    }
+}
+
+fn protocol_name(protocol: BackendProtocol) -> &'static str {
+    match protocol {
+        BackendProtocol::Http1 => "HTTP/1.1",
+        BackendProtocol::H2c => "HTTP/2",
+        BackendProtocol::Https => "HTTPS",
+        BackendProtocol::ClientScheme => "HTTP/1.1 or HTTPS",
+        BackendProtocol::Grpcs => "HTTP/2 over TLS",
+    }
+}
+
+#[derive(Serialize)]
+pub struct RouteDetails<'a> {
+    #[serde(flatten)]
+    route: RouteJson<'a>,
+    path_type: &'static str,
+    conditions: Vec<String>,
+    /// Ready endpoints come last.
+    addresses: Rc<[Address]>,
+}
+
+#[derive(Serialize)]
+struct Address {
+    address: String,
+    state: AddressState,
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    since: Option<i64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum AddressState {
+    Unreachable,
+    Unhealthy,
+    Denied,
+    NotReady,
+    Ready,
+}
+
+impl<'a> RouteDetails<'a> {
+    pub fn of(host: &'a ServedHost, configuration: &Configuration) -> Vec<Self> {
+        let clusters = &configuration.snapshot.clusters;
+        let (mut unhealthy, mut all) =
+            (PerBackend::new(host.routes.len()), PerBackend::new(host.routes.len()));
+        let details = |served: &'a ServedRoute| Self {
+            route: RouteJson::new(served, clusters, &mut unhealthy),
+            path_type: served.path_type(),
+            conditions: served.conditions().map(condition_names).unwrap_or_default(),
+            addresses: all.of(served.backend().and_then(|key| clusters.get(key)), |cluster| {
+                addresses(cluster, configuration)
+            }),
+        };
+        host.routes.iter().map(details).collect()
+    }
+}
+
+/// Without the values of header fields and parameters, which some users treat as passwords.
+pub fn condition_names(conditions: &Conditions) -> Vec<String> {
+    let headers = conditions.headers.iter().map(|(name, _)| format!("header {name}"));
+    let parameters = conditions.query.iter().map(|(name, _)| format!("parameter {name}"));
+    conditions
+        .method
+        .iter()
+        .map(|method| format!("method {method}"))
+        .chain(headers)
+        .chain(parameters)
+        .collect()
+}
+
+fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
+    let used = cluster.endpoints.iter().enumerate().map(|(at, endpoint)| {
+        let failure = cluster.health(at).and_then(|health| health.failure());
+        let state = match failure.map(|failure| failure.kind) {
+            Some(FailureKind::Connect) => AddressState::Unreachable,
+            Some(FailureKind::Check) => AddressState::Unhealthy,
+            None if denial(&configuration.snapshot, cluster, endpoint, None).is_some() => {
+                AddressState::Denied
+            }
+            None => AddressState::Ready,
+        };
+        Address { address: endpoint.to_string(), state, since: failure.map(|failure| failure.since) }
+    });
+    let unused = not_ready(cluster, configuration).map(|endpoint| Address {
+        address: endpoint.to_string(),
+        state: AddressState::NotReady,
+        since: None,
+    });
+    let mut all: Vec<_> = used.chain(unused).collect();
+    all.sort_by_key(|address| address.state);
+    all
+}
+
+/// Except for terminating endpoints that are in use because no other is left.
+fn not_ready(cluster: &Cluster, configuration: &Configuration) -> impl Iterator<Item = Endpoint> {
+    let all = configuration.inventory.not_ready(&cluster.key);
+    let used: HashSet<&Endpoint> =
+        cluster.endpoints.iter().take_while(|_| !all.is_empty()).map(Arc::as_ref).collect();
+    all.iter().copied().map(Endpoint::Address).filter(move |endpoint| !used.contains(endpoint))
+}
+
+#[derive(Default, Serialize)]
+pub struct EndpointCounts {
+    ready: usize,
+    all: usize,
+}
+
+impl EndpointCounts {
+    pub fn of(host: &ServedHost, configuration: &Configuration) -> Self {
+        let mut counts = Self::default();
+        for cluster in host.backends().into_iter().filter_map(|key| configuration.snapshot.clusters.get(key))
+        {
+            counts.ready += cluster.endpoints.len() - cluster.failing().count();
+            counts.all += cluster.endpoints.len() + not_ready(cluster, configuration).count();
+        }
+        counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::object;
+
+    #[test]
+    fn the_routes_of_a_response_share_the_limit_for_endpoints() {
+        let key = Arc::new(ClusterKey::default_of(&object("shop/web")));
+        let cluster = Arc::new(Cluster::new(key, Vec::new(), None));
+        let listed = |routes| PerBackend::new(routes).of(Some(&cluster), |_| vec![(); 1000]).len();
+        assert_eq!([100, 10_000, 1_000_000].map(listed), [1000, 20, 1]);
+    }
+}

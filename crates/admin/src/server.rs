@@ -1,0 +1,332 @@
+//! HTTP/1.1 server of the admin port, with its limits and host name check.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::{
+    ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, HeaderName, HeaderValue,
+    REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
+};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
+use hyper::body::Incoming;
+use portcullis_base::clock::now;
+use portcullis_base::names::canonical_host;
+use portcullis_net::connect::{AdminClient, record_connections_to};
+use portcullis_net::control_port::http1::{self, Timeouts};
+use portcullis_net::control_port::{ControlPort, Stop};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Mutex, Semaphore};
+
+use super::query::{Query, Rejection};
+use super::scrape::{Body, scrape, whole};
+use super::{
+    AdminState, api, changes, expiry, explain, host, metrics, overview, page, problems, routes, verdicts,
+};
+
+const CONNECTIONS: usize = 64;
+/// Requests that render or wait for their turn. The other connections are left for probes.
+const MAX_RENDERING: usize = 48;
+const TIMEOUTS: Timeouts =
+    Timeouts { header: Duration::from_secs(12), lifetime: Some(Duration::from_secs(120)) };
+
+/// Fields that the gateway adds to requests. Other proxies, such as that of the API server, send `X-Forwarded-For` but
+/// not these.
+const OF_GATEWAY: [&str; 2] = ["x-forwarded-scheme", "x-scheme"];
+
+type Answer = Response<Body>;
+/// The last argument is the time in Unix seconds.
+type Render = fn(&AdminState, &Query, i64) -> Result<String, Rejection>;
+
+pub(super) const API: [(&str, Render); 12] = [
+    ("/api/v1/overview", |state, _, now| Ok(overview::overview(state, now))),
+    ("/api/v1/verdicts", verdicts::verdicts),
+    ("/api/v1/host", host::host),
+    ("/api/v1/problems", problems::problems),
+    ("/api/v1/explain", explain::explain),
+    ("/api/v1/changes", changes::changes),
+    ("/api/v1/expiry", expiry::expiry),
+    ("/api/v1/status", |state, _, now| Ok(api::status(state, now))),
+    ("/api/v1/certificates", |state, _, _| Ok(api::certificates(state))),
+    ("/api/v1/hosts", |state, _, _| Ok(routes::hosts(state))),
+    ("/api/v1/policies", |state, _, _| Ok(api::policies(state))),
+    ("/api/v1/diagnostics", |state, _, _| Ok(api::diagnostics(state))),
+];
+
+/// Returns when the port has drained.
+pub async fn serve(listener: TcpListener, state: Arc<AdminState>, stop: Stop) {
+    if let Ok(address) = listener.local_addr() {
+        record_connections_to(address.port());
+    }
+    let admin = Arc::new(Admin { state, turn: Arc::default(), rendering: Semaphore::new(MAX_RENDERING) });
+    let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop };
+    port.serve(|stream, stop| admin.clone().connection(stream, stop)).await;
+}
+
+struct Admin {
+    state: Arc<AdminState>,
+    /// Only one response at a time reads the snapshot, so that the admin port takes at most one CPU core from the
+    /// workers.
+    turn: Arc<Mutex<()>>,
+    rendering: Semaphore,
+}
+
+impl Admin {
+    async fn connection(self: Arc<Self>, stream: TcpStream, stop: Stop) {
+        let Ok(client) = stream.peer_addr().map(AdminClient::new) else { return };
+        let answer = move |request| {
+            let (admin, is_from_gateway) = (self.clone(), client.is_gateway());
+            async move { admin.answer(&request, is_from_gateway).await }
+        };
+        http1::serve(stream, TIMEOUTS, stop, answer).await;
+    }
+
+    /// hyper omits the body for HEAD requests.
+    async fn answer(&self, request: &Request<Incoming>, is_from_gateway: bool) -> Answer {
+        let names = self.state.shared.load().settings.admin_hosts.clone();
+        let (headers, authority) = (request.headers(), request.uri().host());
+        let is_proxied = is_from_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
+        let mut answer = match check_host(request.version(), headers, authority, &names) {
+            Ok(()) if is_proxied && !is_published(headers, authority, &names) => text(
+                StatusCode::FORBIDDEN,
+                "the admin port refuses requests that the gateway proxied, unless their host is in admin-hosts",
+            ),
+            Err(refusal) => text(StatusCode::MISDIRECTED_REQUEST, refusal),
+            Ok(()) => match *request.method() {
+                Method::GET | Method::HEAD => self.resource(request.uri()).await,
+                _ => {
+                    let mut answer =
+                        text(StatusCode::METHOD_NOT_ALLOWED, "the admin port only answers GET and HEAD");
+                    answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+                    answer
+                }
+            },
+        };
+        secure(answer.headers_mut());
+        answer
+    }
+
+    async fn resource(&self, uri: &Uri) -> Answer {
+        match uri.path() {
+            "/healthz" if self.state.view().is_stalled => {
+                text(StatusCode::INTERNAL_SERVER_ERROR, "the control loop hangs")
+            }
+            "/healthz" => healthz(self.state.view().draining),
+            "/readyz" if drains_quic_in_a_pod(&self.state) => text(StatusCode::OK, "draining"),
+            "/readyz" => match self.state.view().unready() {
+                None => text(StatusCode::OK, "ready"),
+                Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, reason),
+            },
+            "/" => page(),
+            "/metrics" => self.metrics().await,
+            path => match (API.iter().find(|(known, _)| *known == path), page::file(path)) {
+                (Some((_, render)), _) => {
+                    self.json(*render, Query::new(uri.query().unwrap_or_default())).await
+                }
+                (_, Some((content_type, file))) => response(StatusCode::OK, content_type, whole(file)),
+                (None, None) => not_found(),
+            },
+        }
+    }
+
+    async fn metrics(&self) -> Answer {
+        let Ok(_rendering) = self.rendering.try_acquire() else { return busy() };
+        match scrape(self.state.clone(), self.turn.clone()).await {
+            Ok(body) => response(StatusCode::OK, metrics::CONTENT_TYPE, body),
+            Err(_) => internal_error(),
+        }
+    }
+
+    /// Creates the response on another thread, so that it does not delay probes.
+    async fn json(&self, render: Render, query: Query) -> Answer {
+        let Ok(_rendering) = self.rendering.try_acquire() else { return busy() };
+        let (state, turn) = (self.state.clone(), self.turn.clone().lock_owned().await);
+        let rendered = tokio::task::spawn_blocking(move || {
+            state.monitor.publishing.wait();
+            let _turn = turn;
+            render(&state, &query, now())
+        });
+        match rendered.await {
+            Ok(Ok(body)) => response(StatusCode::OK, "application/json", whole(body)),
+            Ok(Err(Rejection { status, message })) => text(status, message),
+            Err(_) => internal_error(),
+        }
+    }
+}
+
+/// kube-proxy drops the UDP flows of a pod that is not ready. A terminating pod leaves its Services regardless.
+fn drains_quic_in_a_pod(state: &AdminState) -> bool {
+    let settings = &state.shared.load().settings;
+    state.view().draining && settings.use_http3 && settings.source.capabilities().api_server
+}
+
+fn not_found() -> Answer {
+    let api = API.map(|(path, _)| path).join(", ");
+    text(StatusCode::NOT_FOUND, format!("not found; available paths: /, /healthz, /readyz, /metrics, {api}"))
+}
+
+/// Closes the connection, which a probe may need.
+fn busy() -> Answer {
+    let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests to the admin port");
+    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    answer
+}
+
+fn internal_error() -> Answer {
+    text(StatusCode::INTERNAL_SERVER_ERROR, "internal error: the response could not be created")
+}
+
+fn healthz(draining: bool) -> Answer {
+    if draining { text(StatusCode::INTERNAL_SERVER_ERROR, "draining") } else { text(StatusCode::OK, "ok") }
+}
+
+fn page() -> Answer {
+    let mut answer = response(StatusCode::OK, "text/html; charset=utf-8", whole(page::HTML));
+    answer.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(page::POLICY));
+    answer
+}
+
+fn text(status: StatusCode, body: impl Into<String>) -> Answer {
+    response(status, "text/plain; charset=utf-8", whole(body.into() + "\n"))
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: Body) -> Answer {
+    let mut answer = Response::new(body);
+    *answer.status_mut() = status;
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    answer
+}
+
+/// Sets headers that prevent browsers from embedding, caching or misinterpreting the response.
+fn secure(headers: &mut HeaderMap) {
+    const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+    for (name, value) in [
+        (CACHE_CONTROL, "no-store"),
+        (REFERRER_POLICY, "no-referrer"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (X_FRAME_OPTIONS, "DENY"),
+        (RESOURCE_POLICY, "same-origin"),
+    ] {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    if !headers.contains_key(CONTENT_SECURITY_POLICY) {
+        let nothing = HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'");
+        headers.insert(CONTENT_SECURITY_POLICY, nothing);
+    }
+}
+
+/// Rejects unknown host names, to prevent DNS rebinding: a website whose DNS name is changed to this address could
+/// otherwise read the admin port. IP addresses and `localhost` are safe.
+fn check_host(
+    version: Version,
+    headers: &HeaderMap,
+    authority: Option<&str>,
+    names: &[String],
+) -> Result<(), String> {
+    let mut hosts = headers.get_all(HOST).iter();
+    let host = hosts.next();
+    if hosts.next().is_some() {
+        return Err("more than one Host header".into());
+    }
+    let host = match host {
+        Some(host) => Some(host.to_str().map_err(|_| "the Host header is not a valid host name")?),
+        // HTTP/1.0 has no Host header; browsers do not use it.
+        None if version == Version::HTTP_10 => None,
+        None => return Err("no Host header".into()),
+    };
+    [host, authority].into_iter().flatten().try_for_each(|host| check_name(host, names))
+}
+
+fn check_name(host: &str, names: &[String]) -> Result<(), String> {
+    let host =
+        canonical_host(host).map_err(|error| format!("the Host header is not a valid host name: {error}"))?;
+    if host == "localhost" || is_address(&host) || is_listed(&host, names) {
+        Ok(())
+    } else {
+        Err(format!(
+            "host name {host} is not allowed on the admin port: add it to admin-hosts, or use an IP address"
+        ))
+    }
+}
+
+/// Whether the request names a host, and only hosts that the operator has listed.
+fn is_published(headers: &HeaderMap, authority: Option<&str>, names: &[String]) -> bool {
+    let is_allowed = |host: &str| canonical_host(host).is_ok_and(|host| is_listed(&host, names));
+    headers.get(HOST).is_some_and(|host| host.to_str().is_ok_and(is_allowed))
+        && authority.is_none_or(is_allowed)
+}
+
+fn is_listed(canonical: &str, names: &[String]) -> bool {
+    names.iter().any(|name| canonical_host(name).is_ok_and(|name| name == canonical))
+}
+
+fn is_address(host: &str) -> bool {
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    bare.parse::<IpAddr>().is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    fn check(version: Version, hosts: &[&'static str], authority: Option<&str>) -> Result<(), String> {
+        let mut headers = HeaderMap::new();
+        hosts.iter().for_each(|host| {
+            headers.append(HOST, HeaderValue::from_static(host));
+        });
+        check_host(version, &headers, authority, &["Admin.example.com".into()])
+    }
+
+    #[test]
+    fn only_known_host_names_are_allowed() {
+        for host in [
+            "127.0.0.1:10254",
+            "10.1.2.3",
+            "[::1]:10254",
+            "localhost:10254",
+            "LOCALHOST",
+            "admin.example.com:80",
+            "admin.example.com.",
+        ] {
+            assert_eq!(check(Version::HTTP_11, &[host], None), Ok(()), "{host}");
+        }
+        for host in [
+            "evil.example",
+            "localhost.evil.example",
+            "127.0.0.1.evil.example",
+            "x.admin.example.com",
+            "",
+            "a b",
+            "admin.example.com:x",
+        ] {
+            assert!(check(Version::HTTP_11, &[host], None).is_err(), "{host}");
+        }
+    }
+
+    #[test]
+    fn all_host_names_of_a_request_are_checked() {
+        assert!(check(Version::HTTP_11, &["localhost", "evil.example"], None).is_err());
+        assert!(check(Version::HTTP_11, &["localhost"], Some("evil.example")).is_err());
+        assert!(check(Version::HTTP_11, &[], None).is_err());
+        assert!(check(Version::HTTP_10, &[], None).is_ok());
+        assert!(check(Version::HTTP_10, &["evil.example"], None).is_err());
+    }
+
+    #[tokio::test]
+    async fn probes_do_not_wait_for_responses_that_are_being_rendered() {
+        let (state, _view) = crate::fixtures::Gateway::new(Default::default()).state();
+        let rendering = Semaphore::new(MAX_RENDERING);
+        let admin = Admin { state: Arc::new(state), turn: Arc::default(), rendering };
+        let [list, probe] = ["/api/v1/hosts", "/healthz"].map(Uri::from_static);
+        let turn = admin.turn.lock().await;
+        let mut waiting: Vec<_> = (0..MAX_RENDERING).map(|_| Box::pin(admin.resource(&list))).collect();
+        assert!(waiting.iter_mut().all(|request| request.now_or_never().is_none()));
+        let status = |uri| admin.resource(uri).now_or_never().unwrap().status();
+        assert_eq!([status(&probe), status(&list)], [StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE]);
+        drop(turn);
+        assert!(join_all(waiting).await.iter().all(|answer| answer.status() == StatusCode::OK));
+    }
+}

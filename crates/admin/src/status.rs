@@ -1,0 +1,224 @@
+//! Writes to the API server: the status of objects, Events for diagnostics, and the Services of Gateways. Only the
+//! replica with the Lease writes, in tasks that never block the control loop.
+//!
+//! The control loop passes the desired state to an [`Outbox`]. Writes are deferred while the Lease or the API server is
+//! unavailable.
+//!
+//! The status of a new kind needs an implementation of [`records::Status`], a table in [`wanted::DesiredStatus`], a
+//! line in [`writer`], and `with_status` in `sources::kubernetes`.
+
+mod addresses;
+mod api;
+mod conditions;
+mod departures;
+mod events;
+mod gateways;
+mod ingresses;
+mod policies;
+mod records;
+mod replicas;
+mod rights;
+mod routes;
+mod schema;
+mod services;
+mod wanted;
+mod writer;
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::Client;
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet};
+use portcullis_base::pod::PodIdentity;
+use portcullis_compile::gateways::assessments::Assessments;
+use portcullis_compile::policies::Policies;
+use portcullis_kube::ObjectStatus;
+use portcullis_kube::lease::Election;
+use portcullis_settings::Settings;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::{Changes, Event, Store};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use addresses::Addresses;
+use ingresses::LoadBalancer;
+use replicas::Replicas;
+use rights::general;
+use wanted::DesiredStatus;
+use writer::Writer;
+
+/// Timeout for pending Events at shutdown.
+const FLUSH: Duration = Duration::from_secs(2);
+/// Timeout for counting the other replicas, and for clearing the status.
+const CLEAR: Duration = Duration::from_secs(5);
+
+/// Handle of the control loop. Never blocks.
+pub struct Outbox {
+    wanted: watch::Sender<DesiredStatus>,
+    leader: watch::Receiver<bool>,
+    /// Error of the leader election.
+    no_lease: watch::Receiver<Option<String>>,
+    /// Problems that prevent writes.
+    diagnostics: watch::Receiver<Vec<Diagnostic>>,
+    /// Signals the writer to write pending Events and exit.
+    flush: watch::Sender<bool>,
+    writer: JoinHandle<()>,
+    stop: watch::Sender<bool>,
+    election: JoinHandle<()>,
+    client: Client,
+    namespace: String,
+    replicas: Replicas,
+}
+
+impl Outbox {
+    /// Starts the election and the writers, on the control runtime.
+    pub fn start(client: Client, settings: Arc<Settings>, pod: &PodIdentity) -> Self {
+        let namespace = pod.namespace().unwrap_or(client.default_namespace()).to_owned();
+        let election = Election::new(client.clone(), &namespace, &settings.election_id, pod.lease_holder());
+        let (leader, no_lease) = (election.leader(), election.problem());
+        let (stop, stopped) = watch::channel(false);
+        let wanted = watch::Sender::new(DesiredStatus::new(settings));
+        let (flush, diagnostics) = (watch::Sender::new(false), watch::Sender::new(Vec::new()));
+        let replicas = Replicas::of(pod.pod());
+        let reported = diagnostics.subscribe();
+        let writer = Writer {
+            client: client.clone(),
+            addresses: Addresses::new(replicas.clone()),
+            events: events::EventWriter::new(pod.instance().to_owned()),
+            wanted: wanted.subscribe(),
+            leader: leader.clone(),
+            flush: flush.subscribe(),
+            diagnostics,
+        };
+        Self {
+            wanted,
+            leader,
+            no_lease,
+            diagnostics: reported,
+            flush,
+            writer: tokio::task::spawn_local(writer.run()),
+            stop,
+            election: tokio::task::spawn_local(election.run(stopped)),
+            client,
+            namespace,
+            replicas,
+        }
+    }
+
+    pub fn is_leader(&self) -> bool {
+        *self.leader.borrow()
+    }
+
+    pub fn leader(&self) -> watch::Receiver<bool> {
+        self.leader.clone()
+    }
+
+    /// Namespace of the Lease and the gateway's other objects.
+    pub fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// Problems that prevent writes.
+    pub fn diagnostics(&self) -> Vec<Diagnostic> {
+        let no_lease = self.no_lease.borrow().as_deref().map(no_lease);
+        self.diagnostics.borrow().iter().cloned().chain(no_lease).collect()
+    }
+
+    /// Waits until the leader or the diagnostics change.
+    pub async fn changed(&mut self) {
+        let changed = tokio::select! {
+            changed = self.leader.changed() => changed,
+            changed = self.no_lease.changed() => changed,
+            changed = self.diagnostics.changed() => changed,
+        };
+        if changed.is_err() {
+            pending().await
+        }
+    }
+
+    /// Records observed statuses and deletions.
+    pub fn observe(&self, events: &[Event], statuses: Vec<ObjectStatus>) {
+        self.wanted.send_if_modified(|wanted| {
+            let mut changed = !statuses.is_empty();
+            statuses.into_iter().for_each(|status| wanted.observe(status));
+            for (kind, name) in deleted(events) {
+                changed |= wanted.forget(kind, name);
+            }
+            changed
+        });
+    }
+
+    /// Records the result of a compile of `changes`.
+    pub fn compiled(
+        &self,
+        store: &Store,
+        settings: &Arc<Settings>,
+        changes: &Changes,
+        policies: &Arc<Policies>,
+        gateways: &Arc<Assessments>,
+    ) {
+        self.wanted.send_if_modified(|wanted| {
+            wanted.set_gateway_assessments(gateways) | wanted.compiled(store, settings, changes, policies)
+        });
+    }
+
+    /// Sets the diagnostics that are reported as Events.
+    pub fn diagnosed(&self, diagnostics: &DiagnosticSet) {
+        self.wanted.send_if_modified(|wanted| {
+            let changed = !wanted.diagnostics.is_same(diagnostics);
+            wanted.diagnostics = diagnostics.clone();
+            changed
+        });
+    }
+
+    /// Writes pending Events and releases the Lease, in bounded time. With `update-status-on-shutdown`, the last
+    /// replica also clears the status of Ingresses, unless it only restarts.
+    pub async fn end(self, is_shutdown: bool) {
+        let leads = self.is_leader();
+        self.flush.send_replace(true);
+        let _ = timeout(FLUSH, self.writer).await;
+        let wanted = self.wanted.borrow().clone();
+        let settings = &wanted.settings;
+        if is_shutdown && settings.update_status && settings.update_status_on_shutdown && leads {
+            match timeout(CLEAR, self.replicas.others(&self.client)).await {
+                Ok(Ok(0)) => {
+                    let nothing = LoadBalancer::default();
+                    let clear = records::overwrite(&self.client, wanted.served(), &nothing);
+                    if let Ok(ingresses) = timeout(CLEAR, clear).await {
+                        tracing::info!(ingresses, "status cleared");
+                    }
+                }
+                Ok(Ok(others)) => tracing::debug!(others, "the status is left to the other replicas"),
+                Ok(Err(error)) => tracing::warn!(%error, "status not cleared: other replicas may be left"),
+                Err(_) => tracing::warn!("status not cleared: the API server did not answer in time"),
+            }
+        }
+        self.stop.send_replace(true);
+        let _ = self.election.await;
+    }
+}
+
+/// The objects whose last event is their deletion: one batch may delete an object and create it again.
+fn deleted(events: &[Event]) -> BTreeSet<(Kind, &ObjectName)> {
+    let mut deleted = BTreeSet::new();
+    for event in events {
+        match event {
+            Event::Delete(kind, name) => drop(deleted.insert((*kind, name))),
+            Event::Apply(object) | Event::Close(object) => {
+                deleted.remove(&(object.kind(), &object.metadata().name));
+            }
+            _ => {}
+        }
+    }
+    deleted
+}
+
+fn no_lease(error: &str) -> Diagnostic {
+    general(
+        "NoLease",
+        format!("Status and Events are not written, because the leader election failed: {error}."),
+    )
+}

@@ -1,0 +1,52 @@
+//! Objects that the gateway no longer serves, while their status still has its addresses.
+//!
+//! Other controllers can have the same addresses, and other installations also the same field manager. Addresses are
+//! therefore only removed from an object that this replica saw leave, and only once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use portcullis_store::objects::ObjectName;
+use tokio::time::Instant;
+
+use super::addresses::Address;
+use super::records::{Record, Records, Status, StatusWriter};
+
+/// A status with addresses.
+pub(super) trait Addressed: Status {
+    fn addresses(&self) -> &[Address];
+}
+
+#[derive(Default)]
+pub(super) struct Departures(BTreeMap<ObjectName, Departure>);
+
+struct Departure {
+    /// Those that the gateway published for the object.
+    addresses: Arc<[Address]>,
+    at: Instant,
+}
+
+impl Departures {
+    pub fn add(&mut self, name: ObjectName, addresses: Arc<[Address]>) {
+        self.0.insert(name, Departure { addresses, at: Instant::now() });
+    }
+
+    pub fn contains<S>(&self, record: &Record<S>) -> bool {
+        self.0.contains_key(&record.name)
+    }
+
+    /// Drops the objects that are served again, or whose status is no longer ours.
+    pub fn check<S: Addressed>(&mut self, records: &Records<S>, is_served: impl Fn(&ObjectName) -> bool) {
+        self.0.retain(|name, departure| {
+            let current = records.get(name).map_or(&[][..], |record| record.status.addresses());
+            !is_served(name)
+                && !current.is_empty()
+                && current.iter().all(|it| departure.addresses.contains(it))
+        });
+    }
+
+    /// Drops the objects whose status `writer` has cleared.
+    pub fn settle<S: Status>(&mut self, writer: &StatusWriter<S>) {
+        self.0.retain(|name, departure| !writer.has_written(name, departure.at));
+    }
+}

@@ -1,0 +1,424 @@
+//! Reports diagnostics as Kubernetes Events, shown by `kubectl describe`.
+//!
+//! An Event is created if a diagnostic lasts for a moment, because the next object of a `kubectl apply` may resolve
+//! it. API servers delete Events after an hour, so lasting diagnostics are reported again before. Names are derived
+//! from the content, the period and the object's uid, so that replicas and restarts create no duplicates.
+//! Namespaces take turns in the limited rate.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::events::v1::Event;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Api, ListParams, ObjectMeta, PostParams};
+use kube::core::Status;
+use kube::{Client, Error};
+use portcullis_base::clock;
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
+use portcullis_base::fair_queue::in_turns;
+use portcullis_store::objects::Kind;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use super::api::{MANAGER, REQUEST, api_resource, objects};
+use super::records::hash_of;
+use super::rights::MissingPermissions;
+
+/// Minimum duration of a diagnostic before it is reported.
+pub(super) const LASTING: Duration = Duration::from_secs(2);
+/// Interval of reporting the same diagnostic, in seconds.
+const PERIOD: u64 = 50 * 60;
+/// Limits the rate of Events: size of the token bucket, and time to add a token.
+const BURST: u32 = 25;
+const REFILL: Duration = Duration::from_secs(2);
+/// Limits of the API server for notes and names of the reporting pod, in bytes.
+const MAX_NOTE_LENGTH: usize = 1024;
+const MAX_INSTANCE_LENGTH: usize = 128;
+
+pub(super) struct EventWriter {
+    /// Name of the reporting pod.
+    instance: String,
+    observed: DiagnosticSet,
+    diagnostics: HashMap<Diagnostic, Tracked>,
+    bucket: Bucket,
+    /// The last request of each namespace with pending Events. Turns must outlast a pass, which often has one token.
+    last_turns: HashMap<Arc<str>, Instant>,
+    missing: MissingPermissions,
+}
+
+struct Tracked {
+    since: Instant,
+    /// The last Event.
+    announced: Option<Announced>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Announced {
+    period: u64,
+    /// The object's uid, if known without a request.
+    of: Option<Arc<str>>,
+}
+
+enum Outcome {
+    /// The Event exists, or can never be created.
+    Done,
+    Forbidden(String),
+    Failed,
+}
+
+impl EventWriter {
+    pub fn new(instance: String) -> Self {
+        Self {
+            instance,
+            observed: DiagnosticSet::default(),
+            diagnostics: HashMap::new(),
+            bucket: Bucket::new(Instant::now()),
+            last_turns: HashMap::new(),
+            missing: MissingPermissions::default(),
+        }
+    }
+
+    /// Sets the current diagnostics.
+    pub fn observe(&mut self, diagnostics: &DiagnosticSet) {
+        let before = std::mem::replace(&mut self.observed, diagnostics.clone());
+        let (since, (new, resolved)) = (Instant::now(), diagnostics.changes_since(&before));
+        for diagnostic in resolved {
+            self.diagnostics.remove(diagnostic);
+        }
+        for diagnostic in new.into_iter().filter(|it| needs_event(it)) {
+            self.diagnostics.insert(diagnostic.clone(), Tracked { since, announced: None });
+        }
+    }
+
+    /// Writes Events for lasting diagnostics while `leader` is true. Returns whether some are left for later.
+    pub async fn write(
+        &mut self,
+        client: &Client,
+        known_uid: impl Fn(&ObjectRef) -> Option<Arc<str>>,
+        leader: &watch::Receiver<bool>,
+    ) -> bool {
+        let now = clock::seconds();
+        let pending = self.diagnostics.iter_mut().filter_map(|(diagnostic, tracked)| {
+            let about = diagnostic.object.as_ref()?;
+            let announced = Announced { period: period(diagnostic, now), of: known_uid(about) };
+            let is_pending = tracked.announced.as_ref() != Some(&announced);
+            is_pending.then(|| (namespace_of(about), about, diagnostic, tracked, announced))
+        });
+        let mut pending: Vec<_> = pending.collect();
+        let open: BTreeSet<_> = pending.iter().map(|(namespace, ..)| namespace.clone()).collect();
+        self.last_turns.retain(|namespace, _| open.contains(namespace));
+        pending.retain(|(namespace, ..)| !self.missing.holds(namespace, Instant::now()));
+        let waiting = pending.len();
+        pending.retain(|(_, _, diagnostic, tracked, _)| tracked.since.elapsed() >= lasting(diagnostic));
+        let mut left = pending.len() < waiting;
+        pending.sort_by_cached_key(|(namespace, ..)| self.last_turns.get(namespace).copied());
+        for (namespace, about, diagnostic, tracked, announced) in in_turns(pending, |it| it.0.clone()) {
+            if self.missing.holds(&namespace, Instant::now()) {
+                continue;
+            }
+            if !*leader.borrow() || !self.bucket.take(Instant::now()) {
+                left = true;
+                break;
+            }
+            self.last_turns.insert(namespace.clone(), Instant::now());
+            let uid = match &announced.of {
+                Some(uid) => Some(uid.to_string()),
+                None => uid_of(client, about).await,
+            };
+            let outcome =
+                create(client, event(diagnostic, about, announced.period, uid, &self.instance)).await;
+            match outcome {
+                Outcome::Forbidden(message) => {
+                    self.missing.refused(&namespace, message, Instant::now());
+                    continue;
+                }
+                Outcome::Done => tracked.announced = Some(announced),
+                Outcome::Failed => left = true,
+            }
+            self.missing.given(&namespace);
+        }
+        self.missing.only(&open);
+        left
+    }
+
+    /// Returns a diagnostic if creating Events is forbidden.
+    pub fn diagnostics(&self) -> Option<Diagnostic> {
+        self.missing.diagnostic("EventsForbidden", "Events")
+    }
+}
+
+/// Returns the number of the period. Periods of different diagnostics start at different times, to spread the Events.
+fn period(diagnostic: &Diagnostic, now: u64) -> u64 {
+    now.saturating_add(hash_of(diagnostic) % PERIOD) / PERIOD
+}
+
+/// Diagnostics of settings are reported immediately, because a restart may follow.
+fn lasting(diagnostic: &Diagnostic) -> Duration {
+    match diagnostic.object.as_ref().map(|about| about.kind) {
+        Some(Kind::ConfigMap) => Duration::ZERO,
+        _ => LASTING,
+    }
+}
+
+/// Requests the uid of the object, which `kubectl describe` uses to find Events.
+async fn uid_of(client: &Client, about: &ObjectRef) -> Option<String> {
+    let resource = api_resource(about.kind, about.kind.api_versions().first()?);
+    let objects = objects(client, &resource, &about.namespace);
+    // The gateway may list objects, but not get them.
+    let named = ListParams::default().fields(&format!("metadata.name={}", about.name));
+    let found = timeout(REQUEST, objects.list_metadata(&named)).await.ok()?.ok()?;
+    found.items.into_iter().next()?.metadata.uid
+}
+
+fn needs_event(diagnostic: &Diagnostic) -> bool {
+    diagnostic.severity > Severity::Info && diagnostic.object.is_some()
+}
+
+async fn create(client: &Client, event: Event) -> Outcome {
+    let namespace = event.metadata.namespace.clone().unwrap_or_default();
+    let events: Api<Event> = Api::namespaced(client.clone(), &namespace);
+    match timeout(REQUEST, events.create(&PostParams::default(), &event)).await {
+        Ok(Ok(_)) => Outcome::Done,
+        Ok(Err(Error::Api(status))) => match status.code {
+            // It was already reported in this period, or the namespace is being deleted.
+            404 | 409 => Outcome::Done,
+            403 if is_terminating(&status) => Outcome::Done,
+            403 => {
+                tracing::warn!(message = status.message, "Event rejected");
+                Outcome::Forbidden(status.message)
+            }
+            422 => {
+                tracing::warn!(message = status.message, "Event rejected");
+                Outcome::Done
+            }
+            _ => Outcome::Failed,
+        },
+        Ok(Err(_)) | Err(_) => Outcome::Failed,
+    }
+}
+
+/// No objects can be created in a namespace that is being deleted, which also results in 403.
+fn is_terminating(status: &Status) -> bool {
+    let causes = status.details.iter().flat_map(|details| &details.causes);
+    causes.into_iter().any(|cause| cause.reason == "NamespaceTerminating")
+}
+
+fn event(
+    diagnostic: &Diagnostic,
+    about: &ObjectRef,
+    period: u64,
+    uid: Option<String>,
+    instance: &str,
+) -> Event {
+    let mut hasher = DefaultHasher::new();
+    (hash_of(diagnostic), period, &uid).hash(&mut hasher);
+    let short: String = about.name.chars().take(200).collect();
+    let metadata = ObjectMeta {
+        name: Some(format!("{}.{:016x}", short.trim_end_matches(['.', '-']), hasher.finish())),
+        namespace: Some(namespace_of(about).to_string()),
+        ..ObjectMeta::default()
+    };
+    Event {
+        metadata,
+        event_time: Some(MicroTime(Timestamp::now())),
+        action: Some(if about.kind == Kind::ConfigMap { "Configure" } else { "Compile" }.into()),
+        reason: Some(diagnostic.reason.to_owned()),
+        note: Some(note(diagnostic)),
+        regarding: Some(reference(about, uid)),
+        reporting_controller: Some(MANAGER.into()),
+        reporting_instance: Some(cut(instance, MAX_INSTANCE_LENGTH).to_owned()),
+        type_: Some("Warning".into()),
+        ..Event::default()
+    }
+}
+
+/// Events of cluster-scoped objects are in the namespace `default`.
+fn namespace_of(about: &ObjectRef) -> Arc<str> {
+    if about.namespace.is_empty() { "default".into() } else { about.namespace.clone() }
+}
+
+fn note(diagnostic: &Diagnostic) -> String {
+    let note = match diagnostic.field.as_str() {
+        "" => diagnostic.message.clone(),
+        field => format!("{field}: {}", diagnostic.message),
+    };
+    match cut(&note, MAX_NOTE_LENGTH) {
+        whole if whole.len() == note.len() => note,
+        _ => format!("{}…", cut(&note, MAX_NOTE_LENGTH - '…'.len_utf8())),
+    }
+}
+
+/// Shortens `text` to at most `limit` bytes of whole characters.
+fn cut(text: &str, limit: usize) -> &str {
+    let ends = (0..=limit.min(text.len())).rev();
+    ends.filter_map(|end| text.get(..end)).next().unwrap_or_default()
+}
+
+fn reference(about: &ObjectRef, uid: Option<String>) -> ObjectReference {
+    ObjectReference {
+        api_version: about.kind.api_versions().first().map(|&version| version.to_owned()),
+        kind: Some(about.kind.to_string()),
+        namespace: Some(about.namespace.to_string()).filter(|namespace| !namespace.is_empty()),
+        name: Some(about.name.to_string()),
+        uid,
+        ..ObjectReference::default()
+    }
+}
+
+/// A token bucket.
+struct Bucket {
+    tokens: u32,
+    filled: Instant,
+}
+
+impl Bucket {
+    fn new(now: Instant) -> Self {
+        Self { tokens: BURST, filled: now }
+    }
+
+    fn take(&mut self, now: Instant) -> bool {
+        while self.tokens < BURST && now.duration_since(self.filled) >= REFILL {
+            self.tokens += 1;
+            self.filled += REFILL;
+        }
+        if self.tokens == BURST {
+            self.filled = now;
+        }
+        let taken = self.tokens.checked_sub(1);
+        self.tokens = taken.unwrap_or_default();
+        taken.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_store::objects::ObjectName;
+
+    use super::*;
+
+    fn problem(reason: &'static str, severity: Severity) -> Diagnostic {
+        let about = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));
+        Diagnostic::new(severity, about, "spec.tls[0].secretName", reason, "There is no Secret shop/tls.")
+    }
+
+    fn made(diagnostic: &Diagnostic) -> Event {
+        made_in(diagnostic, 7)
+    }
+
+    fn made_in(diagnostic: &Diagnostic, period: u64) -> Event {
+        made_of(diagnostic, period, "1234")
+    }
+
+    fn made_of(diagnostic: &Diagnostic, period: u64, uid: &str) -> Event {
+        event(diagnostic, diagnostic.object.as_ref().unwrap(), period, Some(uid.to_owned()), "pod-1")
+    }
+
+    #[test]
+    fn events_contain_the_diagnostic_and_refer_to_the_object() {
+        let event = made(&problem("SecretNotFound", Severity::Error));
+        let regarding = event.regarding.unwrap();
+        assert_eq!(regarding.api_version.as_deref(), Some("networking.k8s.io/v1"));
+        assert_eq!((regarding.kind.as_deref(), regarding.name.as_deref()), (Some("Ingress"), Some("web")));
+        assert_eq!(regarding.uid.as_deref(), Some("1234"));
+        assert_eq!(event.metadata.namespace.as_deref(), Some("shop"));
+        assert_eq!(event.reason.as_deref(), Some("SecretNotFound"));
+        assert_eq!(event.note.as_deref(), Some("spec.tls[0].secretName: There is no Secret shop/tls."));
+    }
+
+    #[test]
+    fn notes_are_limited_in_bytes() {
+        let note = |message: String| {
+            let mut diagnostic = problem("SecretNotFound", Severity::Error);
+            (diagnostic.field, diagnostic.message) = (String::new(), message);
+            made(&diagnostic).note.unwrap()
+        };
+        assert_eq!(note("ü".repeat(512)), "ü".repeat(512), "exactly 1024 bytes");
+        assert_eq!(note("ü".repeat(513)), "ü".repeat(510) + "…", "1023 bytes: an ü has two");
+        let reported = event(
+            &problem("SecretNotFound", Severity::Error),
+            &ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web")),
+            7,
+            None,
+            &"p".repeat(253),
+        );
+        assert_eq!(reported.reporting_instance, Some("p".repeat(128)));
+    }
+
+    #[test]
+    fn names_depend_on_the_diagnostic_and_the_object() {
+        let name = |reason| made(&problem(reason, Severity::Error)).metadata.name.unwrap();
+        assert_eq!(name("SecretNotFound"), name("SecretNotFound"));
+        assert_ne!(name("SecretNotFound"), name("KeyMismatch"));
+        let recreated = made_of(&problem("SecretNotFound", Severity::Error), 7, "5678");
+        assert_ne!(name("SecretNotFound"), recreated.metadata.name.unwrap(), "of a re-created object");
+    }
+
+    #[test]
+    fn lasting_diagnostics_are_reported_every_50_minutes() {
+        let diagnostic = problem("SecretNotFound", Severity::Error);
+        let name = |now| made_in(&diagnostic, period(&diagnostic, now)).metadata.name.unwrap();
+        let names: std::collections::BTreeSet<_> = (0..24 * 3600).step_by(60).map(name).collect();
+        assert!((28..=30).contains(&names.len()), "{} Events a day", names.len());
+        assert_ne!(name(0), name(3600));
+    }
+
+    #[test]
+    fn reports_a_diagnostic_again_only_after_it_was_resolved() {
+        let mut writer = EventWriter::new("pod-1".into());
+        let diagnostic = problem("SecretNotFound", Severity::Error);
+        writer.observe(&DiagnosticSet::from_iter([diagnostic.clone()]));
+        let announced = Some(Announced { period: 7, of: None });
+        writer.diagnostics.get_mut(&diagnostic).unwrap().announced = announced.clone();
+        writer.observe(&DiagnosticSet::from_iter([
+            diagnostic.clone(),
+            problem("NoIngressClass", Severity::Info),
+        ]));
+        assert_eq!(writer.diagnostics.len(), 1, "no Event for informative diagnostics");
+        assert_eq!(writer.diagnostics[&diagnostic].announced, announced);
+        writer.observe(&DiagnosticSet::default());
+        writer.observe(&DiagnosticSet::from_iter([diagnostic.clone()]));
+        assert_eq!(writer.diagnostics[&diagnostic].announced, None);
+    }
+
+    #[test]
+    fn allows_a_burst_and_then_a_constant_rate() {
+        let start = Instant::now();
+        let mut bucket = Bucket::new(start);
+        assert!((0..BURST).all(|_| bucket.take(start)));
+        assert!(!bucket.take(start));
+        assert!(bucket.take(start + REFILL));
+        assert!(!bucket.take(start + REFILL));
+        let later = start + REFILL * 1000;
+        assert_eq!((0..100).filter(|_| bucket.take(later)).count(), BURST as usize);
+    }
+
+    #[test]
+    fn namespaces_take_turns_even_with_one_token_for_each_pass() {
+        let written = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
+        let namespaces = written.clone();
+        let answer = move |event: serde_json::Value| {
+            namespaces.borrow_mut().push(event["metadata"]["namespace"].as_str().unwrap().to_owned());
+            (201, event)
+        };
+        super::super::records::tests::with_server(answer, async |client, _, leader| {
+            let problem = |namespace: &str, number: usize| {
+                let about = ObjectRef::new(Kind::ConfigMap, &ObjectName::new(namespace, "map"));
+                Diagnostic::new(Severity::Error, about, "", "Broken", number.to_string())
+            };
+            let many = (0..3000).map(|number| problem("many", number));
+            let few = ["a", "b"].into_iter().flat_map(|it| (0..9).map(move |number| problem(it, number)));
+            let mut writer = EventWriter::new("pod-1".into());
+            writer.observe(&DiagnosticSet::from_iter(many.chain(few)));
+            for _ in 0..9 {
+                writer.bucket = Bucket { tokens: 1, filled: Instant::now() + REFILL * 1000 };
+                assert!(writer.write(&client, |_| Some("uid".into()), &leader).await);
+            }
+        });
+        let count = |namespace| written.borrow().iter().filter(|it| *it == namespace).count();
+        assert_eq!(["many", "a", "b"].map(count), [3, 3, 3]);
+    }
+}

@@ -1,0 +1,255 @@
+//! Status of GatewayClasses, Gateways and ListenerSets.
+
+use std::borrow::Cow;
+
+use portcullis_compile::gateways::assessments::{self, Assessments, ListenerAssessment, PROGRAMMED};
+use portcullis_store::routes::gateway::GROUP;
+use serde_json::{Value, json};
+
+use super::addresses::Address;
+use super::conditions::{StatusConditions, items};
+use super::departures::Addressed;
+use super::records::{Record, Status};
+use super::services::Services;
+
+/// Limit of the API for `status.addresses`.
+const MAX_ADDRESSES: usize = 16;
+
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
+pub(super) struct ClassStatus {
+    conditions: StatusConditions,
+    features: Vec<String>,
+}
+
+impl Status for ClassStatus {
+    const FORCE: bool = true;
+    const FORBIDDEN: &'static str = "StatusForbidden";
+    const WHAT: &'static str = "the status of GatewayClasses";
+
+    fn read(status: &Value) -> Self {
+        let features =
+            items(&status["supportedFeatures"]).iter().filter_map(|feature| feature["name"].as_str());
+        Self {
+            conditions: StatusConditions::read(&status["conditions"]),
+            features: features.map(str::to_owned).collect(),
+        }
+    }
+
+    /// The conditions are first written alone, in case that the CRD rejects `supportedFeatures`.
+    fn to_apply(&self, before: &Self) -> Value {
+        let mut status = json!({ "conditions": self.conditions.to_json(&before.conditions) });
+        if !self.features.is_empty() && (self.conditions == before.conditions || before.has_features()) {
+            status["supportedFeatures"] = self.features.iter().map(|name| json!({ "name": name })).collect();
+        }
+        status
+    }
+}
+
+impl ClassStatus {
+    pub fn has_features(&self) -> bool {
+        !self.features.is_empty()
+    }
+
+    /// `with_features` is set if the CRD has `supportedFeatures`.
+    pub fn wanted(
+        assessments: &Assessments,
+        record: &Record<Self>,
+        with_features: bool,
+    ) -> Option<Cow<'static, Self>> {
+        let assessment = assessments.classes.get(&record.name)?;
+        let conditions = StatusConditions::new(&assessment.conditions, assessment.generation);
+        Some(Cow::Owned(Self {
+            conditions,
+            features: assessment.features.iter().filter(|_| with_features).map(ToString::to_string).collect(),
+        }))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
+pub(super) struct GatewayStatus {
+    conditions: StatusConditions,
+    addresses: Vec<Address>,
+    listeners: Listeners,
+    /// `attachedListenerSets`.
+    sets: usize,
+}
+
+/// Sorted by name. A map would take several times the memory for the usual single listener.
+type Listeners = Box<[(String, ListenerStatus)]>;
+
+fn sorted(mut listeners: Listeners) -> Listeners {
+    listeners.sort_by(|a, b| a.0.cmp(&b.0));
+    listeners
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
+struct ListenerStatus {
+    kinds: Box<[String]>,
+    attached: usize,
+    conditions: StatusConditions,
+}
+
+impl Status for GatewayStatus {
+    const FORCE: bool = true;
+    const FORBIDDEN: &'static str = "StatusForbidden";
+    const WHAT: &'static str = "the status of Gateways";
+
+    fn read(status: &Value) -> Self {
+        let address = |address: &Value| {
+            let value = address["value"].as_str()?.to_owned();
+            Some(if address["type"] == "Hostname" { Address::Hostname(value) } else { Address::Ip(value) })
+        };
+        let listener = |listener: &Value| {
+            let kinds = items(&listener["supportedKinds"]).iter().filter_map(|kind| kind["kind"].as_str());
+            let status = ListenerStatus {
+                kinds: kinds.map(str::to_owned).collect(),
+                attached: count(&listener["attachedRoutes"]),
+                conditions: StatusConditions::read(&listener["conditions"]),
+            };
+            Some((listener["name"].as_str()?.to_owned(), status))
+        };
+        Self {
+            conditions: StatusConditions::read(&status["conditions"]),
+            addresses: items(&status["addresses"]).iter().filter_map(address).collect(),
+            listeners: sorted(items(&status["listeners"]).iter().filter_map(listener).collect()),
+            sets: count(&status["attachedListenerSets"]),
+        }
+    }
+
+    fn to_apply(&self, before: &Self) -> Value {
+        let address = |address: &Address| match address {
+            Address::Ip(value) => json!({ "type": "IPAddress", "value": value }),
+            Address::Hostname(value) => json!({ "type": "Hostname", "value": value }),
+        };
+        let listener = |(name, listener): &(String, ListenerStatus)| {
+            let before =
+                before.listeners.iter().find(|it| it.0 == *name).map(|it| it.1.clone()).unwrap_or_default();
+            let kind = |kind: &String| json!({ "group": GROUP, "kind": kind });
+            json!({
+                "name": name,
+                "supportedKinds": listener.kinds.iter().map(kind).collect::<Value>(),
+                "attachedRoutes": listener.attached,
+                "conditions": listener.conditions.to_json(&before.conditions),
+            })
+        };
+        let mut status = json!({
+            "conditions": self.conditions.to_json(&before.conditions),
+            "addresses": self.addresses.iter().map(address).collect::<Value>(),
+            "listeners": self.listeners.iter().map(listener).collect::<Value>(),
+        });
+        // Older releases of the Gateway API do not have the field.
+        if self.sets > 0 {
+            status["attachedListenerSets"] = self.sets.into();
+        }
+        status
+    }
+}
+
+/// Status of a ListenerSet: that of a Gateway without addresses.
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
+pub(super) struct SetStatus(GatewayStatus);
+
+impl Status for SetStatus {
+    const FORCE: bool = true;
+    const FORBIDDEN: &'static str = "StatusForbidden";
+    const WHAT: &'static str = "the status of ListenerSets";
+
+    fn read(status: &Value) -> Self {
+        Self(GatewayStatus::read(status))
+    }
+
+    fn to_apply(&self, before: &Self) -> Value {
+        let status = self.0.to_apply(&before.0);
+        json!({ "conditions": status["conditions"], "listeners": status["listeners"] })
+    }
+}
+
+impl SetStatus {
+    pub fn wanted(assessments: &Assessments, record: &Record<Self>) -> Option<Cow<'static, Self>> {
+        let assessment = assessments.sets.get(&record.name).filter(|assessment| assessment.is_final)?;
+        Some(Cow::Owned(Self(GatewayStatus {
+            conditions: StatusConditions::new(&assessment.conditions, assessment.generation),
+            listeners: listeners(&assessment.listeners, assessment.generation),
+            ..GatewayStatus::default()
+        })))
+    }
+}
+
+fn listeners(assessments: &[ListenerAssessment], generation: i64) -> Listeners {
+    let listener = |listener: &ListenerAssessment| {
+        let status = ListenerStatus {
+            kinds: listener.kinds.iter().map(ToString::to_string).collect(),
+            attached: listener.attached,
+            conditions: StatusConditions::new(&listener.conditions, generation),
+        };
+        (listener.name.clone(), status)
+    };
+    sorted(assessments.iter().map(listener).collect())
+}
+
+impl Addressed for GatewayStatus {
+    fn addresses(&self) -> &[Address] {
+        &self.addresses
+    }
+}
+
+impl GatewayStatus {
+    /// For a Gateway that is no longer served.
+    pub fn released(record: &Record<Self>) -> Self {
+        Self { conditions: StatusConditions::pending(record.generation), ..Self::default() }
+    }
+
+    /// `shared` are the addresses that Ingresses have.
+    pub fn wanted(
+        assessments: &Assessments,
+        record: &Record<Self>,
+        shared: &[Address],
+        services: &Services,
+    ) -> Option<Cow<'static, Self>> {
+        let assessment = assessments.gateways.get(&record.name).filter(|assessment| assessment.is_final)?;
+        let generation = assessment.generation;
+        let mut conditions = assessment.conditions.clone();
+        let mut addresses: Vec<_> = match (&assessment.addresses, &assessment.service) {
+            (Some(own), _) => own.iter().map(|address| Address::Ip(address.to_string())).collect(),
+            (None, None) => shared.to_vec(),
+            (None, Some(service)) => services.addresses(service)?.unwrap_or_else(|(reason, message)| {
+                conditions.retain(|condition| condition.name != PROGRAMMED);
+                conditions.push(assessments::Condition::fails(PROGRAMMED, reason, message));
+                Vec::new()
+            }),
+        };
+        addresses.truncate(MAX_ADDRESSES);
+        Some(Cow::Owned(Self {
+            conditions: StatusConditions::new(&conditions, generation),
+            addresses,
+            listeners: listeners(&assessment.listeners, generation),
+            sets: assessment.sets,
+        }))
+    }
+}
+
+fn count(number: &Value) -> usize {
+    number.as_u64().and_then(|number| number.try_into().ok()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_of_a_gateway_is_read_as_it_is_written() {
+        let accepted = [assessments::Condition::holds("Accepted")];
+        let listener = ListenerStatus {
+            kinds: ["HTTPRoute".into()].into(),
+            attached: 2,
+            conditions: StatusConditions::new(&accepted, 3),
+        };
+        let status = GatewayStatus {
+            conditions: StatusConditions::new(&accepted, 3),
+            addresses: vec![Address::Ip("192.0.2.1".into()), Address::Hostname("lb.example".into())],
+            listeners: [("web".into(), listener)].into(),
+            sets: 2,
+        };
+        assert_eq!(GatewayStatus::read(&status.to_apply(&GatewayStatus::default())), status);
+    }
+}

@@ -1,0 +1,58 @@
+//! `status.loadBalancer` of served Ingresses: the public addresses of the gateway.
+
+use serde_json::{Value, json};
+
+use super::addresses::Address;
+use super::departures::Addressed;
+use super::records::Status;
+
+/// `status.loadBalancer.ingress`, sorted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct LoadBalancer(pub Vec<Address>);
+
+impl Status for LoadBalancer {
+    /// An Ingress has one controller, so entries of others are outdated.
+    const FORCE: bool = true;
+    const FORBIDDEN: &'static str = "StatusForbidden";
+    const WHAT: &'static str = "the status of Ingresses";
+
+    fn read(status: &Value) -> Self {
+        let points = status["loadBalancer"]["ingress"].as_array().map_or(&[][..], Vec::as_slice);
+        let address = |point: &Value| {
+            let ip = point["ip"].as_str().map(|ip| Address::Ip(ip.to_owned()));
+            ip.or_else(|| point["hostname"].as_str().map(|name| Address::Hostname(name.to_owned())))
+        };
+        Self(points.iter().filter_map(address).collect())
+    }
+
+    fn to_apply(&self, _: &Self) -> Value {
+        let point = |address: &Address| match address {
+            Address::Ip(ip) => json!({ "ip": ip }),
+            Address::Hostname(name) => json!({ "hostname": name }),
+        };
+        json!({ "loadBalancer": { "ingress": self.0.iter().map(point).collect::<Value>() } })
+    }
+}
+
+impl Addressed for LoadBalancer {
+    fn addresses(&self) -> &[Address] {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn written_addresses_are_parsed_unchanged() {
+        let addresses =
+            LoadBalancer(vec![Address::Ip("203.0.113.7".into()), Address::Hostname("lb.example.com".into())]);
+        assert_eq!(LoadBalancer::read(&addresses.to_apply(&LoadBalancer::default())), addresses);
+        for empty in
+            [Value::Null, json!({ "loadBalancer": {} }), json!({ "loadBalancer": { "ingress": [{}] } })]
+        {
+            assert_eq!(LoadBalancer::read(&empty), LoadBalancer::default(), "{empty}");
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! Status writer for all kinds of objects: compares the observed status with the desired one, writes the difference
+//! and waits until the watch delivers the result.
+//!
+//! Each write has the `resourceVersion` that was compared, so it never overwrites an unobserved change. After a
+//! conflict, the object is compared again when its new version arrives. Several controllers can therefore share a list.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use imbl::OrdMap;
+use kube::api::{Patch, PatchParams};
+use kube::{Client, Error};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::fair_queue::one_pass;
+use portcullis_kube::ObjectStatus;
+use portcullis_store::objects::{Kind, ObjectName};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use super::api::{MANAGER, REQUEST, api_resource, objects};
+use super::rights::{MissingPermissions, general, pause};
+
+/// Limit for concurrent requests.
+const CONCURRENT: usize = 8;
+/// Writes for one namespace and kind in a pass. Changes of other namespaces wait for the end of the pass.
+pub(super) const WRITES_PER_PASS: usize = 128;
+/// A write is repeated if its result is not observed within this time.
+const RETRY: Duration = Duration::from_secs(30);
+/// The count of attempts is reset after this time without one.
+const FORGET: Duration = Duration::from_secs(600);
+/// Number of consecutive attempts that indicates a competing controller.
+const CONTESTED: u32 = 4;
+
+/// Our part of the status of one kind of object.
+pub(super) trait Status: Clone + PartialEq + Hash + 'static {
+    /// Whether to take over fields that another field manager owns.
+    const FORCE: bool;
+    /// Reason of the diagnostic about a missing permission.
+    const FORBIDDEN: &'static str;
+    /// Description for diagnostics, such as "the status of Ingresses".
+    const WHAT: &'static str;
+
+    /// Parses `status` as the API server returns it; null for an object without status.
+    fn read(status: &Value) -> Self;
+
+    /// The fields of this field manager, or null if it has none.
+    fn to_apply(&self, before: &Self) -> Value;
+}
+
+/// Observed state of an object.
+pub(super) struct Record<S> {
+    kind: Kind,
+    pub name: ObjectName,
+    pub uid: Arc<str>,
+    pub api_version: &'static str,
+    /// `metadata.resourceVersion`.
+    version: Box<str>,
+    /// `metadata.generation`: counts the versions of the spec.
+    pub generation: i64,
+    pub status: S,
+}
+
+impl<S: Status> From<ObjectStatus> for Record<S> {
+    fn from(seen: ObjectStatus) -> Self {
+        let ObjectStatus { kind, name, uid, api_version, version, generation, status } = seen;
+        let status = S::read(&serde_json::from_str(&status).unwrap_or_default());
+        Self { kind, name, uid, api_version, version, generation, status }
+    }
+}
+
+/// All objects of one kind. Copies share structure.
+pub(super) type Records<S> = OrdMap<ObjectName, Arc<Record<S>>>;
+
+/// Writes the status of one kind of object, and tracks the outcomes.
+pub(super) struct StatusWriter<S> {
+    attempts: HashMap<ObjectName, Attempt>,
+    missing: MissingPermissions,
+    status: PhantomData<S>,
+}
+
+/// Holds no status, because a new leader may write those of all objects.
+struct Attempt {
+    kind: Kind,
+    uid: Arc<str>,
+    /// The `resourceVersion` before the write.
+    version: Box<str>,
+    /// Hash of the desired status.
+    wanted: u64,
+    outcome: WriteOutcome,
+    at: Instant,
+    /// Number of consecutive attempts.
+    count: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum WriteOutcome {
+    Written,
+    /// The object has changed or is deleted, or another field manager owns the fields.
+    Conflict,
+    Forbidden(String),
+    Refused(String),
+    Failed,
+}
+
+impl WriteOutcome {
+    /// Whether another attempt with the same status must wait for an observed change.
+    fn is_final(&self) -> bool {
+        matches!(self, Self::Written | Self::Conflict)
+    }
+}
+
+impl<S> Default for StatusWriter<S> {
+    fn default() -> Self {
+        Self { attempts: HashMap::new(), missing: MissingPermissions::default(), status: PhantomData }
+    }
+}
+
+impl<S: Status> StatusWriter<S> {
+    /// Writes each status that differs from `wanted` while `leader` is true. `wanted` returns `None` to skip an object.
+    /// Returns whether another pass must follow.
+    pub async fn write<'w>(
+        &mut self,
+        client: &Client,
+        records: &Records<S>,
+        wanted: impl Fn(&Record<S>) -> Option<Cow<'w, S>>,
+        leader: &watch::Receiver<bool>,
+    ) -> bool {
+        let now = Instant::now();
+        let (mut open, mut due) = (Vec::new(), Vec::new());
+        for record in records.values() {
+            if let Some(wanted) = wanted(record).filter(|wanted| **wanted != record.status) {
+                open.push(&record.name);
+                due.extend(self.is_due(record, &wanted, now).then_some(record));
+            }
+        }
+        self.attempts.retain(|name, attempt| {
+            let is_ours = || records.get(name).is_some_and(|record| wanted(record).is_some());
+            open.binary_search(&name).is_ok()
+                || attempt.outcome == WriteOutcome::Written && attempt.at.elapsed() < FORGET && is_ours()
+        });
+        self.missing.only(&open.iter().map(|name| name.namespace.clone()).collect());
+
+        let (due, has_more) = one_pass(due, WRITES_PER_PASS, |record| record.name.namespace.clone());
+        // After a 403, further writes would probably fail too. Other namespaces follow in the next pass.
+        let forbidden = &Cell::new(false);
+        let wanted = &wanted;
+        let writes = futures_util::stream::iter(due).map(|record| async move {
+            if forbidden.get() || !*leader.borrow() {
+                return None;
+            }
+            // Built again, so that only the statuses of in-flight requests take memory.
+            let wanted = wanted(record)?;
+            let outcome = apply(client, record, &*wanted, Some(&record.version)).await;
+            forbidden.set(forbidden.get() || matches!(outcome, WriteOutcome::Forbidden(_)));
+            Some((record, hash_of(&*wanted), outcome))
+        });
+        let outcomes: Vec<_> = writes.buffer_unordered(CONCURRENT).collect().await;
+        let now = Instant::now();
+        for (record, wanted, outcome) in outcomes.into_iter().flatten() {
+            self.note(record, wanted, outcome, now);
+        }
+        has_more && !forbidden.get()
+    }
+
+    /// Whether the last write for an object succeeded after `since`.
+    pub fn has_written(&self, name: &ObjectName, since: Instant) -> bool {
+        self.attempts.get(name).is_some_and(|last| last.outcome == WriteOutcome::Written && last.at > since)
+    }
+
+    fn is_due(&self, record: &Record<S>, wanted: &S, now: Instant) -> bool {
+        if self.missing.holds(&record.name.namespace, now) {
+            return false;
+        }
+        // An object that was deleted and created again has the same name.
+        let last = self.attempts.get(&record.name).filter(|last| last.uid == record.uid);
+        let Some(last) = last else { return true };
+        if last.outcome.is_final() && last.wanted != hash_of(wanted) {
+            return true;
+        }
+        let is_observed = last.version != record.version;
+        let wait = match last.outcome {
+            WriteOutcome::Conflict if !is_observed => return false,
+            // The first conflict is usually a concurrent change of the object.
+            WriteOutcome::Conflict if last.count == 1 => return true,
+            WriteOutcome::Written if !is_observed => RETRY.max(pause(last.count)),
+            _ => pause(last.count),
+        };
+        now >= last.at + wait
+    }
+
+    fn note(&mut self, before: &Record<S>, wanted: u64, outcome: WriteOutcome, now: Instant) {
+        let name = &before.name;
+        if let WriteOutcome::Forbidden(message) = outcome {
+            self.missing.refused(&name.namespace, message, now);
+            return;
+        }
+        self.missing.given(&name.namespace);
+        let last = self.attempts.get(name).filter(|last| now < last.at + FORGET);
+        let again = last.filter(|last| !last.outcome.is_final() || last.wanted == wanted);
+        let count = again.map_or(1, |last| last.count.saturating_add(1));
+        let (kind, uid, version) = (before.kind, before.uid.clone(), before.version.clone());
+        self.attempts.insert(name.clone(), Attempt { kind, uid, version, wanted, outcome, at: now, count });
+    }
+
+    /// Returns one diagnostic for each cause of an outdated status.
+    pub fn diagnostics(&self) -> Vec<Diagnostic> {
+        let missing = self.missing.diagnostic(S::FORBIDDEN, S::WHAT);
+        let mut diagnostics: Vec<_> = missing.into_iter().collect();
+        let first = |is: fn(&Attempt) -> bool| {
+            self.attempts.iter().filter(|(_, attempt)| is(attempt)).min_by_key(|(name, _)| *name)
+        };
+        let contested = first(|attempt| {
+            attempt.outcome == WriteOutcome::Written
+                && attempt.count >= CONTESTED
+                && attempt.at.elapsed() < FORGET
+        });
+        if let Some((name, _)) = contested {
+            let message = format!(
+                "Another controller overwrites {}, such as {name}. Check that only one controller serves the class.",
+                S::WHAT
+            );
+            diagnostics.push(general("StatusContested", message));
+        }
+        let refused = first(|attempt| matches!(attempt.outcome, WriteOutcome::Refused(_)));
+        if let Some((name, Attempt { outcome: WriteOutcome::Refused(message), kind, .. })) = refused {
+            let message = format!("The API server rejects the status of {kind} {name}: {message}.");
+            diagnostics.push(general("StatusRefused", message));
+        }
+        diagnostics
+    }
+}
+
+pub(super) fn hash_of(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Applies `wanted` to the status of an object, with `version` as a precondition.
+async fn apply<S: Status>(
+    client: &Client,
+    record: &Record<S>,
+    wanted: &S,
+    version: Option<&str>,
+) -> WriteOutcome {
+    let status = wanted.to_apply(&record.status);
+    match patch(client, record.kind, record.api_version, &record.name, version, status, S::FORCE).await {
+        // Fields that remain after they were omitted belong to another field manager.
+        Ok(written) if S::read(&written["status"]) != *wanted => WriteOutcome::Conflict,
+        Ok(_) => WriteOutcome::Written,
+        Err(outcome) => outcome,
+    }
+}
+
+/// Returns the object after the write. Not generic, so that it is compiled once.
+async fn patch(
+    client: &Client,
+    kind: Kind,
+    api_version: &str,
+    name: &ObjectName,
+    version: Option<&str>,
+    status: Value,
+    force: bool,
+) -> Result<Value, WriteOutcome> {
+    let objects = objects(client, &api_resource(kind, api_version), &name.namespace);
+    let mut document = json!({ "apiVersion": api_version, "kind": kind, "metadata": { "name": *name.name } });
+    if !kind.is_cluster_scoped() {
+        document["metadata"]["namespace"] = (*name.namespace).into();
+    }
+    if let Some(version) = version {
+        document["metadata"]["resourceVersion"] = version.into();
+    }
+    if !status.is_null() {
+        document["status"] = status;
+    }
+    let params = PatchParams { force, ..PatchParams::apply(MANAGER) };
+    Err(match timeout(REQUEST, objects.patch_status(&name.name, &params, &Patch::Apply(document))).await {
+        Ok(Ok(written)) => return Ok(written.data),
+        Ok(Err(Error::Api(status))) => match status.code {
+            404 | 409 => {
+                tracing::info!(%kind, object = %name, message = status.message, "status left as it is");
+                WriteOutcome::Conflict
+            }
+            403 | 422 => {
+                tracing::warn!(%kind, object = %name, message = status.message, "status refused");
+                match status.code {
+                    403 => WriteOutcome::Forbidden(status.message),
+                    _ => WriteOutcome::Refused(status.message),
+                }
+            }
+            _ => {
+                tracing::warn!(%kind, object = %name, message = status.message, "status not written");
+                WriteOutcome::Failed
+            }
+        },
+        Ok(Err(error)) => {
+            tracing::warn!(%kind, object = %name, %error, "status not written");
+            WriteOutcome::Failed
+        }
+        Err(_) => {
+            tracing::warn!(%kind, object = %name, "status not written: the API server did not answer in time");
+            WriteOutcome::Failed
+        }
+    })
+}
+
+/// Applies `wanted` to all `records` that have another status, regardless of their version. Returns their number.
+pub(super) async fn overwrite<S: Status>(
+    client: &Client,
+    records: impl Iterator<Item = &Arc<Record<S>>>,
+    wanted: &S,
+) -> usize {
+    let others = records.filter(|record| record.status != *wanted);
+    let writes = futures_util::stream::iter(others).map(|record| apply(client, record, wanted, None));
+    let outcomes: Vec<_> = writes.buffer_unordered(CONCURRENT).collect().await;
+    outcomes.iter().filter(|outcome| **outcome == WriteOutcome::Written).count()
+}
+
+#[cfg(test)]
+pub(super) mod tests;

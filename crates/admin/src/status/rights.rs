@@ -1,0 +1,75 @@
+//! Missing permissions to write, by namespace. They are checked again with increasing delays.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use tokio::time::Instant;
+
+/// Minimum and maximum delay after a failed write.
+const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+
+/// Delay after `count` attempts.
+pub(super) fn pause(count: u32) -> Duration {
+    let doubled = 2u32.saturating_pow(count.saturating_sub(1).min(16));
+    (PAUSE.0 * doubled).min(PAUSE.1)
+}
+
+#[derive(Default)]
+pub(super) struct MissingPermissions(BTreeMap<Arc<str>, Refusal>);
+
+struct Refusal {
+    message: String,
+    at: Instant,
+    count: u32,
+}
+
+impl MissingPermissions {
+    /// Whether the next attempt is not due yet.
+    pub fn holds(&self, namespace: &str, now: Instant) -> bool {
+        self.0.get(namespace).is_some_and(|it| now < it.at + pause(it.count))
+    }
+
+    /// Records a forbidden write. Concurrent ones count once.
+    pub fn refused(&mut self, namespace: &Arc<str>, message: String, now: Instant) {
+        let before = self.0.get(namespace);
+        let count = before.map_or(1, |it| it.count.saturating_add(u32::from(it.at != now)));
+        self.0.insert(namespace.clone(), Refusal { message, at: now, count });
+    }
+
+    /// Records a successful write.
+    pub fn given(&mut self, namespace: &str) {
+        self.0.remove(namespace);
+    }
+
+    /// Removes namespaces without pending writes.
+    pub fn only(&mut self, namespaces: &BTreeSet<Arc<str>>) {
+        self.0.retain(|namespace, _| namespaces.contains(namespace));
+    }
+
+    /// Returns one diagnostic for all namespaces. `what` is the object of the missing permission.
+    pub fn diagnostic(&self, reason: &'static str, what: &str) -> Option<Diagnostic> {
+        let (namespace, refusal) = self.0.first_key_value()?;
+        let others = match self.0.len() {
+            1 => String::new(),
+            count => format!(" and {} others", count - 1),
+        };
+        let message = &refusal.message;
+        Some(general(
+            reason,
+            format!("No permission to write {what} in namespace {namespace}{others}: {message}."),
+        ))
+    }
+}
+
+pub(super) fn general(reason: &'static str, message: String) -> Diagnostic {
+    Diagnostic {
+        severity: Severity::Warning,
+        file: None,
+        object: None,
+        field: String::new(),
+        reason,
+        message,
+    }
+}

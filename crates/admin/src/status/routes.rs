@@ -1,0 +1,201 @@
+//! `status.parents` of routes and `status.ancestors` of BackendTLSPolicies. Entries of other controllers are preserved,
+//! and so are their conditions in our entries.
+
+use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
+
+use portcullis_compile::gateways::assessments::Assessments;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::routes::gateway::{GROUP, ParentRef};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::conditions::{StatusConditions, foreign, items};
+use super::records::{Record, Status, hash_of};
+
+/// Limit of the API for `status.ancestors`.
+const MAX_ANCESTORS: usize = 16;
+/// The same for `status.parents`.
+const MAX_PARENTS: usize = 32;
+/// The same for the conditions of one entry.
+const MAX_CONDITIONS: usize = 8;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct RouteStatus {
+    is_policy: bool,
+    entries: Box<[Entry]>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Entry {
+    controller: Box<str>,
+    parent: ParentRef,
+    conditions: StatusConditions,
+    /// JSON from the API server. Empty if the other fields reproduce it, as they do for our own entries.
+    written: Box<str>,
+}
+
+impl Entry {
+    fn read(json: &Value, reference: &str) -> Self {
+        let mut entry = Self {
+            controller: json["controllerName"].as_str().unwrap_or_default().into(),
+            parent: ParentRef::deserialize(&json[reference]).unwrap_or_default(),
+            conditions: StatusConditions::read(&json["conditions"]),
+            written: Box::default(),
+        };
+        if entry.to_json(reference, &entry) != *json {
+            entry.written = json.to_string().into();
+        }
+        entry
+    }
+
+    fn to_json(&self, reference: &str, before: &Self) -> Value {
+        serde_json::from_str(&self.written).unwrap_or_else(|_| {
+            let own = self.conditions.to_json(&before.conditions);
+            let observed: Value = serde_json::from_str(&before.written).unwrap_or_default();
+            let all = items(&own).iter().chain(foreign(&observed["conditions"]));
+            let conditions: Value = all.take(MAX_CONDITIONS).cloned().collect();
+            json!({ "controllerName": self.controller, reference: self.parent, "conditions": conditions })
+        })
+    }
+}
+
+/// Ignores the order, so that controllers do not reorder the list in turns.
+impl PartialEq for RouteStatus {
+    fn eq(&self, other: &Self) -> bool {
+        let is_in_other =
+            |entry: &Entry| other.find(entry).is_some_and(|it| it.conditions == entry.conditions);
+        self.entries.len() == other.entries.len() && self.entries.iter().all(is_in_other)
+    }
+}
+
+impl Hash for RouteStatus {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let hashes = self.entries.iter().map(|it| hash_of(&(&it.controller, &it.parent, &it.conditions)));
+        state.write_u64(hashes.fold(0, u64::wrapping_add));
+    }
+}
+
+impl Status for RouteStatus {
+    /// The list is atomic, so its last writer owns all entries.
+    const FORCE: bool = true;
+    const FORBIDDEN: &'static str = "StatusForbidden";
+    const WHAT: &'static str = "the status of routes and their policies";
+
+    fn read(status: &Value) -> Self {
+        let is_policy = status.get("ancestors").is_some();
+        let (list, reference) = keys(is_policy);
+        let entry = |entry| Entry::read(entry, reference);
+        Self { is_policy, entries: items(&status[list]).iter().map(entry).collect() }
+    }
+
+    fn to_apply(&self, before: &Self) -> Value {
+        let (list, reference) = keys(self.is_policy);
+        let entries = self.entries.iter().map(|it| it.to_json(reference, before.find(it).unwrap_or(it)));
+        json!({ list: entries.collect::<Value>() })
+    }
+}
+
+impl RouteStatus {
+    pub fn wanted(
+        assessments: &Assessments,
+        kind: Kind,
+        record: &Record<Self>,
+        controller: &str,
+    ) -> Option<Cow<'static, Self>> {
+        let others = record.status.entries.iter().filter(|entry| *entry.controller != *controller).cloned();
+        let entry = |parent, conditions: &[_], generation| {
+            let conditions = StatusConditions::new(conditions, generation);
+            Entry { controller: controller.into(), parent, conditions, written: Box::default() }
+        };
+        let is_policy = kind == Kind::BackendTlsPolicy;
+        let entries = if is_policy {
+            let assessment = assessments.tls_policies.get(&record.name)?;
+            let own = assessment
+                .gateways
+                .iter()
+                .map(|it| entry(ancestor(it), &assessment.conditions, assessment.generation));
+            others.chain(own).take(MAX_ANCESTORS).collect()
+        } else {
+            let assessment = assessments.routes.get(&(kind, record.name.clone()))?;
+            let own = assessment
+                .parents
+                .iter()
+                .map(|it| entry((*it.parent).clone(), &it.conditions, assessment.generation));
+            others.chain(own).take(MAX_PARENTS).collect()
+        };
+        Some(Cow::Owned(Self { is_policy, entries }))
+    }
+
+    fn find(&self, like: &Entry) -> Option<&Entry> {
+        self.entries.iter().find(|it| it.controller == like.controller && it.parent == like.parent)
+    }
+}
+
+/// Names of the list and of the reference in its entries.
+fn keys(is_policy: bool) -> (&'static str, &'static str) {
+    if is_policy { ("ancestors", "ancestorRef") } else { ("parents", "parentRef") }
+}
+
+fn ancestor(gateway: &ObjectName) -> ParentRef {
+    ParentRef {
+        group: Some(GROUP.into()),
+        kind: Some(Kind::Gateway.as_str().into()),
+        namespace: Some((*gateway.namespace).into()),
+        name: (*gateway.name).into(),
+        ..ParentRef::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_compile::gateways::assessments::Condition;
+
+    use super::*;
+
+    #[test]
+    fn entries_of_other_controllers_are_preserved_in_any_order() {
+        let foreign =
+            json!({ "controllerName": "other", "parentRef": { "name": "a" }, "conditions": [{ "x": 1 }] });
+        let before = RouteStatus::read(&json!({ "parents": [foreign] }));
+        let own = Entry { controller: "ours".into(), ..Entry::default() };
+        let wanted = RouteStatus { is_policy: false, entries: [before.entries[0].clone(), own].into() };
+        assert_ne!(wanted, before);
+        let mut written = wanted.to_apply(&before);
+        assert_eq!(written["parents"][0], foreign);
+        written["parents"].as_array_mut().unwrap().reverse();
+        assert_eq!(RouteStatus::read(&written), wanted);
+        assert_eq!(hash_of(&RouteStatus::read(&written)), hash_of(&wanted));
+    }
+
+    #[test]
+    fn foreign_conditions_in_our_entry_are_preserved_up_to_the_limit() {
+        let foreign: Vec<_> =
+            (0..MAX_CONDITIONS).map(|at| json!({ "type": format!("example.com/{at}") })).collect();
+        let entry = json!({ "controllerName": "ours", "parentRef": { "name": "" }, "conditions": foreign });
+        let before = RouteStatus::read(&json!({ "parents": [entry] }));
+        let conditions = StatusConditions::new(&[Condition::holds("Accepted")], 1);
+        let own = Entry { controller: "ours".into(), conditions, ..Entry::default() };
+        let wanted = RouteStatus { is_policy: false, entries: [own].into() };
+        let written = wanted.to_apply(&before);
+        let conditions = items(&written["parents"][0]["conditions"]);
+        assert_eq!(conditions[0]["type"], "Accepted");
+        assert_eq!(conditions[1..], foreign[..MAX_CONDITIONS - 1]);
+        assert_eq!(RouteStatus::read(&written), wanted);
+    }
+
+    #[test]
+    fn the_text_of_an_entry_is_only_kept_if_it_cannot_be_reproduced() {
+        for (time, is_kept) in [("2026-01-02T03:04:05Z", false), ("2026-01-02T03:04:05+01:00", true)] {
+            let conditions = json!([{
+                "type": "Accepted", "status": "True", "reason": "Accepted", "message": "",
+                "observedGeneration": 1, "lastTransitionTime": time,
+            }]);
+            let entry =
+                json!({ "controllerName": "a", "parentRef": { "name": "b" }, "conditions": conditions });
+            let status = RouteStatus::read(&json!({ "parents": [entry] }));
+            assert_eq!(!status.entries[0].written.is_empty(), is_kept, "{time}");
+            assert_eq!(status.to_apply(&status)["parents"][0], entry);
+        }
+    }
+}

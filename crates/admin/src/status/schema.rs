@@ -1,0 +1,57 @@
+//! Detects whether the installed CRD of GatewayClasses has `status.supportedFeatures`. The API server rejects a write
+//! with a field that the CRD lacks. The OpenAPI document needs no permission, unlike the CRD.
+
+use std::time::Duration;
+
+use kube::Client;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::{Instant, timeout};
+
+use super::api::REQUEST;
+
+const PATH: &str = "/openapi/v3/apis/gateway.networking.k8s.io/v1";
+/// Interval of reading the document again, to notice newer CRDs.
+const REREAD: Duration = Duration::from_secs(300);
+
+#[derive(Deserialize)]
+struct Document {
+    components: Components,
+}
+
+#[derive(Deserialize)]
+struct Components {
+    schemas: Schemas,
+}
+
+#[derive(Deserialize)]
+struct Schemas {
+    #[serde(rename = "io.k8s.networking.gateway.v1.GatewayClass")]
+    class: Value,
+}
+
+#[derive(Default)]
+pub(super) struct ClassSchema {
+    last: Option<(bool, Instant)>,
+}
+
+impl ClassSchema {
+    /// Also `true` if the document cannot be read: a rejected write is then reported.
+    pub async fn has_features(&mut self, client: &Client) -> bool {
+        if let Some((has_features, _)) = self.last.filter(|(_, at)| at.elapsed() < REREAD) {
+            return has_features;
+        }
+        let Some(Document { components }) = read(client).await else { return true };
+        // Before 1.2, the experimental channel has a list of strings.
+        let items = components.schemas.class.pointer("/properties/status/properties/supportedFeatures/items");
+        let has_features = items.is_some_and(|items| items["type"] == "object");
+        self.last = Some((has_features, Instant::now()));
+        has_features
+    }
+}
+
+async fn read(client: &Client) -> Option<Document> {
+    let request =
+        http::Request::get(PATH).header(http::header::ACCEPT, "application/json").body(Vec::new()).ok()?;
+    serde_json::from_str(&timeout(REQUEST, client.request_text(request)).await.ok()?.ok()?).ok()
+}

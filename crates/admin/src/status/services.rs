@@ -1,0 +1,215 @@
+//! Creates, updates and deletes the LoadBalancer Services of Gateways (`gateway-addresses: service`).
+//!
+//! `publish-service` is their template and their owner, so they are deleted with the installation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams};
+use kube::{Client, Resource};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::fair_queue::in_turns;
+use portcullis_base::names::object::{ObjectName, PortProtocol};
+use portcullis_compile::gateways::assessments::Assessments;
+use portcullis_compile::gateways::services::GatewayService;
+use portcullis_settings::Settings;
+use portcullis_settings::gateway_addresses::GatewayAddresses;
+use portcullis_store::gateways::SERVICE_LABEL;
+use tokio::time::{Instant, timeout};
+
+use super::addresses::{Address, addresses_of};
+use super::api::{MANAGER, REQUEST};
+use super::records::WRITES_PER_PASS;
+use super::rights::general;
+
+/// Below node ports and the ephemeral ports of Linux.
+const TARGET_PORTS: Range<i32> = 20_000..30_000;
+/// Minimum interval of reading the Services while no Gateway changes.
+const REREAD: Duration = Duration::from_secs(5);
+/// Annotation with the namespace and name of the Gateway.
+const GATEWAY: &str = "portcullis.dev/gateway";
+
+/// Reason and message for the condition `Programmed`.
+type Unassigned = (&'static str, String);
+
+#[derive(Default)]
+pub(super) struct Services {
+    /// Input and time of the last reconciliation.
+    last: Option<(Vec<GatewayService>, Instant)>,
+    states: BTreeMap<ObjectName, ServiceState>,
+    error: Option<String>,
+}
+
+#[derive(Default)]
+struct ServiceState {
+    applied: Option<Service>,
+    observed: Option<Service>,
+    error: Option<String>,
+}
+
+impl Services {
+    /// `assessments` must be those of a complete compile: Services without a Gateway are deleted. Returns whether
+    /// another pass must follow.
+    pub async fn reconcile(
+        &mut self,
+        client: &Client,
+        settings: &Settings,
+        assessments: &Assessments,
+    ) -> bool {
+        let is_used = settings.gateway_addresses == GatewayAddresses::Service || !self.states.is_empty();
+        // Without a class, the permission to read the Gateway API may be missing.
+        let Some(published) =
+            settings.publish_service.as_ref().filter(|_| is_used && !assessments.classes.is_empty())
+        else {
+            self.error = None;
+            return false;
+        };
+        let wanted: Vec<_> = assessments.gateways.values().filter_map(|it| it.service.clone()).collect();
+        if self.last.as_ref().is_some_and(|(last, at)| *last == wanted && at.elapsed() < REREAD) {
+            return false;
+        }
+        let api = Api::namespaced(client.clone(), &published.namespace);
+        let written = self.write(&api, published, &wanted).await;
+        let has_more = written == Ok(true);
+        self.error = written.err();
+        self.last = (!has_more).then(|| (wanted, Instant::now()));
+        has_more
+    }
+
+    async fn write(
+        &mut self,
+        api: &Api<Service>,
+        published: &ObjectName,
+        wanted: &[GatewayService],
+    ) -> Result<bool, String> {
+        let template = request(api.get(&published.name)).await?;
+        let ours = ListParams::default().labels(&format!("{SERVICE_LABEL}={}", published.name));
+        let existing = request(api.list(&ours)).await?.items;
+        let mut taken = existing.iter().flat_map(ports).filter_map(target_port).collect();
+        let mut existing: BTreeMap<_, _> =
+            existing.into_iter().filter_map(|it| Some((it.metadata.name.clone()?, it))).collect();
+        let namespace = |service: &&GatewayService| service.gateway.metadata.name.namespace.clone();
+        let (mut writes, mut has_more) = (BTreeMap::<_, usize>::new(), false);
+        for service in in_turns(wanted, namespace) {
+            let observed = existing.remove(&*service.name.name);
+            let writes = writes.entry(namespace(&service)).or_default();
+            if *writes == WRITES_PER_PASS {
+                has_more = true;
+                continue;
+            }
+            let desired = desired(service, &template, observed.as_ref(), &mut taken);
+            let state = self.states.entry(service.name.clone()).or_default();
+            if state.applied.as_ref() == Some(&desired) && state.observed == observed {
+                continue;
+            }
+            let params = PatchParams::apply(MANAGER).force();
+            *state = match request(api.patch(&service.name.name, &params, &Patch::Apply(&desired))).await {
+                Ok(written) => ServiceState { applied: Some(desired), observed: Some(written), error: None },
+                Err(error) => ServiceState { applied: None, observed, error: Some(error) },
+            };
+            *writes += usize::from(state.error.is_none());
+        }
+        for name in existing.keys() {
+            request(api.delete(name, &DeleteParams::default())).await?;
+        }
+        self.states.retain(|name, _| wanted.iter().any(|service| service.name == *name));
+        Ok(has_more)
+    }
+
+    /// `None` until the Service has been read.
+    pub fn addresses(&self, service: &GatewayService) -> Option<Result<Vec<Address>, Unassigned>> {
+        let (name, state) = (&service.name, self.states.get(&service.name)?);
+        let addresses = state.observed.as_ref().map(addresses_of).unwrap_or_default();
+        let missing =
+            service.gateway.requested_addresses().find(|it| !addresses.contains(&Address::Ip((*it).into())));
+        Some(match (&addresses[..], &state.error, missing) {
+            ([], Some(error), _) => {
+                Err(("AddressNotAssigned", format!("Cannot write Service {name}: {error}.")))
+            }
+            ([], None, _) => Err(("AddressNotAssigned", format!("Service {name} has no address yet."))),
+            (.., Some(address)) => {
+                Err(("AddressNotUsable", format!("Service {name} did not get the address {address}.")))
+            }
+            _ => Ok(addresses),
+        })
+    }
+
+    pub fn diagnostic(&self) -> Option<Diagnostic> {
+        let error =
+            self.error.as_ref().or_else(|| self.states.values().find_map(|state| state.error.as_ref()))?;
+        Some(general("ServiceNotWritten", format!("Cannot update the Services of Gateways: {error}.")))
+    }
+}
+
+async fn request<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
+    match timeout(REQUEST, request).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(kube::Error::Api(status))) => Err(status.message),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err("the request to the API server timed out".into()),
+    }
+}
+
+fn ports(service: &Service) -> impl Iterator<Item = &ServicePort> {
+    service.spec.iter().flat_map(|spec| spec.ports.iter().flatten())
+}
+
+fn target_port(port: &ServicePort) -> Option<i32> {
+    match port.target_port {
+        Some(IntOrString::Int(target)) => Some(target),
+        _ => None,
+    }
+}
+
+/// Random, so that a load balancer that is being deleted is unlikely to reach the next Gateway.
+fn allocate(taken: &mut BTreeSet<i32>) -> Option<i32> {
+    (fastrand::i32(TARGET_PORTS)..TARGET_PORTS.end).chain(TARGET_PORTS).find(|port| taken.insert(*port))
+}
+
+fn desired(
+    service: &GatewayService,
+    template: &Service,
+    observed: Option<&Service>,
+    taken: &mut BTreeSet<i32>,
+) -> Service {
+    let port = |(protocol, number): &(PortProtocol, u16)| {
+        let protocol = if *protocol == PortProtocol::Udp { "UDP" } else { "TCP" };
+        let name = Some(format!("{}-{number}", protocol.to_lowercase()));
+        let assigned = observed.into_iter().flat_map(ports).find(|it| it.name == name).and_then(target_port);
+        let target_port = Some(IntOrString::Int(assigned.or_else(|| allocate(taken))?));
+        Some(ServicePort {
+            name,
+            protocol: Some(protocol.into()),
+            port: (*number).into(),
+            target_port,
+            ..ServicePort::default()
+        })
+    };
+    let gateway = &service.gateway;
+    let (mut labels, mut annotations) = (gateway.service_labels.clone(), gateway.service_annotations.clone());
+    labels.insert(SERVICE_LABEL.into(), template.metadata.name.clone().unwrap_or_default());
+    annotations.insert(GATEWAY.into(), gateway.metadata.name.to_string());
+    let metadata = ObjectMeta {
+        name: Some(service.name.name.to_string()),
+        labels: Some(labels),
+        annotations: Some(annotations),
+        owner_references: template.owner_ref(&()).map(|owner| vec![owner]),
+        ..ObjectMeta::default()
+    };
+    let template = template.spec.clone().unwrap_or_default();
+    let spec = ServiceSpec {
+        type_: Some("LoadBalancer".into()),
+        ports: Some(service.ports.iter().filter_map(port).collect()),
+        load_balancer_ip: gateway.requested_addresses().next().map(str::to_owned),
+        selector: template.selector,
+        external_traffic_policy: template.external_traffic_policy,
+        ip_family_policy: template.ip_family_policy,
+        load_balancer_class: template.load_balancer_class,
+        load_balancer_source_ranges: template.load_balancer_source_ranges,
+        ..ServiceSpec::default()
+    };
+    Service { metadata, spec: Some(spec), status: None }
+}

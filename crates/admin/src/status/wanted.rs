@@ -1,0 +1,132 @@
+//! Desired and observed status of all objects.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use portcullis_base::diagnostics::{DiagnosticSet, ObjectRef};
+use portcullis_compile::gateways::assessments;
+use portcullis_compile::is_served;
+use portcullis_compile::policies::Policies;
+use portcullis_kube::ObjectStatus;
+use portcullis_settings::Settings;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::{Changes, Store};
+
+use super::gateways::{ClassStatus, GatewayStatus, SetStatus};
+use super::ingresses::LoadBalancer;
+use super::policies::{PolicyAssessments, PolicyStatus};
+use super::records::{Record, Records};
+use super::routes::RouteStatus;
+
+/// Input of the writer, from the control loop. Copies share structure.
+#[derive(Clone)]
+pub(super) struct DesiredStatus {
+    pub settings: Arc<Settings>,
+    /// All Ingresses, served or not.
+    pub ingresses: Records<LoadBalancer>,
+    /// Names of the served Ingresses.
+    pub served: OrdSet<ObjectName>,
+    pub policies: Records<PolicyStatus>,
+    pub assessments: PolicyAssessments,
+    pub classes: Records<ClassStatus>,
+    pub gateways: Records<GatewayStatus>,
+    /// Routes and BackendTLSPolicies.
+    pub routes: OrdMap<Kind, Records<RouteStatus>>,
+    pub sets: Records<SetStatus>,
+    pub gateway_assessments: Arc<assessments::Assessments>,
+    pub diagnostics: DiagnosticSet,
+}
+
+impl DesiredStatus {
+    pub fn new(settings: Arc<Settings>) -> Self {
+        Self {
+            settings,
+            ingresses: Records::new(),
+            served: OrdSet::new(),
+            policies: Records::new(),
+            assessments: PolicyAssessments::default(),
+            classes: Records::new(),
+            gateways: Records::new(),
+            routes: OrdMap::new(),
+            sets: Records::new(),
+            gateway_assessments: Arc::default(),
+            diagnostics: DiagnosticSet::default(),
+        }
+    }
+
+    pub fn observe(&mut self, seen: ObjectStatus) {
+        let name = seen.name.clone();
+        match seen.kind {
+            Kind::Ingress => drop(self.ingresses.insert(name, Arc::new(seen.into()))),
+            Kind::AuthorizationPolicy => drop(self.policies.insert(name, Arc::new(seen.into()))),
+            Kind::GatewayClass => drop(self.classes.insert(name, Arc::new(seen.into()))),
+            Kind::Gateway => drop(self.gateways.insert(name, Arc::new(seen.into()))),
+            Kind::ListenerSet => drop(self.sets.insert(name, Arc::new(seen.into()))),
+            kind => drop(self.routes.entry(kind).or_default().insert(name, Arc::new(seen.into()))),
+        }
+    }
+
+    /// Removes a deleted object, and returns whether its status was observed.
+    pub fn forget(&mut self, kind: Kind, name: &ObjectName) -> bool {
+        match kind {
+            Kind::Ingress => self.ingresses.remove(name).is_some(),
+            Kind::AuthorizationPolicy => self.policies.remove(name).is_some(),
+            Kind::GatewayClass => self.classes.remove(name).is_some(),
+            Kind::Gateway => self.gateways.remove(name).is_some(),
+            Kind::ListenerSet => self.sets.remove(name).is_some(),
+            kind => self.routes.get_mut(&kind).is_some_and(|routes| routes.remove(name).is_some()),
+        }
+    }
+
+    /// The Ingresses that are served.
+    pub fn served(&self) -> impl Iterator<Item = &Arc<Record<LoadBalancer>>> {
+        self.ingresses.values().filter(|ingress| self.served.contains(&ingress.name))
+    }
+
+    /// The uid of an object whose status is observed.
+    pub fn uid(&self, object: &ObjectRef) -> Option<&Arc<str>> {
+        let name = ObjectName::new(object.namespace.clone(), object.name.clone());
+        match object.kind {
+            Kind::Ingress => self.ingresses.get(&name).map(|ingress| &ingress.uid),
+            Kind::AuthorizationPolicy => self.policies.get(&name).map(|policy| &policy.uid),
+            Kind::GatewayClass => self.classes.get(&name).map(|class| &class.uid),
+            Kind::Gateway => self.gateways.get(&name).map(|gateway| &gateway.uid),
+            Kind::ListenerSet => self.sets.get(&name).map(|set| &set.uid),
+            kind => self.routes.get(&kind)?.get(&name).map(|route| &route.uid),
+        }
+    }
+
+    /// Returns whether the assessments changed.
+    pub fn set_gateway_assessments(&mut self, assessments: &Arc<assessments::Assessments>) -> bool {
+        let is_new = !Arc::ptr_eq(&self.gateway_assessments, assessments);
+        self.gateway_assessments = assessments.clone();
+        is_new
+    }
+
+    /// Records the result of a compile, and returns whether a status may have changed.
+    pub fn compiled(
+        &mut self,
+        store: &Store,
+        settings: &Arc<Settings>,
+        changes: &Changes,
+        policies: &Arc<Policies>,
+    ) -> bool {
+        let outdated = || store.authorization_policies().outdated().cloned().collect();
+        let other_policies = self.assessments.update(policies, outdated);
+        let all = changes.all_hosts || !Arc::ptr_eq(settings, &self.settings);
+        self.settings = settings.clone();
+        let names: Vec<_> = if all {
+            self.ingresses.keys().chain(&self.served).cloned().collect()
+        } else {
+            changes.ingresses.iter().cloned().collect()
+        };
+        for name in &names {
+            if store.routes_of(name).is_some_and(|routes| is_served(store, settings, routes)) {
+                drop(self.served.insert(name.clone()))
+            } else {
+                drop(self.served.remove(name))
+            }
+        }
+        all || !names.is_empty() || other_policies
+    }
+}

@@ -1,0 +1,149 @@
+//! `/api/v1/verdicts`: the state of each host, the worst first.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use portcullis_base::names::HostPattern;
+use serde::Serialize;
+
+use super::charts::rounded;
+use super::query::{Query, Rejection, Search};
+use super::{AdminState, rfc3339, routes, to_json};
+use crate::monitor::Observed;
+use crate::monitor::checks::certificates::{TlsState, expires_soon};
+use crate::monitor::configuration::Configuration;
+use crate::monitor::problem::{Problem, State};
+use crate::monitor::series::{Minute, Series};
+use crate::monitor::survey::HostVerdict;
+
+#[derive(Serialize)]
+pub struct VerdictJson<'a> {
+    host: &'a HostPattern,
+    state: State,
+    tls: TlsState,
+    symptom: &'static str,
+    cause: Option<String>,
+    message: Option<&'a str>,
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    since: Option<i64>,
+    /// Further hosts with the same cause, which have no row.
+    more: usize,
+    endpoints: routes::EndpointCounts,
+    rate: f64,
+    error_rate: f64,
+    /// Attempts and errors.
+    minutes: Vec<[u64; 2]>,
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    expires: Option<i64>,
+    soon: bool,
+}
+
+impl<'a> VerdictJson<'a> {
+    pub fn new(verdict: &'a HostVerdict, Observed { survey, history }: &Observed) -> Self {
+        let (problem, series) = (verdict.problems.first(), history.of(&verdict.host.pattern));
+        let minute = series.map(Series::last_minute).unwrap_or_default();
+        let pair = verdict.certificate.as_ref().map(|certificate| &certificate.pair);
+        Self {
+            host: &verdict.host.pattern,
+            state: verdict.state(),
+            tls: verdict.tls,
+            symptom: problem.map_or(verdict.tls.symptom(), |problem| problem.symptom),
+            cause: problem.map(Problem::cause),
+            message: problem.map(|problem| problem.message.as_str()),
+            since: problem.map(|problem| problem.since),
+            more: 0,
+            endpoints: routes::EndpointCounts::of(&verdict.host, &survey.configuration),
+            rate: rounded(history.per_second(minute.requests)),
+            error_rate: rounded(minute.errors() as f64 / minute.attempts().max(1) as f64),
+            minutes: series
+                .into_iter()
+                .flat_map(Series::minutes)
+                .map(|it| [it.attempts(), it.errors()])
+                .collect(),
+            expires: pair.map(|pair| pair.accepted_until),
+            soon: pair.is_some_and(|pair| expires_soon(pair, survey.at)),
+        }
+    }
+}
+
+#[derive(Default, Serialize)]
+pub struct Counts {
+    pub fails: usize,
+    pub degraded: usize,
+    pub works: usize,
+}
+
+impl Counts {
+    pub fn of<'a>(verdicts: impl IntoIterator<Item = &'a HostVerdict>) -> Self {
+        let mut counts = Self::default();
+        for verdict in verdicts {
+            match verdict.state() {
+                State::Fails => counts.fails += 1,
+                State::Degraded => counts.degraded += 1,
+                State::Works => counts.works += 1,
+            }
+        }
+        counts
+    }
+}
+
+pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        counts: Counts,
+        rows: usize,
+        hosts: Vec<VerdictJson<'a>>,
+    }
+    let flag = |name| query.parse(name, "true or false").map(Option::unwrap_or_default);
+    let (search, cause, only_broken, groups) =
+        (query.search(), query.get("cause"), flag("broken")?, flag("group")?);
+    let observed = state.monitor.observe(now);
+    let configuration = &observed.survey.configuration;
+
+    let mut found: Vec<_> = observed.survey.verdicts.iter().collect();
+    found.retain(|it| search.as_ref().is_none_or(|search| matches(it, search, configuration)));
+    found.retain(|it| cause.is_none_or(|cause| it.problems.iter().any(|problem| problem.cause() == cause)));
+    if only_broken {
+        found.retain(|verdict| verdict.state() != State::Works);
+    }
+    let counts = Counts::of(found.iter().copied());
+    let minute =
+        |it: &HostVerdict| observed.history.of(&it.host.pattern).map(Series::last_minute).unwrap_or_default();
+    let error_rate = |minute: Minute| minute.errors() * 1_000_000 / minute.attempts().max(1);
+    match query.get("sort").unwrap_or("worst") {
+        "worst" => found.sort_by_key(|verdict| urgency(verdict)),
+        "requests" => found.sort_by_cached_key(|verdict| Reverse(minute(verdict).requests)),
+        "errors" => found.sort_by_cached_key(|verdict| Reverse(error_rate(minute(verdict)))),
+        "host" => {}
+        other => return Err(Rejection::invalid("sort", other, "worst, host, requests or errors")),
+    }
+    let rows = if groups { by_cause(found) } else { found.into_iter().map(|verdict| (verdict, 0)).collect() };
+    let page = rows.iter().skip(query.parse("offset", "a number")?.unwrap_or(0)).take(query.limit()?);
+    let hosts = page.map(|&(verdict, more)| VerdictJson { more, ..VerdictJson::new(verdict, &observed) });
+    Ok(to_json(&Answer { counts, rows: rows.len(), hosts: hosts.collect() }))
+}
+
+/// Sort key: the worst first, then the newest.
+pub fn urgency(verdict: &HostVerdict) -> (State, Reverse<Option<i64>>) {
+    (verdict.state(), Reverse(verdict.problems.first().map(|problem| problem.since)))
+}
+
+/// The first host of each cause, with the number of the others.
+fn by_cause(verdicts: Vec<&HostVerdict>) -> Vec<(&HostVerdict, usize)> {
+    let (mut rows, mut positions) = (Vec::<(_, usize)>::new(), HashMap::new());
+    for verdict in verdicts {
+        let cause = verdict.problems.first().map(|problem| (problem.state, problem.reason, &problem.object));
+        let position = cause.map(|cause| *positions.entry(cause).or_insert(rows.len()));
+        match position.and_then(|position| rows.get_mut(position)) {
+            Some((_, more)) => *more += 1,
+            None => rows.push((verdict, 0)),
+        }
+    }
+    rows
+}
+
+fn matches(verdict: &HostVerdict, search: &Search, configuration: &Configuration) -> bool {
+    search.finds(&verdict.host.pattern)
+        || verdict.problems.iter().any(|problem| search.finds(&problem.message))
+        || verdict.objects(configuration).iter().any(|object| search.finds(object))
+}

@@ -1,0 +1,151 @@
+//! Control plane state for the admin port: readiness, sources, diagnostics and restarts.
+//!
+//! The app publishes a new [`View`] through a watch channel after each change. A view contains no secrets, because
+//! every client of the port can read it.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{DiagnosticSet, Severity};
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::{ChangeCounts, Class, SettingChange};
+use portcullis_telemetry::generations::{Crash, GenerationStatus};
+use serde::Serialize;
+
+#[derive(Clone, Debug, Default)]
+pub struct View {
+    /// All sources have been read completely and the first snapshot is published.
+    pub ready: bool,
+    /// The process is stopping and should get no new traffic.
+    pub draining: bool,
+    /// The control loop hangs, so the configuration no longer follows changes.
+    pub is_stalled: bool,
+    /// Start of the process, in Unix seconds.
+    pub started: i64,
+    /// The pod of this process, for metric labels.
+    pub pod: Option<ObjectName>,
+    /// Whether this replica writes status and Events. `None` outside a cluster.
+    pub leader: Option<bool>,
+    pub settings: SettingsStatus,
+    /// Changed settings that require a new generation.
+    pub pending_restart: Vec<PendingRestart>,
+    /// Configuration changes so far, across generations.
+    pub changes: ChangeCounts,
+    /// Why the last restart failed, or the last crash until another generation serves.
+    pub last_restart_error: Option<String>,
+    /// The last crash of a generation, even if it was replaced.
+    pub last_crash: Option<Crash>,
+    /// Process ID of the supervisor; 0 until it is known.
+    pub supervisor: u32,
+    /// All generations, including this one, oldest first.
+    pub generations: Arc<[GenerationStatus]>,
+    /// Most severe first.
+    pub diagnostics: DiagnosticSet,
+    pub sources: Vec<SourceStatus>,
+}
+
+/// Result of the last change of the settings.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct SettingsStatus {
+    /// When settings were last applied, in Unix seconds.
+    #[serde(serialize_with = "super::rfc3339::seconds")]
+    pub loaded: i64,
+    /// Why the last change was rejected. The previous settings stay in effect.
+    pub error: Option<String>,
+}
+
+/// A changed setting that takes effect with the next generation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct PendingRestart {
+    pub key: &'static str,
+    pub reason: &'static str,
+}
+
+impl From<&SettingChange> for PendingRestart {
+    fn from(change: &SettingChange) -> Self {
+        let reason = match change.class {
+            Class::Restart(reason) => reason,
+            Class::Dynamic => "",
+        };
+        Self { key: change.key, reason }
+    }
+}
+
+/// State of a source of objects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SourceStatus {
+    pub name: Arc<str>,
+    /// It has been read completely at least once.
+    pub synced: bool,
+    /// The cluster does not have the kind, as without its CRD.
+    pub absent: bool,
+    /// Time of the last state change, in Unix seconds.
+    #[serde(serialize_with = "super::rfc3339::seconds")]
+    pub since: i64,
+    pub last_error: Option<String>,
+    /// Set while its objects come from the cache in the state directory: when they were last up to date, in Unix
+    /// seconds.
+    #[serde(serialize_with = "super::rfc3339::seconds_or_null")]
+    pub stale_since: Option<i64>,
+}
+
+impl View {
+    /// Why the gateway is not ready for traffic, for the readiness probe. `None` if it is.
+    pub fn unready(&self) -> Option<String> {
+        if self.draining {
+            return Some("draining".into());
+        }
+        if self.ready {
+            return None;
+        }
+        let waiting: Vec<_> = self.sources.iter().filter(|source| !source.synced).map(describe).collect();
+        Some(if waiting.is_empty() {
+            "the first configuration is not applied yet".into()
+        } else {
+            format!("waiting for the first list of {}", waiting.join(", "))
+        })
+    }
+
+    /// Number of diagnostics of each severity.
+    pub fn counts(&self) -> [(Severity, usize); 3] {
+        [Severity::Error, Severity::Warning, Severity::Info].map(|severity| {
+            (severity, self.diagnostics.iter().filter(|found| found.severity == severity).count())
+        })
+    }
+}
+
+fn describe(source: &SourceStatus) -> String {
+    match &source.last_error {
+        Some(error) => format!("{} ({error})", source.name),
+        None => source.name.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(name: &'static str, synced: bool, last_error: Option<&str>) -> SourceStatus {
+        let last_error = last_error.map(Into::into);
+        SourceStatus { name: name.into(), synced, absent: false, since: 0, last_error, stale_since: None }
+    }
+
+    #[test]
+    fn the_reason_names_missing_sources() {
+        let sources = vec![
+            source("directory", true, None),
+            source("Secrets", false, Some("forbidden")),
+            source("Ingresses", false, None),
+        ];
+        let mut view = View { sources, ..View::default() };
+        assert_eq!(
+            view.unready().as_deref(),
+            Some("waiting for the first list of Secrets (forbidden), Ingresses")
+        );
+        view.sources.clear();
+        assert_eq!(view.unready().as_deref(), Some("the first configuration is not applied yet"));
+        view.ready = true;
+        assert_eq!(view.unready(), None);
+        view.draining = true;
+        assert_eq!(view.unready().as_deref(), Some("draining"));
+    }
+}

@@ -1,0 +1,337 @@
+//! Marks the object that each thread is applying, in memory that outlives the process. If the process dies, the next
+//! one refuses that version of the object (`docs/adr/0048-objects-that-crash-a-generation.md`).
+//!
+//! Sources call [`admit`] before they decode an object; later steps call [`mark`]. A mark costs a lookup and a few
+//! stores. Until [`install`] is called, as in commands, nothing is marked or refused.
+
+mod record;
+mod watch;
+
+use std::cell::Cell;
+use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher};
+use std::marker::PhantomData;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::Thread;
+
+use ahash::HashMap;
+use serde::{Deserialize, Serialize};
+
+use crate::clock::now;
+use crate::names::kind::Kind;
+use crate::names::object::ObjectName;
+use record::Slot;
+pub use record::{Exit, PROBATION, Record, WORDS, merge};
+pub use watch::{Activity, HANG, MarkWatch, MemoryUse};
+
+/// One version of an object or a text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Version {
+    /// Never 0.
+    id: u64,
+    digest: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    pub version: Version,
+    /// When the version is tried again, in Unix seconds. `None` if it is known to be the cause.
+    pub retry_at: Option<i64>,
+}
+
+/// A version, with the size of its content in bytes.
+#[derive(Clone, Copy, Default)]
+pub struct Content {
+    pub version: Version,
+    pub size: usize,
+}
+
+struct Marks {
+    record: Record<'static>,
+    state: Mutex<State>,
+    watcher: OnceLock<Thread>,
+    /// The watcher waits for the next mark.
+    is_parked: AtomicBool,
+}
+
+#[derive(Default)]
+struct State {
+    /// Digest and size of the last admitted version, by id.
+    admitted: HashMap<u64, (u64, usize)>,
+    refusals: Vec<Refusal>,
+    exempt: Vec<u64>,
+}
+
+static MARKS: OnceLock<Marks> = OnceLock::new();
+
+thread_local! {
+    /// The slot of this thread while it has a mark, and whether the mark is pinned.
+    static CURRENT: Cell<Option<(Slot<'static>, bool)>> = const { Cell::new(None) };
+}
+
+/// Starts to keep marks in `words`. Later calls have no effect.
+pub fn install(words: &'static [AtomicU64; WORDS], refusals: Vec<Refusal>) {
+    MARKS.get_or_init(|| {
+        let record = Record::new(words);
+        record.reset(&refusals);
+        let state = Mutex::new(State { refusals, ..State::default() });
+        Marks { record, state, watcher: OnceLock::new(), is_parked: AtomicBool::new(false) }
+    });
+}
+
+impl Marks {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn retain(&self, keep: impl Fn(&Refusal) -> bool) {
+        let refusals = &mut self.state().refusals;
+        if !refusals.iter().all(&keep) {
+            refusals.retain(keep);
+            self.record.set_refusals(refusals);
+        }
+    }
+}
+
+/// SipHash, so that a tenant cannot choose a name with the id of another object.
+fn id_of(identity: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    identity.hash(&mut hasher);
+    hasher.finish().max(1)
+}
+
+impl Content {
+    /// `hash` must give the same result for the same version in each process.
+    pub fn of(identity: impl Hash, hash: impl FnOnce(&mut Digest)) -> Self {
+        if MARKS.get().is_none() {
+            return Self::default();
+        }
+        let mut digest = Digest(ahash::RandomState::with_seeds(1, 2, 3, 4).build_hasher(), 0);
+        hash(&mut digest);
+        Self { version: Version { id: id_of(identity), digest: digest.finish() }, size: digest.1 }
+    }
+
+    /// A reduced form of the same object, which is refused separately.
+    pub fn reduced(self) -> Self {
+        Self { version: Version { digest: !self.version.digest, ..self.version }, size: 0 }
+    }
+}
+
+/// A hasher that counts its input.
+pub struct Digest(ahash::AHasher, usize);
+
+impl Hasher for Digest {
+    fn write(&mut self, bytes: &[u8]) {
+        self.1 += bytes.len();
+        self.0.write(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0.finish()
+    }
+}
+
+/// Marks a text that is about to be parsed.
+///
+/// # Errors
+/// An earlier process died of it.
+pub fn admit_text(content: Content) -> Result<Mark, Refusal> {
+    let Some(marks) = MARKS.get() else { return Ok(Mark::NONE) };
+    marks.state().refusal(content.version).map_or_else(|| Ok(Mark::new(content.version, Blame::Full)), Err)
+}
+
+/// Marks an object that is about to be decoded, and records its version for [`mark`]. Its identity is kind and name.
+///
+/// # Errors
+/// An earlier process died of it.
+pub fn admit(content: Content) -> Result<Mark, Refusal> {
+    let Some(marks) = MARKS.get() else { return Ok(Mark::NONE) };
+    let mut state = marks.state();
+    if let Some(refusal) = state.refusal(content.version) {
+        return Err(refusal);
+    }
+    state.admitted.insert(content.version.id, (content.version.digest, content.size));
+    Ok(Mark::new(content.version, Blame::Full))
+}
+
+impl State {
+    fn refusal(&self, version: Version) -> Option<Refusal> {
+        let refusal = self.refusals.iter().find(|refusal| refusal.version == version)?;
+        (refusal.retry_at.is_none_or(|at| now() < at) && !self.exempt.contains(&version.id))
+            .then_some(*refusal)
+    }
+}
+
+/// The last admitted version of an object.
+pub fn admitted(kind: Kind, name: &ObjectName) -> Option<Content> {
+    let (marks, id) = (MARKS.get()?, id_of((kind, name)));
+    let (digest, size) = *marks.state().admitted.get(&id)?;
+    Some(Content { version: Version { id, digest }, size })
+}
+
+/// Forgets a deleted object.
+pub fn forget(kind: Kind, name: &ObjectName) {
+    if let Some(marks) = MARKS.get() {
+        marks.state().admitted.remove(&id_of((kind, name)));
+    }
+}
+
+/// Ends the refusal of a version that no longer exists.
+pub fn lift(version: Version) {
+    if let Some(marks) = MARKS.get() {
+        marks.retain(|refusal| refusal.version != version);
+    }
+}
+
+/// Sets the objects that are never refused.
+pub fn exempt(objects: impl IntoIterator<Item = (Kind, ObjectName)>) {
+    if let Some(marks) = MARKS.get() {
+        marks.state().exempt = objects.into_iter().map(id_of).collect();
+    }
+}
+
+/// How much a crash during a mark says about its object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Blame {
+    /// The work is for this object alone.
+    Full,
+    /// The work is for several objects, of which this is the most likely cause.
+    Partial,
+    /// All work is caused by this object: inner marks do not replace it.
+    Pinned,
+}
+
+/// Marks an admitted object.
+pub fn mark(kind: Kind, name: &ObjectName, blame: Blame) -> Mark {
+    admitted(kind, name).map_or(Mark::NONE, |content| Mark::new(content.version, blame))
+}
+
+/// Marks work that no stored object is to blame for.
+pub fn mark_foreign_work() -> Mark {
+    Mark::new(Version { id: record::NOBODY, digest: 0 }, Blame::Pinned)
+}
+
+/// Restores the outer mark of its thread when dropped. Must not be held across an `await`.
+#[must_use]
+pub struct Mark {
+    restore: Option<(Slot<'static>, Outer)>,
+    _thread: PhantomData<*const ()>,
+}
+
+enum Outer {
+    None,
+    Mark { version: Version, is_partial: bool },
+    Pinned,
+}
+
+impl Mark {
+    const NONE: Self = Self { restore: None, _thread: PhantomData };
+
+    pub fn new(version: Version, blame: Blame) -> Self {
+        let Some(marks) = MARKS.get() else { return Self::NONE };
+        let (slot, outer) = match CURRENT.get() {
+            Some((slot, true)) => (slot, Outer::Pinned),
+            Some((slot, false)) => {
+                (slot, Outer::Mark { version: slot.version(), is_partial: slot.is_partial() })
+            }
+            None => {
+                let Some(slot) = marks.record.claim_slot() else { return Self::NONE };
+                if marks.is_parked.load(Relaxed)
+                    && marks.is_parked.swap(false, Relaxed)
+                    && let Some(watcher) = marks.watcher.get()
+                {
+                    watcher.unpark();
+                }
+                (slot, Outer::None)
+            }
+        };
+        slot.count_step();
+        if !matches!(outer, Outer::Pinned) {
+            slot.set(version, blame == Blame::Partial);
+            CURRENT.set(Some((slot, blame == Blame::Pinned)));
+        }
+        Self { restore: Some((slot, outer)), _thread: PhantomData }
+    }
+}
+
+impl Drop for Mark {
+    fn drop(&mut self) {
+        let Some((slot, outer)) = self.restore.take() else { return };
+        // Unwinding would erase the mark, and could end only the task of a source.
+        if std::thread::panicking() {
+            slot.convict();
+            std::process::abort();
+        }
+        match outer {
+            Outer::Pinned => {}
+            Outer::Mark { version, is_partial } => {
+                slot.set(version, is_partial);
+                CURRENT.set(Some((slot, false)));
+            }
+            Outer::None => {
+                slot.release();
+                CURRENT.set(None);
+            }
+        }
+    }
+}
+
+/// Refuses what a process would that died during the current marks of this thread.
+#[cfg(any(test, feature = "testing"))]
+pub fn refuse_as_if_crashed(retry_at: Option<i64>, work: impl FnOnce() -> Mark) {
+    static MEMORY: [AtomicU64; WORDS] = [const { AtomicU64::new(0) }; WORDS];
+    install(&MEMORY, Vec::new());
+    let _mark = work();
+    if let (Some(marks), Some((slot, _))) = (MARKS.get(), CURRENT.get()) {
+        marks.state().refusals.push(Refusal { version: slot.version(), retry_at });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn content(name: &ObjectName, text: &str) -> Content {
+        refuse_as_if_crashed(None, || Mark::NONE);
+        Content::of((Kind::Ingress, name), |digest| text.hash(digest))
+    }
+
+    fn current() -> Option<Version> {
+        CURRENT.get().map(|(slot, _)| slot.version())
+    }
+
+    #[test]
+    fn inner_marks_replace_outer_ones_unless_those_are_pinned() {
+        let names = ["outer", "inner"].map(|name| ObjectName::new("nested", name));
+        let [outer, inner] = names.each_ref().map(|name| content(name, ""));
+        assert!(admit(outer).is_ok());
+        assert!(admit(inner).is_ok());
+        for (blame, expected) in [(Blame::Partial, inner), (Blame::Pinned, outer)] {
+            let _outer = mark(Kind::Ingress, &names[0], blame);
+            let nested = mark(Kind::Ingress, &names[1], Blame::Full);
+            assert_eq!(current(), Some(expected.version));
+            drop(nested);
+            assert_eq!(current(), Some(outer.version));
+        }
+        assert_eq!(current(), None);
+    }
+
+    #[test]
+    fn a_refusal_covers_one_version_until_it_is_lifted_or_due() {
+        let name = ObjectName::new("refused", "web");
+        let [bad, retried, good] = ["bad", "retried", "good"].map(|text| content(&name, text));
+        refuse_as_if_crashed(None, || admit(bad).unwrap());
+        refuse_as_if_crashed(Some(now()), || admit(retried).unwrap());
+        assert_eq!(
+            [bad, bad.reduced(), retried, good].map(|it| admit(it).is_ok()),
+            [false, true, true, true]
+        );
+        exempt([(Kind::Ingress, name)]);
+        assert!(admit(bad).is_ok());
+        exempt([]);
+        assert!(admit(bad).is_err());
+        lift(bad.version);
+        assert!(admit(bad).is_ok());
+    }
+}

@@ -1,0 +1,228 @@
+//! Layout of the marks and refusals of one process, and the refusals that follow from its exit.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+
+use super::{Refusal, Version};
+
+/// Size of a record. Word 0 is [`FORMAT`], then follow the slots, then the refusals.
+pub const WORDS: usize = 1024;
+const FORMAT: u64 = u64::from_le_bytes(*b"marks-01");
+/// More than the threads that decode at the same time.
+pub(super) const SLOTS: usize = 16;
+/// One cache line.
+const SLOT_WORDS: usize = 8;
+const FIRST_REFUSAL: usize = (1 + SLOTS) * SLOT_WORDS;
+/// The oldest refusals end beyond this number.
+const MAX_REFUSALS: usize = 256;
+/// The id of work without an object.
+pub(super) const NOBODY: u64 = u64::MAX;
+/// Seconds for which a version is refused if the cause of the crash is uncertain.
+pub const PROBATION: i64 = 30;
+/// Seconds between the retries of several suspects, so that another crash has only one.
+const STAGGER: i64 = 5;
+
+/// How a process ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// It exited, or the supervisor killed it.
+    Intended,
+    /// By `SIGKILL` from the kernel or a user, or in an unknown way.
+    Killed,
+    /// By an abort or an invalid memory access.
+    Fault,
+}
+
+#[derive(Clone, Copy)]
+pub struct Record<'a>(&'a [AtomicU64; WORDS]);
+
+/// The mark of one thread.
+#[derive(Clone, Copy)]
+pub(super) struct Slot<'a>(&'a [AtomicU64; SLOT_WORDS]);
+
+/// 0 if the slot is free.
+const ID: usize = 0;
+const DIGEST: usize = 1;
+const IS_PARTIAL: usize = 2;
+const STEPS: usize = 3;
+/// The id during whose mark memory grew.
+const GREW: usize = 4;
+/// The id that is known to be the cause.
+const CONVICTED: usize = 5;
+
+impl Slot<'_> {
+    pub fn version(self) -> Version {
+        Version { id: self.0[ID].load(Relaxed), digest: self.0[DIGEST].load(Relaxed) }
+    }
+
+    pub fn is_partial(self) -> bool {
+        self.0[IS_PARTIAL].load(Relaxed) != 0
+    }
+
+    pub fn steps(self) -> u64 {
+        self.0[STEPS].load(Relaxed)
+    }
+
+    pub fn set(self, version: Version, is_partial: bool) {
+        self.0[DIGEST].store(version.digest, Relaxed);
+        self.0[IS_PARTIAL].store(is_partial.into(), Relaxed);
+        self.0[ID].store(version.id, Relaxed);
+    }
+
+    pub fn count_step(self) {
+        self.0[STEPS].store(self.steps().wrapping_add(1), Relaxed);
+    }
+
+    pub fn release(self) {
+        self.0[ID].store(0, Release);
+    }
+
+    pub fn convict(self) {
+        self.0[CONVICTED].store(self.version().id, Relaxed);
+    }
+
+    /// Records what the memory use says about `id`.
+    pub fn set_evidence(self, id: u64, grew: bool, is_convicted: bool) {
+        for (word, applies) in [(GREW, grew), (CONVICTED, is_convicted)] {
+            let value = if applies { id } else { 0 };
+            // An unchanged page is not written back.
+            if self.0[word].load(Relaxed) != value {
+                self.0[word].store(value, Relaxed);
+            }
+        }
+    }
+
+    fn has(self, evidence: usize) -> bool {
+        self.0[evidence].load(Relaxed) == self.version().id
+    }
+}
+
+impl<'a> Record<'a> {
+    pub fn new(words: &'a [AtomicU64; WORDS]) -> Self {
+        Self(words)
+    }
+
+    pub(super) fn slots(self) -> impl Iterator<Item = Slot<'a>> {
+        self.0[SLOT_WORDS..FIRST_REFUSAL].as_chunks().0.iter().map(Slot)
+    }
+
+    pub(super) fn claim_slot(self) -> Option<Slot<'a>> {
+        self.slots().find(|slot| slot.0[ID].compare_exchange(0, NOBODY, Acquire, Relaxed).is_ok())
+    }
+
+    /// Removes all marks, and sets the refusals.
+    pub fn reset(self, refusals: &[Refusal]) {
+        self.slots().for_each(Slot::release);
+        self.set_refusals(refusals);
+        self.0[0].store(FORMAT, Relaxed);
+    }
+
+    fn rows(self) -> &'a [[AtomicU64; 3]] {
+        &self.0[FIRST_REFUSAL..].as_chunks().0[..MAX_REFUSALS]
+    }
+
+    pub(super) fn set_refusals(self, refusals: &[Refusal]) {
+        let words =
+            |it: &Refusal| [it.version.id, it.version.digest, it.retry_at.unwrap_or(0).cast_unsigned()];
+        for (row, words) in
+            self.rows().iter().zip(refusals.iter().map(words).chain(std::iter::repeat([0; 3])))
+        {
+            row.iter().zip(words).for_each(|(place, word)| place.store(word, Relaxed));
+        }
+    }
+
+    /// The refusals for the next process: those of this one, and those that follow from its marks. `now` is in Unix
+    /// seconds.
+    pub fn refusals_after(self, exit: Exit, now: i64) -> Vec<Refusal> {
+        if self.0[0].load(Relaxed) != FORMAT {
+            return Vec::new();
+        }
+        let rows = self.rows().iter().map(|row| row.each_ref().map(|word| word.load(Relaxed)));
+        let refusal = |[id, digest, retry_at]: [u64; 3]| Refusal {
+            version: Version { id, digest },
+            // The clock may have been set back.
+            retry_at: (retry_at != 0)
+                .then(|| retry_at.cast_signed().min(now + PROBATION + STAGGER * SLOTS as i64)),
+        };
+        let mut refusals: Vec<_> = rows.filter(|[id, ..]| *id != 0).map(refusal).collect();
+        let mut suspects: Vec<_> =
+            self.slots().filter(|it| exit != Exit::Intended && it.version().id != 0).collect();
+        for evidence in [CONVICTED, GREW] {
+            if suspects.iter().any(|slot| slot.has(evidence)) {
+                suspects.retain(|slot| slot.has(evidence));
+            }
+        }
+        let is_sole = suspects.len() == 1;
+        for (slot, place) in suspects.into_iter().filter(|slot| slot.version().id != NOBODY).zip(0..) {
+            let version = slot.version();
+            let is_repeated = refusals.iter().any(|known| known.version == version);
+            let is_proven = !slot.is_partial() && (slot.has(CONVICTED) || exit == Exit::Fault);
+            let is_cause = is_sole && is_proven || is_repeated;
+            let retry_at = (!is_cause).then_some(now + PROBATION + STAGGER * place);
+            merge(&mut refusals, [Refusal { version, retry_at }]);
+        }
+        refusals
+    }
+}
+
+/// Adds refusals. Of two for the same version, the longer one stays.
+pub fn merge(refusals: &mut Vec<Refusal>, others: impl IntoIterator<Item = Refusal>) {
+    for other in others {
+        match refusals.iter_mut().find(|known| known.version == other.version) {
+            Some(known) => known.retry_at = known.retry_at.zip(other.retry_at).map(|(a, b)| a.max(b)),
+            None => refusals.push(other),
+        }
+    }
+    refusals.drain(..refusals.len().saturating_sub(MAX_REFUSALS));
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub const NOW: i64 = 1_900_000_000;
+
+    /// A record with a mark for each id.
+    pub fn marked(refusals: &[Refusal], ids: &[u64]) -> Record<'static> {
+        let record = Record::new(Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS])));
+        record.reset(refusals);
+        ids.iter().for_each(|id| record.claim_slot().unwrap().set(Version { id: *id, digest: 7 }, false));
+        record
+    }
+
+    /// Ids, with the seconds until their retry.
+    pub fn after(record: Record<'_>, exit: Exit) -> Vec<(u64, Option<i64>)> {
+        record
+            .refusals_after(exit, NOW)
+            .iter()
+            .map(|it| (it.version.id, it.retry_at.map(|at| at - NOW)))
+            .collect()
+    }
+
+    #[test]
+    fn only_a_certain_cause_is_refused_without_a_retry() {
+        assert_eq!(after(marked(&[], &[]), Exit::Fault), []);
+        assert_eq!(after(marked(&[], &[NOBODY]), Exit::Fault), []);
+        assert_eq!(after(marked(&[], &[1]), Exit::Intended), []);
+        assert_eq!(after(marked(&[], &[1]), Exit::Fault), [(1, None)]);
+        assert_eq!(after(marked(&[], &[1]), Exit::Killed), [(1, Some(30))]);
+        assert_eq!(after(marked(&[], &[1, 2]), Exit::Fault), [(1, Some(30)), (2, Some(35))]);
+        let partial = marked(&[], &[]);
+        partial.claim_slot().unwrap().set(Version { id: 1, digest: 7 }, true);
+        assert_eq!(after(partial, Exit::Fault), [(1, Some(30))]);
+    }
+
+    #[test]
+    fn a_second_crash_is_certain_and_refusals_are_inherited() {
+        let first = marked(&[], &[1, 2]).refusals_after(Exit::Killed, NOW);
+        assert_eq!(after(marked(&first, &[2]), Exit::Killed), [(1, Some(30)), (2, None)]);
+    }
+
+    #[test]
+    fn the_oldest_refusals_end_beyond_the_limit() {
+        let refusal = |id| Refusal { version: Version { id, digest: 7 }, retry_at: None };
+        let full: Vec<_> = (1..=256).map(refusal).collect();
+        let refusals = marked(&full, &[257]).refusals_after(Exit::Fault, NOW);
+        assert!(refusals.into_iter().eq((2..=257).map(refusal)));
+    }
+}

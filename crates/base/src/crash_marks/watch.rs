@@ -1,0 +1,167 @@
+//! Samples the marks from another thread: detects a hang, and records during which mark memory grew. After `SIGKILL`,
+//! this is all that distinguishes the kernel's OOM killer from a user.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use super::MARKS;
+use super::record::{PROBATION, Record, SLOTS};
+use crate::clock::now;
+
+/// Time without progress after which a thread hangs.
+pub const HANG: Duration = Duration::from_secs(30);
+/// The same for work on several objects, such as the first compile.
+const PARTIAL_HANG: Duration = Duration::from_secs(120);
+/// Growth during one mark, in bytes, that makes its object the suspect, and the cause if memory is nearly used up.
+const SUSPICIOUS: u64 = 8 << 20;
+/// Growth that makes it the cause in any case.
+const EXCESSIVE: u64 = 128 << 20;
+/// Intervals of samples with and without marks.
+const BUSY: Duration = Duration::from_millis(10);
+const IDLE: Duration = Duration::from_secs(1);
+
+/// In bytes.
+#[derive(Clone, Copy)]
+pub struct MemoryUse {
+    pub used: u64,
+    pub limit: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    Idle,
+    Applying,
+    /// The mark is recorded as the cause: the caller must end the process.
+    Hangs,
+}
+
+pub struct MarkWatch {
+    record: Record<'static>,
+    seen: [Seen; SLOTS],
+}
+
+#[derive(Clone, Copy, Default)]
+struct Seen {
+    id: u64,
+    steps: u64,
+    without_progress: Duration,
+    /// Memory use when `id` was first seen.
+    baseline: u64,
+}
+
+impl MarkWatch {
+    /// For the calling thread. `None` before [`install`](super::install).
+    pub fn new() -> Option<Self> {
+        let marks = MARKS.get()?;
+        marks.watcher.get_or_init(std::thread::current);
+        Some(Self { record: marks.record, seen: [Seen::default(); SLOTS] })
+    }
+
+    /// Blocks until the next sample is due.
+    pub fn wait(&self, last: Activity) {
+        let Some(marks) = MARKS.get().filter(|_| last == Activity::Idle) else {
+            return std::thread::sleep(BUSY);
+        };
+        // A version that has survived its retry starts without a record.
+        marks.retain(|refusal| refusal.retry_at.is_none_or(|at| now() < at + 2 * PROBATION));
+        marks.is_parked.store(true, Relaxed);
+        std::thread::park_timeout(IDLE);
+    }
+
+    /// `elapsed` is the time since the last sample.
+    pub fn sample(&mut self, elapsed: Duration, memory: impl Fn() -> MemoryUse) -> Activity {
+        let mut activity = Activity::Idle;
+        for (slot, seen) in self.record.slots().zip(&mut self.seen) {
+            let (id, steps) = (slot.version().id, slot.steps());
+            let has_progressed = std::mem::replace(&mut seen.steps, steps) != steps;
+            let is_same = std::mem::replace(&mut seen.id, id) == id;
+            // A slot has its id before it counts the first step.
+            let is_stuck = id != 0 && is_same && !has_progressed;
+            seen.without_progress = if is_stuck { seen.without_progress + elapsed } else { Duration::ZERO };
+            if id == 0 {
+                slot.set_evidence(id, false, false);
+                activity = if has_progressed { Activity::Applying } else { activity };
+                continue;
+            }
+            if seen.without_progress >= if slot.is_partial() { PARTIAL_HANG } else { HANG } {
+                slot.convict();
+                return Activity::Hangs;
+            }
+            let MemoryUse { used, limit } = memory();
+            if !is_same {
+                seen.baseline = used;
+            }
+            let growth = used.saturating_sub(seen.baseline);
+            let is_scarce = limit.is_some_and(|limit| used >= limit / 4 * 3);
+            slot.set_evidence(
+                id,
+                growth >= SUSPICIOUS,
+                growth >= if is_scarce { SUSPICIOUS } else { EXCESSIVE },
+            );
+            activity = Activity::Applying;
+        }
+        activity
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Exit;
+    use super::super::record::tests::{after, marked};
+    use super::*;
+
+    fn watch(record: Record<'static>) -> MarkWatch {
+        MarkWatch { record, seen: [Seen::default(); SLOTS] }
+    }
+
+    fn using(mebibytes: u64, limit: Option<u64>) -> impl Fn() -> MemoryUse {
+        move || MemoryUse { used: mebibytes << 20, limit: limit.map(|limit| limit << 20) }
+    }
+
+    #[test]
+    fn slow_work_is_no_hang_while_it_progresses() {
+        let record = marked(&[], &[1]);
+        let mut watch = watch(record);
+        for _ in 0..10 {
+            record.slots().next().unwrap().count_step();
+            assert_eq!(watch.sample(HANG, using(0, None)), Activity::Applying);
+        }
+        assert_eq!(watch.sample(HANG / 2, using(0, None)), Activity::Applying);
+        assert_eq!(watch.sample(HANG / 2, using(0, None)), Activity::Hangs);
+        assert_eq!(after(record, Exit::Killed), [(1, None)]);
+    }
+
+    #[test]
+    fn the_idle_time_before_a_mark_is_no_hang() {
+        let record = marked(&[], &[]);
+        let mut watch = watch(record);
+        assert_eq!(watch.sample(PARTIAL_HANG, using(0, None)), Activity::Idle);
+        record.claim_slot().unwrap();
+        assert_eq!(watch.sample(BUSY, using(0, None)), Activity::Applying);
+    }
+
+    #[test]
+    fn a_kill_is_certain_only_if_the_object_exhausted_memory() {
+        for (from, to, limit, retry) in [
+            (20, 60, Some(256), Some(30)),
+            (250, 251, Some(256), Some(30)),
+            (180, 240, Some(256), None),
+            (20, 200, None, None),
+        ] {
+            let record = marked(&[], &[1]);
+            let mut watch = watch(record);
+            [from, to].into_iter().for_each(|used| _ = watch.sample(BUSY, using(used, limit)));
+            assert_eq!(after(record, Exit::Killed), [(1, retry)], "{from} to {to} MiB");
+        }
+    }
+
+    #[test]
+    fn threads_that_moved_on_while_memory_grew_are_not_suspected() {
+        let record = marked(&[], &[1, 2]);
+        let mut watch = watch(record);
+        watch.sample(BUSY, using(20, None));
+        record.slots().next().unwrap().set(super::super::Version { id: 3, digest: 7 }, false);
+        watch.sample(BUSY, using(40, None));
+        assert_eq!(after(record, Exit::Fault), [(2, None)]);
+    }
+}

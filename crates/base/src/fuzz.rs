@@ -1,0 +1,10 @@
+//! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
+
+use crate::names::canonical_host;
+
+/// The canonical host name must be stable.
+pub fn host(bytes: &[u8]) {
+    let Ok(text) = std::str::from_utf8(bytes) else { return };
+    let Ok(host) = canonical_host(text) else { return };
+    assert_eq!(canonical_host(&host).expect("canonical"), host);
+}

@@ -1,0 +1,20 @@
+//! Types that several crates of Portcullis share, and that rarely change.
+
+pub mod causes;
+pub mod clock;
+pub mod counter;
+pub mod crash_marks;
+pub mod diagnostics;
+pub mod document;
+pub mod fair_queue;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
+pub mod http_exchange;
+pub mod names;
+pub mod pem;
+pub mod pod;
+pub mod regex;
+pub mod shared_map;
+pub mod state_files;
+pub mod text;
+pub mod work;

@@ -1,0 +1,129 @@
+//! Kinds of Kubernetes objects, used by parsers, diagnostics and Events.
+
+use std::fmt;
+
+use serde::Serialize;
+
+const CORE: &[&str] = &["v1"];
+const NETWORKING: &[&str] = &["networking.k8s.io/v1"];
+/// Both versions have the same fields.
+const ISTIO: &[&str] = &["security.istio.io/v1", "security.istio.io/v1beta1"];
+const GATEWAY: &[&str] = &["gateway.networking.k8s.io/v1"];
+const GATEWAY_OR_ALPHA: &[&str] = &["gateway.networking.k8s.io/v1", "gateway.networking.k8s.io/v1alpha2"];
+/// All releases serve v1beta1.
+const GATEWAY_BETA: &[&str] = &["gateway.networking.k8s.io/v1beta1", "gateway.networking.k8s.io/v1"];
+
+#[derive(PartialEq)]
+enum Scope {
+    Cluster,
+    Namespaced,
+}
+
+/// What the routes of a kind forward, and thus the listeners that they can attach to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Traffic {
+    Http,
+    Tcp,
+    Tls,
+    Udp,
+}
+
+/// Calls the macro `$declare` with its arguments and the table of kinds.
+///
+/// A row is `Variant: "kind", "resource", API versions, scope`. A route of the Gateway API adds `route` and its
+/// [`Traffic`]. A kind that is only looked up by name adds `stored` and its module in `store::objects`.
+#[macro_export]
+macro_rules! with_kinds {
+    ($declare:ident $($arguments:tt)?) => {
+        $declare! {
+            $($arguments)?
+            /// `istio.security.Authorization`: a policy in the form that ztunnel evaluates.
+            Authorization: "Authorization", "", &[], Namespaced;
+            AuthorizationPolicy: "AuthorizationPolicy", "authorizationpolicies", ISTIO, Namespaced;
+            BackendTlsPolicy: "BackendTLSPolicy", "backendtlspolicies", GATEWAY, Namespaced;
+            ConfigMap: "ConfigMap", "configmaps", CORE, Namespaced;
+            EndpointSlice: "EndpointSlice", "endpointslices", &["discovery.k8s.io/v1"], Namespaced;
+            Gateway: "Gateway", "gateways", GATEWAY, Namespaced;
+            GatewayClass: "GatewayClass", "gatewayclasses", GATEWAY, Cluster;
+            GrpcRoute: "GRPCRoute", "grpcroutes", GATEWAY, Namespaced, route Http;
+            HttpRoute: "HTTPRoute", "httproutes", GATEWAY, Namespaced, route Http;
+            Ingress: "Ingress", "ingresses", NETWORKING, Namespaced;
+            IngressClass: "IngressClass", "ingressclasses", NETWORKING, Cluster;
+            ListenerSet: "ListenerSet", "listenersets", GATEWAY, Namespaced;
+            Namespace: "Namespace", "namespaces", CORE, Cluster, stored namespace;
+            PeerAuthentication: "PeerAuthentication", "peerauthentications", ISTIO, Namespaced;
+            Pod: "Pod", "pods", CORE, Namespaced;
+            ReferenceGrant: "ReferenceGrant", "referencegrants", GATEWAY_BETA, Namespaced;
+            Secret: "Secret", "secrets", CORE, Namespaced;
+            Service: "Service", "services", CORE, Namespaced;
+            TcpRoute: "TCPRoute", "tcproutes", GATEWAY_OR_ALPHA, Namespaced, route Tcp;
+            TlsRoute: "TLSRoute", "tlsroutes", GATEWAY, Namespaced, route Tls;
+            UdpRoute: "UDPRoute", "udproutes", GATEWAY_OR_ALPHA, Namespaced, route Udp;
+        }
+    };
+}
+
+macro_rules! kinds {
+    ($(
+        $(#[$doc:meta])* $kind:ident: $name:literal, $plural:literal, $versions:expr, $scope:ident
+        $(, route $traffic:ident)? $(, stored $module:ident)?;
+    )+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+        pub enum Kind {
+            $($(#[$doc])* #[serde(rename = $name)] $kind,)+
+        }
+
+        impl Kind {
+            const ALL: &[Self] = &[$(Self::$kind),+];
+
+            pub fn as_str(self) -> &'static str {
+                match self { $(Self::$kind => $name,)+ }
+            }
+
+            /// The resource name in URLs.
+            pub fn plural(self) -> &'static str {
+                match self { $(Self::$kind => $plural,)+ }
+            }
+
+            /// The supported versions, the preferred one first. Empty if no API has the kind.
+            pub fn api_versions(self) -> &'static [&'static str] {
+                match self { $(Self::$kind => $versions,)+ }
+            }
+
+            /// `None` unless it is a route of the Gateway API.
+            pub fn traffic(self) -> Option<Traffic> {
+                match self {
+                    $($(Self::$kind => Some(Traffic::$traffic),)?)+
+                    _ => None,
+                }
+            }
+
+            pub fn is_cluster_scoped(self) -> bool {
+                Scope::Cluster == match self { $(Self::$kind => Scope::$scope,)+ }
+            }
+        }
+    };
+}
+
+with_kinds!(kinds);
+
+impl Kind {
+    /// The kinds that an API server can have.
+    pub fn with_api() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().filter(|kind| !kind.api_versions().is_empty())
+    }
+
+    pub fn routes() -> impl DoubleEndedIterator<Item = Self> {
+        Self::ALL.iter().copied().filter(|kind| kind.is_route())
+    }
+
+    pub fn is_route(self) -> bool {
+        self.traffic().is_some()
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}

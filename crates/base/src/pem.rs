@@ -1,0 +1,102 @@
+//! PEM (RFC 7468): encoder for all modules, parser for the workload CA. `certs::keys` has a more lenient parser for
+//! certificates of hosts.
+//!
+//! Text between blocks is ignored. Errors contain no input, because it may be a private key.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::{PemObject, SectionKind};
+use zeroize::Zeroizing;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PemError {
+    #[error("block {0} is not well-formed PEM")]
+    Malformed(usize),
+    #[error("no {0} block found")]
+    Missing(&'static str),
+    #[error("more than one {0} block found")]
+    Several(&'static str),
+}
+
+/// Returns all certificates in order and ignores other blocks.
+pub fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    let mut found = Vec::new();
+    for (index, block) in blocks(text).enumerate() {
+        let (kind, der) = block.map_err(|()| PemError::Malformed(index + 1))?;
+        if kind == SectionKind::Certificate {
+            found.push(CertificateDer::from(der));
+        }
+    }
+    Ok(found)
+}
+
+/// `text` must contain exactly one signing request.
+pub fn signing_request(text: &[u8]) -> Result<Vec<u8>, PemError> {
+    const LABEL: &str = "CERTIFICATE REQUEST";
+    let mut found = None;
+    for (index, block) in blocks(text).enumerate() {
+        let (kind, der) = block.map_err(|()| PemError::Malformed(index + 1))?;
+        if kind != SectionKind::Csr || found.replace(der).is_some() {
+            return Err(PemError::Several(LABEL));
+        }
+    }
+    found.ok_or(PemError::Missing(LABEL))
+}
+
+/// Returns the first private key, in PKCS#8, PKCS#1 or SEC1 format.
+pub fn private_key(text: &[u8]) -> Result<Zeroizing<Vec<u8>>, PemError> {
+    for (index, block) in blocks(text).enumerate() {
+        let (kind, der) = block.map_err(|()| PemError::Malformed(index + 1))?;
+        let der = Zeroizing::new(der);
+        if matches!(kind, SectionKind::PrivateKey | SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey) {
+            return Ok(der);
+        }
+    }
+    Err(PemError::Missing("PRIVATE KEY"))
+}
+
+/// With lines of 64 characters and a final newline.
+pub fn encode(label: &str, der: &[u8]) -> String {
+    let mut text = String::with_capacity(encoded_length(label, der));
+    append(&mut text, label, der);
+    text
+}
+
+/// For private keys, reserve [`encoded_length`] first: a reallocated string leaves copies of the key in freed memory.
+pub fn append(text: &mut String, label: &str, der: &[u8]) {
+    text.extend(["-----BEGIN ", label, "-----\n"]);
+    // 48 bytes are a line of 64 characters.
+    for line in der.chunks(48) {
+        STANDARD.encode_string(line, text);
+        text.push('\n');
+    }
+    text.extend(["-----END ", label, "-----\n"]);
+}
+
+/// In bytes.
+pub fn encoded_length(label: &str, der: &[u8]) -> usize {
+    const AROUND: usize = "-----BEGIN -----\n-----END -----\n".len();
+    AROUND + 2 * label.len() + der.len().div_ceil(3) * 4 + der.len().div_ceil(48)
+}
+
+fn blocks(text: &[u8]) -> impl Iterator<Item = Result<(SectionKind, Vec<u8>), ()>> + '_ {
+    // The error of the parser may quote the input.
+    <(SectionKind, Vec<u8>)>::pem_slice_iter(text).map(|block| block.map_err(|_| ()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encoded_blocks_have_the_predicted_length() {
+        for length in [0, 1, 47, 48, 49, 1000] {
+            let der = vec![7; length];
+            let text = encode("CERTIFICATE", &der);
+            assert_eq!(text.len(), encoded_length("CERTIFICATE", &der));
+            assert!(text.lines().all(|line| line.len() <= 64));
+            assert_eq!(certificates(text.as_bytes()).unwrap(), [CertificateDer::from(der)]);
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Regular expressions from untrusted objects, for untrusted input. Classes such as `\w` are ASCII only.
+//!
+//! A new expression is only parsed, so that its [size](BoundedRegex::size) is known before the automaton is built.
+//! Searches are charged to the [`work`](crate::work) allowance, and find nothing once that is exhausted.
+
+mod lazy_dfa;
+mod probe;
+mod simulation;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod trigrams;
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use regex_automata::nfa::thompson::{Compiler, Config, NFA};
+use regex_syntax::hir::Look;
+
+use self::probe::Probe;
+pub use self::trigrams::Trigrams;
+use crate::work;
+
+/// `$1` to `$9`.
+pub const MAX_GROUPS: usize = 9;
+
+/// Work units after which a simulation is slower than the lazy DFA. Most searches in paths end before.
+const SHORT_SEARCH: usize = 2_500;
+
+/// Work units to load a prefix that is not in the processor's cache.
+const COMPARISON_COST: usize = 120;
+
+/// Limits in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    /// Length of the pattern.
+    pub text: usize,
+    /// See [`BoundedRegex::size`].
+    pub automaton: usize,
+}
+
+impl Bounds {
+    /// Enough for the longest path or header value that Kubernetes allows.
+    pub const USUAL: Self = Self { text: 4096, automaton: 1 << 20 };
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Options {
+    pub ignores_case: bool,
+    pub extent: Extent,
+}
+
+/// The part of a text that must match.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Extent {
+    #[default]
+    Anywhere,
+    Start,
+    Whole,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RegexError {
+    /// Includes look-around and backreferences.
+    #[error("{0}")]
+    Syntax(Box<str>),
+    #[error("it is longer than the limit of {0} bytes")]
+    TooLong(usize),
+    #[error("its groups are nested more deeply than the limit of {0} levels on average")]
+    TooDeep(usize),
+    #[error("it is too large: compiled, it exceeds the limit of {} KiB. Use + or * instead of {{n,m}}", .0 >> 10)]
+    TooLarge(usize),
+}
+
+/// Clones share the automaton.
+#[derive(Clone)]
+pub struct BoundedRegex(Arc<Parsed>);
+
+struct Parsed {
+    text: Box<str>,
+    options: Options,
+    prefix: Box<str>,
+    trigrams: Trigrams,
+    probe: Option<Probe>,
+    is_anchored: bool,
+    size: usize,
+    groups: usize,
+    automaton: OnceLock<Option<NFA>>,
+}
+
+/// Positions of a match and of its first groups.
+#[derive(Clone, Copy, Debug)]
+pub struct Spans([u32; 2 * (MAX_GROUPS + 1)]);
+
+impl Spans {
+    pub const NONE: Self = Self([u32::MAX; _]);
+
+    /// Group 0 is the match. `None` if the group does not exist or did not participate.
+    pub fn get(&self, group: usize) -> Option<Range<usize>> {
+        let &[start, end] = self.0.as_chunks().0.get(group)?;
+        (start != u32::MAX && end != u32::MAX).then_some(start as usize..end as usize)
+    }
+}
+
+impl BoundedRegex {
+    /// Case-sensitive. Matches anywhere in a text unless the pattern is anchored.
+    pub fn new(text: &str, bounds: Bounds) -> Result<Self, RegexError> {
+        Self::with(text, Options::default(), bounds)
+    }
+
+    pub fn with(text: &str, options: Options, bounds: Bounds) -> Result<Self, RegexError> {
+        if text.len() > bounds.text {
+            return Err(RegexError::TooLong(bounds.text));
+        }
+        let hir = syntax::parse(text, options)?;
+        let size = syntax::size(&hir).saturating_add(2 * text.len());
+        if size > bounds.automaton {
+            return Err(RegexError::TooLarge(bounds.automaton));
+        }
+        let literals = syntax::literals(&hir);
+        let is_anchored = hir.properties().look_set_prefix().contains(Look::Start);
+        let prefix = literals.first().filter(|_| is_anchored);
+        let longest = literals.iter().skip(is_anchored.into()).max_by_key(|literal| literal.len());
+        Ok(Self(Arc::new(Parsed {
+            text: text.into(),
+            options,
+            prefix: prefix.map_or("", String::as_str).into(),
+            trigrams: Trigrams::of(literals.iter().map(String::as_bytes)),
+            probe: longest.and_then(|literal| Probe::new(literal.as_bytes())),
+            is_anchored,
+            size,
+            groups: hir.properties().explicit_captures_len(),
+            automaton: OnceLock::new(),
+        })))
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0.text
+    }
+
+    /// Upper bound for the memory of the compiled expression, in bytes. The time to compile it is proportional.
+    pub fn size(&self) -> usize {
+        self.0.size
+    }
+
+    pub fn group_count(&self) -> usize {
+        self.0.groups
+    }
+
+    /// Literal text with which every matching text starts, in some case.
+    pub fn prefix(&self) -> &str {
+        &self.0.prefix
+    }
+
+    /// Those that every matching text has.
+    pub fn trigrams(&self) -> Trigrams {
+        self.0.trigrams
+    }
+
+    /// Builds the automaton, which the first search would otherwise do.
+    pub fn compile(&self) {
+        self.automaton();
+    }
+
+    pub fn is_compiled(&self) -> bool {
+        self.0.automaton.get().is_some()
+    }
+
+    pub fn is_match(&self, text: &[u8]) -> bool {
+        // An anchored search can end long before the text does.
+        let probe = self.0.probe.filter(|_| !self.0.is_anchored || text.len() < SHORT_SEARCH);
+        if !starts_with(text, self.prefix()) || probe.is_some_and(|probe| !probe.may_occur_in(text)) {
+            return false;
+        }
+        let Some(nfa) = self.automaton() else { return false };
+        simulation::search(nfa, text, &mut [], SHORT_SEARCH)
+            .or_else(|| lazy_dfa::is_match(self, nfa, text))
+            .or_else(|| simulation::search(nfa, text, &mut [], usize::MAX))
+            .unwrap_or(false)
+    }
+
+    /// The first match. Slower than [`is_match`](Self::is_match).
+    pub fn find(&self, text: &[u8]) -> Option<Spans> {
+        let (nfa, mut spans) = (self.automaton()?, Spans::NONE);
+        let slots = nfa.group_info().slot_len().min(spans.0.len());
+        simulation::search(nfa, text, &mut spans.0[..slots], usize::MAX)?.then_some(spans)
+    }
+
+    /// The first match in `text`, then its groups up to the ninth. Groups that did not participate are empty.
+    pub fn groups(&self, text: &str) -> Option<Vec<String>> {
+        let spans = self.is_match(text.as_bytes()).then(|| self.find(text.as_bytes()))??;
+        let group = |group| {
+            let group = spans.get(group).and_then(|span| text.get(span)).unwrap_or_default();
+            work::spend(COMPARISON_COST + group.len());
+            group.to_owned()
+        };
+        Some((0..=self.0.groups.min(MAX_GROUPS)).map(group).collect())
+    }
+
+    /// A failure to build it exhausts the allowance, so that it does not pass for "no match".
+    fn automaton(&self) -> Option<&NFA> {
+        let build = || {
+            let hir = syntax::parse(&self.0.text, self.0.options).ok()?;
+            Compiler::new().configure(Config::new().utf8(false)).build_from_hir(&hir).ok()
+        };
+        let automaton = self.0.automaton.get_or_init(build).as_ref();
+        if automaton.is_none() {
+            work::spend(work::LIMIT as usize);
+        }
+        automaton
+    }
+}
+
+/// Compares in any case, and charges the allowance.
+pub fn starts_with(text: &[u8], prefix: &str) -> bool {
+    let equal = text.iter().zip(prefix.as_bytes()).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count();
+    work::spend(COMPARISON_COST + equal) && equal == prefix.len()
+}
+
+impl PartialEq for BoundedRegex {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || (&self.0.text, self.0.options) == (&other.0.text, other.0.options)
+    }
+}
+
+impl Eq for BoundedRegex {}
+
+impl Hash for BoundedRegex {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.text.hash(state);
+    }
+}
+
+impl fmt::Debug for BoundedRegex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0.text, f)
+    }
+}

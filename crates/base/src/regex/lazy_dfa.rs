@@ -1,0 +1,118 @@
+//! Fast searches with a DFA whose states are built when an input first needs them.
+//!
+//! An input can need a new state for each byte, so that work is charged to the spare allowance. When that is used up,
+//! the search gives up, and later requests continue to build. The states of all expressions of a thread have one limit.
+
+use std::cell::RefCell;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+
+use ahash::{HashMap, HashSet};
+use regex_automata::Input;
+use regex_automata::hybrid::LazyStateID;
+use regex_automata::hybrid::dfa::{Cache, DFA};
+use regex_automata::nfa::thompson::NFA;
+
+use super::{BoundedRegex, Parsed};
+use crate::work;
+
+/// In bytes, for one expression. Beyond it, its states are discarded.
+const MAX_SIZE: usize = 512 << 10;
+/// In bytes, for one thread. Beyond it, all states are discarded.
+pub(super) const MAX_TOTAL_SIZE: usize = 4 << 20;
+const BYTE_COST: usize = 3;
+/// From this length, a simulation is so costly that half of the allowance itself may go into new states.
+const LONG_TEXT: usize = 1024;
+
+thread_local! {
+    static AUTOMATA: RefCell<Automata> = RefCell::default();
+}
+
+#[derive(Default)]
+struct Automata {
+    by_address: HashMap<*const Parsed, Automaton>,
+    size: usize,
+}
+
+struct Automaton {
+    /// Keeps its address from being reused.
+    regex: BoundedRegex,
+    dfa: DFA,
+    cache: Cache,
+    /// States whose transition for the end of the text is built, which the cache does not reveal.
+    ends: HashSet<LazyStateID>,
+}
+
+/// `None` if the search gave up.
+pub(super) fn is_match(regex: &BoundedRegex, nfa: &NFA, text: &[u8]) -> Option<bool> {
+    if work::is_exhausted() {
+        return None;
+    }
+    AUTOMATA.with_borrow_mut(|automata| {
+        let (before, automaton) = match automata.by_address.entry(Arc::as_ptr(&regex.0)) {
+            Entry::Occupied(entry) => (entry.get().size(), entry.into_mut()),
+            Entry::Vacant(entry) => (0, entry.insert(Automaton::new(regex, nfa, text)?)),
+        };
+        let (mut rest, clears) = (text.iter(), automaton.cache.clear_count());
+        let found = automaton.search(text, &mut rest);
+        if automaton.cache.clear_count() != clears {
+            automaton.ends.clear();
+        }
+        work::spend(BYTE_COST * (text.len() - rest.len()));
+        automata.size = automata.size - before + automaton.size();
+        if automata.size > MAX_TOTAL_SIZE {
+            *automata = Automata::default();
+        }
+        found
+    })
+}
+
+/// Building a transition visits each state of the NFA at most twice.
+fn may_build(regex: &BoundedRegex, transitions: usize, text: &[u8]) -> Option<()> {
+    let cost = transitions * regex.size() / 2;
+    let may_borrow = || text.len() >= LONG_TEXT && work::left() > cost + work::LIMIT as usize / 2;
+    (work::spend_spare(cost) || may_borrow() && work::spend(cost)).then_some(())
+}
+
+impl Automaton {
+    fn new(regex: &BoundedRegex, nfa: &NFA, text: &[u8]) -> Option<Self> {
+        // Includes the start state.
+        may_build(regex, 2, text)?;
+        let config = DFA::config().cache_capacity(MAX_SIZE).skip_cache_capacity_check(true);
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa.clone()).ok()?;
+        Some(Self { regex: regex.clone(), cache: dfa.create_cache(), dfa, ends: HashSet::default() })
+    }
+
+    /// Includes the expression, which may have no other owner left.
+    fn size(&self) -> usize {
+        size_of::<Self>() + self.cache.memory_usage() + self.regex.size()
+    }
+
+    fn search(&mut self, text: &[u8], rest: &mut std::slice::Iter<'_, u8>) -> Option<bool> {
+        let Self { regex, dfa, cache, ends } = self;
+        let mut state = dfa.start_state_forward(cache, &Input::new(text)).ok()?;
+        while !state.is_tagged() {
+            let Some(&byte) = rest.next() else {
+                if !ends.contains(&state) {
+                    may_build(regex, 1, text)?;
+                    ends.insert(state);
+                }
+                return Some(dfa.next_eoi_state(cache, state).ok()?.is_match());
+            };
+            let next = dfa.next_state_untagged(cache, state, byte);
+            state = if next.is_unknown() {
+                may_build(regex, 1, text)?;
+                dfa.next_state(cache, state, byte).ok()?
+            } else {
+                next
+            };
+        }
+        // Without quit bytes, the only other tag is that of the dead state.
+        Some(state.is_match())
+    }
+}
+
+#[cfg(test)]
+pub(super) fn size() -> usize {
+    AUTOMATA.with_borrow(|automata| automata.by_address.values().map(Automaton::size).sum())
+}

@@ -1,0 +1,158 @@
+//! Breadth-first simulation of an automaton (Pike's algorithm). Unlike the engines of `regex-automata`, it counts its
+//! steps, can stop at any byte, and needs no memory for each expression.
+
+use std::cell::RefCell;
+
+use regex_automata::nfa::thompson::{NFA, State};
+use regex_automata::util::primitives::StateID;
+
+use super::Spans;
+use crate::work;
+
+/// Work units to start a search, mostly for loading the automaton into the processor's cache.
+const START_COST: usize = 700;
+const BYTE_COST: usize = 6;
+const STATE_COST: usize = 9;
+
+thread_local! {
+    static SCRATCH: RefCell<Scratch> = RefCell::default();
+}
+
+#[derive(Default)]
+struct Scratch {
+    current: Threads,
+    next: Threads,
+    /// By state: the last round in which a thread was there. Each position of each search is a new round.
+    visited: Vec<u64>,
+    round: u64,
+    stack: Vec<Task>,
+}
+
+/// Partial matches, the preferred one first.
+#[derive(Default)]
+struct Threads {
+    states: Vec<StateID>,
+    /// The same number for each state.
+    slots: Vec<u32>,
+}
+
+enum Task {
+    Visit(StateID),
+    Restore { slot: usize, position: u32 },
+}
+
+/// Whether `text` has a match. `slots` get the positions of the preferred one; without slots, any match ends the search.
+/// `None` if the result takes more than `limit` work units, or more than the allowance has.
+pub(super) fn search(nfa: &NFA, text: &[u8], slots: &mut [u32], limit: usize) -> Option<bool> {
+    let (limit, mut cost) = (limit.min(work::left()), START_COST);
+    let found = SCRATCH.with_borrow_mut(|scratch| {
+        scratch.start(nfa, slots.len());
+        let mut found = false;
+        for at in 0..=text.len() {
+            if cost > limit {
+                return None;
+            }
+            found |= scratch.advance(nfa, text, at, slots, &mut cost);
+            if scratch.next.states.is_empty() || found && slots.is_empty() {
+                break;
+            }
+        }
+        Some(found)
+    });
+    work::spend(cost);
+    found
+}
+
+impl Scratch {
+    fn start(&mut self, nfa: &NFA, width: usize) {
+        if self.visited.len() < nfa.states().len() {
+            self.visited.resize(nfa.states().len(), 0);
+        }
+        self.next.clear();
+        self.next.push(nfa.start_unanchored(), &Spans::NONE.0[..width]);
+    }
+
+    /// Moves all threads over the byte at `at`. Returns whether one has a match before it, which ends those after it.
+    fn advance(&mut self, nfa: &NFA, text: &[u8], at: usize, found: &mut [u32], cost: &mut usize) -> bool {
+        std::mem::swap(&mut self.current, &mut self.next);
+        let Self { current, next, visited, round, stack } = self;
+        next.clear();
+        stack.clear();
+        *round += 1;
+        *cost += BYTE_COST;
+        let (width, byte) = (found.len(), text.get(at).copied());
+        for (index, &first) in current.states.iter().enumerate() {
+            let slots = &mut current.slots[index * width..][..width];
+            let mut following = Some(first);
+            while let Some(id) = following.take().or_else(|| resume(stack, slots)) {
+                *cost += STATE_COST;
+                if std::mem::replace(&mut visited[id.as_usize()], *round) == *round {
+                    continue;
+                }
+                let mut consumed = None;
+                match nfa.state(id) {
+                    State::ByteRange { trans } => {
+                        consumed = byte.filter(|byte| trans.matches_byte(*byte)).map(|_| trans.next);
+                    }
+                    State::Sparse(ranges) => {
+                        *cost += ranges.transitions.len();
+                        consumed = byte.and_then(|byte| ranges.matches_byte(byte));
+                    }
+                    State::Dense(table) => consumed = byte.and_then(|byte| table.matches_byte(byte)),
+                    State::Look { look, next } => {
+                        following = nfa.look_matcher().matches(*look, text, at).then_some(*next);
+                    }
+                    State::Union { alternates } => {
+                        stack.extend(alternates.iter().rev().map(|id| Task::Visit(*id)))
+                    }
+                    State::BinaryUnion { alt1, alt2 } => {
+                        stack.push(Task::Visit(*alt2));
+                        following = Some(*alt1);
+                    }
+                    State::Capture { next, slot, .. } => {
+                        if let Some(position) = slots.get_mut(slot.as_usize()) {
+                            *cost += STATE_COST;
+                            stack.push(Task::Restore { slot: slot.as_usize(), position: *position });
+                            *position = at as u32;
+                        }
+                        following = Some(*next);
+                    }
+                    State::Fail => {}
+                    State::Match { .. } => {
+                        found.copy_from_slice(slots);
+                        return true;
+                    }
+                }
+                if let Some(state) = consumed {
+                    *cost += width;
+                    next.push(state, slots);
+                }
+            }
+        }
+        false
+    }
+}
+
+/// Returns to the last branch that was not taken, with the slots as they were there.
+fn resume(stack: &mut Vec<Task>, slots: &mut [u32]) -> Option<StateID> {
+    loop {
+        match stack.pop()? {
+            Task::Visit(state) => return Some(state),
+            Task::Restore { slot, position } => slots[slot] = position,
+        }
+    }
+}
+
+impl Threads {
+    fn clear(&mut self) {
+        self.states.clear();
+        self.slots.clear();
+    }
+
+    fn push(&mut self, state: StateID, slots: &[u32]) {
+        self.states.push(state);
+        if !slots.is_empty() {
+            self.slots.extend_from_slice(slots);
+        }
+    }
+}

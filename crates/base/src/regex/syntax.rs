@@ -1,0 +1,127 @@
+//! Parsing of an expression, and what is known about it without its automaton.
+
+use std::fmt::Display;
+
+use regex_syntax::ast::parse::Parser;
+use regex_syntax::ast::{self, Ast, Flag};
+use regex_syntax::hir::translate::TranslatorBuilder;
+use regex_syntax::hir::{Class, Hir, HirKind, Look};
+
+use super::{Extent, Options, RegexError};
+
+/// The average number of groups around a character. The time to parse grows with depth times length.
+const MAX_AVERAGE_DEPTH: usize = 6;
+/// Lets short expressions nest more deeply.
+const FREE_NESTING: usize = 256;
+
+/// Bytes of an automaton without states, and of the expression that holds it.
+const FIXED_SIZE: usize = 1024;
+const STATE_SIZE: usize = 32;
+/// Bytes for each range of a class, or each alternative.
+const EDGE_SIZE: usize = 8;
+
+pub(super) fn parse(text: &str, options: Options) -> Result<Hir, RegexError> {
+    let ast = Parser::new().parse(text).map_err(|error| invalid(error.kind()))?;
+    ast::visit(&ast, QuickToTranslate { nesting_left: MAX_AVERAGE_DEPTH * text.len() + FREE_NESTING })?;
+    let mut translator =
+        TranslatorBuilder::new().unicode(false).utf8(false).case_insensitive(options.ignores_case).build();
+    let hir = translator.translate(text, &ast).map_err(|error| invalid(error.kind()))?;
+    // Not in the text, where a `)` could end the group around it.
+    Ok(match options.extent {
+        Extent::Anywhere => hir,
+        Extent::Start => Hir::concat(vec![Hir::look(Look::Start), hir]),
+        Extent::Whole => Hir::concat(vec![Hir::look(Look::Start), hir, Hir::look(Look::End)]),
+    })
+}
+
+fn invalid(error: &dyn Display) -> RegexError {
+    RegexError::Syntax(error.to_string().lines().next().unwrap_or_default().into())
+}
+
+/// Rejects deep nesting, and `(?u)`: a single Unicode class can take milliseconds.
+struct QuickToTranslate {
+    nesting_left: usize,
+}
+
+impl ast::Visitor for QuickToTranslate {
+    type Output = ();
+    type Err = RegexError;
+
+    fn finish(self) -> Result<(), RegexError> {
+        Ok(())
+    }
+
+    fn visit_pre(&mut self, ast: &Ast) -> Result<(), RegexError> {
+        let flags = match ast {
+            Ast::Flags(set) => Some(&set.flags),
+            Ast::Group(group) => {
+                let left = self.nesting_left.checked_sub(group.span.end.offset - group.span.start.offset);
+                self.nesting_left = left.ok_or(RegexError::TooDeep(MAX_AVERAGE_DEPTH))?;
+                group.flags()
+            }
+            _ => None,
+        };
+        match flags.and_then(|flags| flags.flag_state(Flag::Unicode)) {
+            Some(true) => Err(invalid(&"the flag u (Unicode) is not supported")),
+            Some(false) | None => Ok(()),
+        }
+    }
+}
+
+/// Upper bound for the memory of the automaton, in bytes.
+pub(super) fn size(hir: &Hir) -> usize {
+    size_of_states(hir).saturating_add(FIXED_SIZE)
+}
+
+fn size_of_states(hir: &Hir) -> usize {
+    let sum = |parts: &[Hir]| parts.iter().map(size_of_states).fold(0, usize::saturating_add);
+    let branch = |edges: usize| STATE_SIZE + EDGE_SIZE * (edges + 1);
+    match hir.kind() {
+        HirKind::Empty | HirKind::Look(_) => STATE_SIZE,
+        HirKind::Literal(literal) => STATE_SIZE * literal.0.len(),
+        HirKind::Class(Class::Bytes(class)) => branch(class.ranges().len()),
+        // From alternatives of single characters. A range takes up to four bytes, and splits at their boundaries.
+        HirKind::Class(Class::Unicode(class)) => 16 * branch(2) * class.ranges().len(),
+        HirKind::Capture(group) => {
+            let name = group.name.as_ref().map_or(0, |name| 128 + name.len());
+            size_of_states(&group.sub).saturating_add(3 * STATE_SIZE + name)
+        }
+        HirKind::Concat(parts) => sum(parts),
+        HirKind::Alternation(parts) => sum(parts).saturating_add(branch(2 * parts.len())),
+        HirKind::Repetition(repetition) => {
+            let copies = repetition.max.unwrap_or(repetition.min).max(1) as usize;
+            let branches = repetition.max.map_or(2, |max| max - repetition.min) as usize;
+            let size = size_of_states(&repetition.sub).saturating_mul(copies);
+            size.saturating_add(STATE_SIZE.saturating_mul(branches))
+        }
+    }
+}
+
+/// Texts that every match contains, in some case. It starts with the first one, which can be empty.
+pub(super) fn literals(hir: &Hir) -> Vec<String> {
+    let (mut complete, mut current) = (Vec::new(), String::new());
+    push_literals(hir, &mut complete, &mut current);
+    complete.push(current);
+    complete
+}
+
+fn push_literals(hir: &Hir, complete: &mut Vec<String>, current: &mut String) {
+    let pushed = match hir.kind() {
+        HirKind::Empty | HirKind::Look(_) => return,
+        HirKind::Capture(group) => return push_literals(&group.sub, complete, current),
+        HirKind::Concat(parts) => {
+            return parts.iter().for_each(|part| push_literals(part, complete, current));
+        }
+        HirKind::Literal(literal) => str::from_utf8(&literal.0).ok().map(|text| current.push_str(text)),
+        HirKind::Class(Class::Bytes(class)) => {
+            let mut bytes = class.iter().flat_map(|range| range.start()..=range.end());
+            let first = bytes.next().filter(u8::is_ascii);
+            let letter = first.filter(|first| bytes.all(|byte| byte.eq_ignore_ascii_case(first)));
+            letter.map(|letter| current.push(letter.to_ascii_lowercase().into()))
+        }
+        HirKind::Class(Class::Unicode(_)) | HirKind::Repetition(_) | HirKind::Alternation(_) => None,
+    };
+    if pushed.is_none() {
+        complete.push(std::mem::take(current));
+    }
+}

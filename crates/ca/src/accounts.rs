@@ -1,0 +1,80 @@
+//! Secrets with a key and certificate for each ServiceAccount of the managed namespaces.
+//!
+//! [`plan`] decides for one account from the current state alone (level-triggered); [`reconcile_all`] applies the
+//! plans.
+
+mod history;
+mod plan;
+mod reconcile;
+
+use std::time::Duration;
+
+use portcullis_base::names::object::ObjectName;
+
+pub use self::history::{Causes, History};
+pub use self::plan::{managed, plan};
+pub use self::reconcile::{ReconcileOutcome, ReconcileSummary, SecretError, reconcile_all};
+pub(super) use self::reconcile::{WriteShares, outcome};
+use super::identity::CustomDnsNames;
+use super::key::KeyAlgorithm;
+use super::renewal::GracePeriod;
+
+pub const SECRET_TYPE: &str = "istio.io/key-and-cert";
+pub const CERT_CHAIN: &str = "cert-chain.pem";
+pub const KEY: &str = "key.pem";
+pub const ROOT_CERT: &str = "root-cert.pem";
+
+/// Environment variable of Citadel for [`AccountOptions::enable_by_default`].
+pub const ENABLE_BY_DEFAULT: &str = "CITADEL_ENABLE_NAMESPACES_BY_DEFAULT";
+
+const ACCOUNT_ANNOTATION: &str = "istio.io/service-account.name";
+const NAME_PREFIX: &str = "istio.";
+
+#[derive(Clone, Debug)]
+pub struct AccountOptions {
+    pub trust_domain: String,
+    /// The namespace of the CA itself, as named by the label `ca.istio.io/env`.
+    pub storage_namespace: String,
+    /// Applies to namespaces without `ca.istio.io/*` labels.
+    pub enable_by_default: bool,
+    pub key: KeyAlgorithm,
+    pub lifetime: Duration,
+    pub grace: GracePeriod,
+    pub dns_names: CustomDnsNames,
+    /// Removes DNS names that are not in `dns_names` from valid certificates.
+    pub prune_dns_names: bool,
+    /// Writes RSA keys as PKCS#1 instead of PKCS#8.
+    pub pkcs1: bool,
+    /// Repeats the SPIFFE ID as the common name.
+    pub dual_use: bool,
+}
+
+impl Default for AccountOptions {
+    fn default() -> Self {
+        Self {
+            trust_domain: super::identity::DEFAULT_TRUST_DOMAIN.to_owned(),
+            storage_namespace: "istio-system".to_owned(),
+            enable_by_default: true,
+            key: KeyAlgorithm::default(),
+            lifetime: Duration::from_secs(90 * 24 * 3600),
+            grace: GracePeriod::default(),
+            dns_names: CustomDnsNames::default(),
+            prune_dns_names: false,
+            pkcs1: false,
+            dual_use: false,
+        }
+    }
+}
+
+pub fn secret_name(account: &ObjectName) -> ObjectName {
+    ObjectName::new(account.namespace.clone(), format!("{NAME_PREFIX}{}", account.name))
+}
+
+/// `None` if the Secret's name does not start with `istio.`.
+pub fn account_name(secret: &ObjectName) -> Option<ObjectName> {
+    let account = secret.name.strip_prefix(NAME_PREFIX).filter(|name| !name.is_empty())?;
+    Some(ObjectName::new(secret.namespace.clone(), account))
+}
+
+#[cfg(test)]
+mod tests;

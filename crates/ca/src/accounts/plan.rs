@@ -1,0 +1,125 @@
+//! Decision for the Secret of one ServiceAccount.
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::pem;
+use portcullis_tls::spiffe::SpiffeId;
+use time::OffsetDateTime;
+
+use super::{ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE};
+use crate::authority::Authority;
+use crate::bundle::RootBundle;
+use crate::certificate::Certificate;
+use crate::renewal::{self, IssueReason, RenewalAction};
+use crate::store::{Account, Namespace, RawSecret};
+
+const ENVIRONMENT_LABEL: &str = "ca.istio.io/env";
+
+/// Whether the CA creates Secrets for the accounts of a namespace.
+///
+/// | `ca.istio.io/override` | `ca.istio.io/env` | managed |
+/// |---|---|---|
+/// | `true` / `false` | any | yes / no |
+/// | other | absent | the default |
+/// | other | the CA's own namespace | yes |
+/// | other | other | no |
+pub fn managed(namespace: Option<&Namespace>, options: &AccountOptions) -> bool {
+    let Some(namespace) = namespace else { return options.enable_by_default };
+    let label = |name: &str| namespace.metadata.labels.get(name).map(String::as_str);
+    match (label("ca.istio.io/override"), label(ENVIRONMENT_LABEL)) {
+        (Some("true"), _) => true,
+        (Some("false"), _) => false,
+        (_, None) => options.enable_by_default,
+        (_, Some(environment)) => environment == options.storage_namespace,
+    }
+}
+
+/// `account` is `None` if the account does not exist.
+pub fn plan(
+    name: &ObjectName,
+    account: Option<&Account>,
+    namespace: Option<&Namespace>,
+    existing: Option<&RawSecret>,
+    authority: &Authority,
+    options: &AccountOptions,
+    now: OffsetDateTime,
+) -> RenewalAction {
+    let managed = managed(namespace, options);
+    let terminating = namespace.is_some_and(|namespace| namespace.terminating);
+    let (account, existing) = match (account, existing) {
+        (_, Some(secret)) if secret.kind != SECRET_TYPE => return RenewalAction::Unmanaged,
+        (None, Some(_)) => return RenewalAction::Delete,
+        (Some(_), None) if managed && !terminating => return RenewalAction::Issue(IssueReason::Missing),
+        (_, None) => return RenewalAction::Keep { until: None },
+        (Some(account), Some(secret)) => (account, secret),
+    };
+    let wanted = change(name, account, existing, authority, options, now);
+    match wanted {
+        RenewalAction::Keep { .. } => wanted,
+        _ if !managed && belongs_to_another_ca(namespace, existing, authority, options) => {
+            RenewalAction::Keep { until: None }
+        }
+        // A namespace that opted out keeps its Secrets until they would be renewed.
+        _ if !managed => RenewalAction::Delete,
+        _ if terminating => RenewalAction::Keep { until: None },
+        _ => wanted,
+    }
+}
+
+/// Deleting such a Secret would make the other CA re-create it, without end.
+fn belongs_to_another_ca(
+    namespace: Option<&Namespace>,
+    secret: &RawSecret,
+    authority: &Authority,
+    options: &AccountOptions,
+) -> bool {
+    let environment = namespace.and_then(|namespace| namespace.metadata.labels.get(ENVIRONMENT_LABEL));
+    let roots = RootBundle::from_pem(secret.bytes(ROOT_CERT)).unwrap_or_default();
+    environment.is_some_and(|environment| *environment != options.storage_namespace)
+        || !roots.iter().any(|root| authority.roots().contains(root))
+}
+
+/// The DNS names that the next certificate in `secret` keeps. Users can write Secrets, so the certificate must verify
+/// and belong to the account `name`: otherwise they could obtain any name.
+pub(super) fn inherited_names(
+    name: &ObjectName,
+    secret: &RawSecret,
+    authority: &Authority,
+    now: OffsetDateTime,
+) -> Vec<String> {
+    let chain = pem::certificates(secret.bytes(CERT_CHAIN)).unwrap_or_default();
+    let path = format!("/ns/{}/sa/{}", name.namespace, name.name);
+    match authority.verify_client(&chain, now) {
+        Ok(leaf) if matches!(leaf.uris.as_slice(), [uri] if uri.ends_with(&path)) => leaf.dns_names,
+        _ => Vec::new(),
+    }
+}
+
+fn change(
+    name: &ObjectName,
+    account: &Account,
+    existing: &RawSecret,
+    authority: &Authority,
+    options: &AccountOptions,
+    now: OffsetDateTime,
+) -> RenewalAction {
+    let leaf = renewal::usable_leaf(existing.bytes(CERT_CHAIN), existing.bytes(KEY));
+    let Some(leaf) = leaf else { return RenewalAction::Issue(IssueReason::Unusable) };
+    let replaced =
+        |owner: &Account| !owner.uid.is_empty() && !account.uid.is_empty() && owner.uid != account.uid;
+    if existing.owner.as_ref().is_some_and(replaced) {
+        return RenewalAction::Issue(IssueReason::AccountReplaced);
+    }
+    if !has_names(&leaf, name, existing, options) {
+        return RenewalAction::Issue(IssueReason::NamesChanged);
+    }
+    renewal::plan_current(&leaf, existing.bytes(ROOT_CERT), name, authority, &options.grace, now)
+}
+
+fn has_names(leaf: &Certificate, name: &ObjectName, secret: &RawSecret, options: &AccountOptions) -> bool {
+    let Ok(id) = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name) else { return false };
+    let configured = options.dns_names.of(&name.namespace, &name.name);
+    leaf.uris == [id.to_string()]
+        && configured.iter().all(|name| leaf.dns_names.contains(name))
+        && (!options.prune_dns_names || leaf.dns_names.iter().all(|name| configured.contains(name)))
+        && secret.annotations.get(ACCOUNT_ANNOTATION).is_some_and(|account| **account == *name.name)
+}

@@ -1,0 +1,219 @@
+//! Reconciliation of ServiceAccount Secrets with a store.
+
+mod write_shares;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::stream::{self, StreamExt};
+use portcullis_base::fair_queue::in_turns;
+use portcullis_base::names::object::ObjectName;
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
+use time::OffsetDateTime;
+
+use super::history::SecretState;
+use super::plan::inherited_names;
+use super::{
+    ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE, account_name, plan,
+    secret_name,
+};
+use crate::authority::{Authority, IssueError};
+use crate::csr::PublicKey;
+use crate::identity::{NameError, WorkloadNames};
+use crate::key::{KeyError, PrivateKey};
+use crate::renewal::{IssueReason, RenewalAction};
+use crate::store::{Account, Accounts, CaStore, RawSecret, StoreError};
+pub(crate) use write_shares::WriteShares;
+
+const MAX_CONCURRENT_WRITES: usize = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SecretError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Issue(#[from] IssueError),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error(transparent)]
+    Identity(#[from] SpiffeError),
+    #[error(transparent)]
+    Names(#[from] NameError),
+    #[error(
+        "Secret {0} exists but was not created by the CA, which leaves it unchanged; delete it if the CA should issue one"
+    )]
+    Unmanaged(ObjectName),
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ReconcileSummary {
+    pub created: usize,
+    pub refreshed: usize,
+    pub roots_updated: usize,
+    pub deleted: usize,
+    /// Writes beyond the share of their namespace, or that conflicted with another writer or with the deletion of a
+    /// namespace; the next run retries them.
+    pub deferred: usize,
+    /// By account or Secret; the next run retries them.
+    pub failed: Vec<(ObjectName, SecretError)>,
+    /// When the next Secret is due for renewal.
+    pub next: Option<OffsetDateTime>,
+    pub accounts: BTreeMap<Account, SecretState>,
+}
+
+/// Creates, renews and deletes the Secrets of all accounts.
+pub async fn reconcile_all<S: CaStore>(
+    store: &S,
+    authority: &Authority,
+    options: &AccountOptions,
+    now: OffsetDateTime,
+) -> Result<ReconcileSummary, StoreError> {
+    let Accounts { list, complete } = store.accounts().await?;
+    let accounts = by_name(list, |account| account.name.clone());
+    let namespaces = by_name(store.namespaces().await?, |namespace| namespace.name().to_owned());
+    let secrets = by_name(store.secrets(SECRET_TYPE).await?, |secret| secret.name.clone());
+    let names: BTreeSet<ObjectName> =
+        accounts.keys().cloned().chain(secrets.keys().filter_map(account_name)).collect();
+    let shares = WriteShares::default();
+    let one = async |name: ObjectName| {
+        let namespace = namespaces.get(&*name.namespace);
+        let existing = secrets.get(&secret_name(&name));
+        let account = accounts.get(&name);
+        let action = match plan(&name, account, namespace, existing, authority, options, now) {
+            RenewalAction::Delete if account.is_none() && !complete => RenewalAction::Keep { until: None },
+            action => action,
+        };
+        let apply = apply_action(store, &name, account, existing, &action, authority, options, now);
+        let outcome = shares.apply(&name.namespace, &action, apply).await;
+        (name, action, outcome)
+    };
+    let names: Vec<_> = in_turns(names, |name| name.namespace.clone()).collect();
+    let mut outcomes = stream::iter(names).map(one).buffer_unordered(MAX_CONCURRENT_WRITES);
+    let mut done = ReconcileSummary::default();
+    while let Some((name, action, outcome)) = outcomes.next().await {
+        if let Some(account) = accounts.get(&name) {
+            let state = match (&action, &outcome) {
+                (
+                    RenewalAction::Issue(IssueReason::Missing | IssueReason::AccountReplaced),
+                    Ok(ReconcileOutcome::Done),
+                ) => SecretState::Created,
+                _ if secrets.contains_key(&secret_name(&name)) => SecretState::Existing,
+                _ => SecretState::Missing,
+            };
+            done.accounts.insert(account.clone(), state);
+        }
+        done.add(name, action, outcome);
+    }
+    Ok(done)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReconcileOutcome {
+    Done,
+    /// The object changed after it was read; the next run decides again.
+    Deferred,
+}
+
+#[allow(clippy::too_many_arguments, reason = "the inputs of `plan`")]
+async fn apply_action<S: CaStore>(
+    store: &S,
+    name: &ObjectName,
+    account: Option<&Account>,
+    existing: Option<&RawSecret>,
+    action: &RenewalAction,
+    authority: &Authority,
+    options: &AccountOptions,
+    now: OffsetDateTime,
+) -> Result<ReconcileOutcome, SecretError> {
+    let done = match (action, existing) {
+        (RenewalAction::Keep { .. } | RenewalAction::Delete, None)
+        | (RenewalAction::Keep { .. }, Some(_)) => Ok(()),
+        (RenewalAction::Delete, Some(existing)) => store.delete_secret(existing).await,
+        (RenewalAction::Unmanaged, _) => return Err(SecretError::Unmanaged(secret_name(name))),
+        (RenewalAction::UpdateRoots, Some(existing)) => {
+            let mut secret = existing.clone();
+            secret.data.insert(ROOT_CERT.to_owned(), authority.roots().to_pem().into());
+            store.write_secret(&secret).await
+        }
+        (RenewalAction::UpdateRoots | RenewalAction::Issue(_), _) => {
+            let secret = issue(name, account, existing, authority, options, now)?;
+            store.write_secret(&secret).await
+        }
+    };
+    outcome(store, done, |other| other.kind == SECRET_TYPE).await
+}
+
+/// Classifies the result of a write. `is_managed` decides whether a Secret that already exists is managed by the CA.
+pub(crate) async fn outcome<S: CaStore>(
+    store: &S,
+    done: Result<(), StoreError>,
+    is_managed: impl Fn(&RawSecret) -> bool,
+) -> Result<ReconcileOutcome, SecretError> {
+    match done {
+        Ok(()) => Ok(ReconcileOutcome::Done),
+        Err(StoreError::AlreadyExists(name)) => match store.secret(&name).await? {
+            Some(other) if !is_managed(&other) => Err(SecretError::Unmanaged(name)),
+            _ => Ok(ReconcileOutcome::Deferred),
+        },
+        Err(
+            StoreError::Conflict(_) | StoreError::NamespaceTerminating(_) | StoreError::NamespaceNotFound(_),
+        ) => Ok(ReconcileOutcome::Deferred),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn issue(
+    name: &ObjectName,
+    account: Option<&Account>,
+    existing: Option<&RawSecret>,
+    authority: &Authority,
+    options: &AccountOptions,
+    now: OffsetDateTime,
+) -> Result<RawSecret, SecretError> {
+    let id = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name)?;
+    let names = WorkloadNames::new(id, options.dns_names.of(&name.namespace, &name.name).to_vec())?;
+    let previous = existing.filter(|_| !options.prune_dns_names);
+    let inherited = previous.map(|secret| inherited_names(name, secret, authority, now));
+    let names = names.inherit(inherited.unwrap_or_default()).with_dual_use(options.dual_use);
+    let key = PrivateKey::generate(options.key)?;
+    let issued = authority.issue(&PublicKey::from_own_key(&key), &names, options.lifetime, now)?;
+    let mut secret = existing.cloned().unwrap_or_else(|| RawSecret::new(secret_name(name), SECRET_TYPE));
+    secret.annotations.insert(ACCOUNT_ANNOTATION.to_owned(), name.name.to_string());
+    secret.data.insert(CERT_CHAIN.to_owned(), authority.chain_pem(&issued.leaf).into());
+    let key = key.to_pkcs1_pem().filter(|_| options.pkcs1).unwrap_or_else(|| key.to_pem());
+    secret.data.insert(KEY.to_owned(), key.as_bytes().into());
+    secret.data.insert(ROOT_CERT.to_owned(), authority.roots().to_pem().into());
+    // An owner reference without a UID would make the garbage collector delete the Secret.
+    secret.owner = account.filter(|account| !account.uid.is_empty()).cloned();
+    Ok(secret)
+}
+
+impl ReconcileSummary {
+    pub fn is_unchanged(&self) -> bool {
+        let written = self.created + self.refreshed + self.roots_updated + self.deleted;
+        written + self.deferred + self.failed.len() == 0
+    }
+
+    pub(crate) fn add(
+        &mut self,
+        name: ObjectName,
+        action: RenewalAction,
+        outcome: Result<ReconcileOutcome, SecretError>,
+    ) {
+        match (action, outcome) {
+            (_, Err(error)) => self.failed.push((name, error)),
+            (_, Ok(ReconcileOutcome::Deferred)) => self.deferred += 1,
+            (RenewalAction::Issue(IssueReason::Missing), Ok(ReconcileOutcome::Done)) => self.created += 1,
+            (RenewalAction::Issue(_), Ok(ReconcileOutcome::Done)) => self.refreshed += 1,
+            (RenewalAction::UpdateRoots, Ok(ReconcileOutcome::Done)) => self.roots_updated += 1,
+            (RenewalAction::Delete, Ok(ReconcileOutcome::Done)) => self.deleted += 1,
+            (RenewalAction::Keep { until: Some(until) }, Ok(ReconcileOutcome::Done)) => {
+                self.next = Some(self.next.map_or(until, |next| next.min(until)));
+            }
+            (RenewalAction::Keep { until: None } | RenewalAction::Unmanaged, Ok(ReconcileOutcome::Done)) => {}
+        }
+    }
+}
+
+fn by_name<K: Ord, T>(items: Vec<T>, name: impl Fn(&T) -> K) -> BTreeMap<K, T> {
+    items.into_iter().map(|item| (name(&item), item)).collect()
+}

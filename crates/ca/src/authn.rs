@@ -1,0 +1,219 @@
+//! Authentication of callers of the CSR service.
+//!
+//! The result is one SPIFFE ID. Authenticators run in a fixed order, and the first success wins: the client
+//! certificate, JWTs verified with issuer keys, TokenReview. [`AuthnError`] is for the log only; clients get one
+//! generic message. It contains no part of a token.
+
+pub mod api_server;
+mod https;
+pub mod impersonation;
+pub mod issuers;
+pub mod jwt;
+pub mod token_review;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
+use time::OffsetDateTime;
+use tokio::sync::Notify;
+
+use self::jwt::{JwtError, JwtIssuer};
+use self::token_review::{ReviewError, TokenReviewer};
+use super::authority::ClientCertificateError;
+use super::certificate::Certificate;
+
+pub const MAX_TOKEN_BYTES: usize = 16 * 1024;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caller {
+    pub id: SpiffeId,
+    /// Required for impersonation only.
+    pub pod: Option<CallerPod>,
+    pub method: AuthnMethod,
+}
+
+/// The pod that a token is bound to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CallerPod {
+    pub name: String,
+    pub uid: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuthnMethod {
+    ClientCertificate,
+    Jwt,
+    TokenReview,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Credentials<'a> {
+    /// Result of verifying the client certificate for this call.
+    pub certificate: Option<Result<&'a Certificate, &'a ClientCertificateError>>,
+    /// From the `authorization: Bearer …` header.
+    pub token: Option<&'a str>,
+    /// From the `clusterid` header; empty means the CA's own cluster.
+    pub cluster: &'a str,
+    /// Client address.
+    pub source: Option<IpAddr>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AuthnError {
+    #[error("neither a client certificate nor a bearer token was presented")]
+    NoCredentials,
+    #[error("client certificate: expected exactly one URI name, a SPIFFE ID, found {0}")]
+    UriCount(usize),
+    #[error("client certificate: {0}")]
+    Identity(SpiffeError),
+    #[error("client certificate: trust domain {0:?} is not the trust domain of this CA")]
+    TrustDomain(String),
+    #[error("client certificate: {0}")]
+    Certificate(ClientCertificateError),
+    #[error("token: longer than the limit of {MAX_TOKEN_BYTES} bytes")]
+    TokenTooLarge,
+    #[error("token: no token issuer and no TokenReview (--sds-enabled) is configured")]
+    NoTokenAuthenticator,
+    #[error("token: {0}")]
+    Jwt(#[from] JwtError),
+    #[error("token review: {0}")]
+    Review(#[from] ReviewError),
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    Multiple(Vec<AuthnError>),
+}
+
+impl AuthnError {
+    /// Whether the credential is valid but contains no usable identity.
+    pub fn is_identity_error(&self) -> bool {
+        match self {
+            Self::UriCount(_)
+            | Self::Identity(_)
+            | Self::TrustDomain(_)
+            | Self::Jwt(JwtError::NotServiceAccount | JwtError::Identity(_))
+            | Self::Review(ReviewError::NotServiceAccount | ReviewError::Identity(_)) => true,
+            Self::Multiple(errors) => errors.iter().any(Self::is_identity_error),
+            _ => false,
+        }
+    }
+
+    /// Whether the API server could not review the token, which may be valid.
+    pub fn is_unavailable(&self) -> bool {
+        match self {
+            Self::Review(ReviewError::Unavailable(_)) => true,
+            Self::Multiple(errors) => errors.iter().any(Self::is_unavailable),
+            _ => false,
+        }
+    }
+
+    /// Whether the limit of concurrent TokenReviews was reached.
+    pub fn is_overloaded(&self) -> bool {
+        match self {
+            Self::Review(ReviewError::Busy) => true,
+            Self::Multiple(errors) => errors.iter().any(Self::is_overloaded),
+            _ => false,
+        }
+    }
+}
+
+pub struct Authenticators {
+    pub trust_domain: String,
+    pub jwt: Vec<JwtIssuer>,
+    /// Notified when a token names a key ID that is not in the known key set of its issuer.
+    pub unknown_key: Arc<Notify>,
+    /// Used last, because it costs a request to the API server.
+    pub token_review: Option<TokenReviewer>,
+}
+
+impl Authenticators {
+    pub async fn authenticate(
+        &self,
+        credentials: Credentials<'_>,
+        now: OffsetDateTime,
+    ) -> Result<Caller, AuthnError> {
+        let mut failures = Vec::new();
+        if let Some(certificate) = credentials.certificate {
+            let verified = certificate.map_err(|error| AuthnError::Certificate(error.clone()));
+            match verified.and_then(|certificate| self.authenticate_certificate(certificate)) {
+                Ok(caller) => return Ok(caller),
+                Err(error) => failures.push(error),
+            }
+        }
+        if let Some(token) = credentials.token {
+            match self.authenticate_token(token, credentials, now).await {
+                Ok(caller) => return Ok(caller),
+                Err(error) => failures.push(error),
+            }
+        }
+        match failures.len() {
+            0 => Err(AuthnError::NoCredentials),
+            1 => Err(failures.remove(0)),
+            _ => Err(AuthnError::Multiple(failures)),
+        }
+    }
+
+    /// A client certificate authenticates renewal of the same identity only.
+    fn authenticate_certificate(&self, certificate: &Certificate) -> Result<Caller, AuthnError> {
+        let [uri] = certificate.uris.as_slice() else {
+            return Err(AuthnError::UriCount(certificate.uris.len()));
+        };
+        let id = SpiffeId::parse(uri).map_err(AuthnError::Identity)?;
+        if id.trust_domain() != self.trust_domain {
+            return Err(AuthnError::TrustDomain(id.trust_domain().to_owned()));
+        }
+        Ok(Caller { id, pod: None, method: AuthnMethod::ClientCertificate })
+    }
+
+    /// Only the issuer that the token names may verify it.
+    fn verify_jwt(&self, token: &str, now: OffsetDateTime) -> Result<Caller, JwtError> {
+        let issuer = jwt::unverified_issuer(token)?;
+        let trusted = self.jwt.iter().find(|trusted| issuer.as_deref() == Some(trusted.issuer.as_str()));
+        let known = || self.jwt.iter().map(|trusted| trusted.issuer.clone()).collect();
+        let verified =
+            trusted.ok_or_else(|| JwtError::Issuer(known()))?.verify(token, &self.trust_domain, now);
+        if verified == Err(JwtError::UnknownKey) {
+            self.unknown_key.notify_one();
+        }
+        verified
+    }
+
+    async fn authenticate_token(
+        &self,
+        token: &str,
+        credentials: Credentials<'_>,
+        now: OffsetDateTime,
+    ) -> Result<Caller, AuthnError> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(AuthnError::TokenTooLarge);
+        }
+        let mut failures = Vec::new();
+        if !self.jwt.is_empty() {
+            match self.verify_jwt(token, now) {
+                Ok(caller) => return Ok(caller),
+                Err(error) => failures.push(error.into()),
+            }
+        }
+        if let Some(reviewer) = &self.token_review {
+            let Credentials { cluster, source, .. } = credentials;
+            match reviewer.caller(token, cluster, source, &self.trust_domain).await {
+                Ok(caller) => return Ok(caller),
+                Err(error) => failures.push(error.into()),
+            }
+        }
+        match failures.len() {
+            0 => Err(AuthnError::NoTokenAuthenticator),
+            1 => Err(failures.remove(0)),
+            _ => Err(AuthnError::Multiple(failures)),
+        }
+    }
+}
+
+/// Parses `system:serviceaccount:NAMESPACE:ACCOUNT`.
+fn service_account(subject: &str) -> Option<(&str, &str)> {
+    let rest = subject.strip_prefix("system:serviceaccount:")?;
+    let (namespace, account) = rest.split_once(':')?;
+    (!namespace.is_empty() && !account.is_empty() && !account.contains(':')).then_some((namespace, account))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,135 @@
+//! Certificate requests of node agents on behalf of workloads.
+//!
+//! Only trusted accounts may impersonate, and only accounts with a pod on the node of the agent's own pod.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_store::objects::Pod;
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
+
+use super::Caller;
+
+/// The metadata key of the request that contains the requested identity.
+pub const METADATA_KEY: &str = "ImpersonatedIdentity";
+
+#[derive(Clone, Debug, Default)]
+pub struct Pods {
+    by_name: BTreeMap<ObjectName, Pod>,
+    /// (node, namespace, account) of pods that have not failed.
+    running: BTreeSet<(String, String, String)>,
+}
+
+impl Pods {
+    pub fn new(pods: impl IntoIterator<Item = Pod>) -> Self {
+        let mut index = Self::default();
+        for pod in pods {
+            if !pod.failed && !pod.node.is_empty() {
+                let namespace = pod.metadata.name.namespace.to_string();
+                index.running.insert((pod.node.to_string(), namespace, pod.service_account.clone()));
+            }
+            index.by_name.insert(pod.metadata.name.clone(), pod);
+        }
+        index
+    }
+}
+
+/// For the log only; clients get one generic message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ImpersonationError {
+    #[error("impersonation is disabled: no trusted node accounts are configured")]
+    Off,
+    #[error("cluster {cluster:?} is unknown; known clusters:  {}", .known.join(", "))]
+    UnknownCluster { cluster: String, known: Vec<String> },
+    #[error("{0} is not a trusted node account")]
+    NotTrusted(SpiffeId),
+    #[error("invalid requested identity: {0}")]
+    Identity(#[from] SpiffeError),
+    #[error("the requested identity has the foreign trust domain {0:?}")]
+    TrustDomain(String),
+    #[error("the caller's token is not bound to a pod")]
+    NoPod,
+    #[error("the caller's pod {0} does not exist")]
+    UnknownPod(ObjectName),
+    #[error("the caller's pod {0} does not have the UID in the token")]
+    PodUid(ObjectName),
+    #[error("the caller's pod {0} does not run as the account in the token")]
+    PodAccount(ObjectName),
+    #[error("no pod of {requested} runs on node {node}")]
+    NotOnNode { requested: SpiffeId, node: String },
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Impersonation {
+    /// (namespace, name) of the trusted accounts.
+    pub trusted: BTreeSet<(String, String)>,
+    /// By cluster ID; the empty ID means the CA's own cluster.
+    pub clusters: BTreeMap<String, Arc<Pods>>,
+}
+
+impl Impersonation {
+    /// Parses `NAMESPACE/ACCOUNT,…`.
+    pub fn parse_trusted(list: &str) -> Result<BTreeSet<(String, String)>, String> {
+        let entries = list.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        entries
+            .map(|entry| match entry.split_once('/') {
+                Some((namespace, account))
+                    if !namespace.is_empty() && !account.is_empty() && !account.contains('/') =>
+                {
+                    Ok((namespace.to_owned(), account.to_owned()))
+                }
+                _ => Err(format!("trusted node account {entry:?}: expected NAMESPACE/ACCOUNT")),
+            })
+            .collect()
+    }
+
+    /// Returns the requested identity if `caller` may impersonate it.
+    pub fn authorize(
+        &self,
+        caller: &Caller,
+        requested: &str,
+        cluster: &str,
+    ) -> Result<SpiffeId, ImpersonationError> {
+        use ImpersonationError as E;
+        if self.trusted.is_empty() {
+            return Err(E::Off);
+        }
+        let unknown_cluster = || E::UnknownCluster {
+            cluster: cluster.to_owned(),
+            known: self.clusters.keys().cloned().collect(),
+        };
+        let pods = self.clusters.get(cluster).ok_or_else(unknown_cluster)?;
+        let account = (caller.id.namespace().to_owned(), caller.id.service_account().to_owned());
+        if !self.trusted.contains(&account) {
+            return Err(E::NotTrusted(caller.id.clone()));
+        }
+        let requested = SpiffeId::parse(requested)?;
+        if requested.trust_domain() != caller.id.trust_domain() {
+            return Err(E::TrustDomain(requested.trust_domain().to_owned()));
+        }
+        let node = node_of(caller, pods)?;
+        let instance =
+            (node.to_owned(), requested.namespace().to_owned(), requested.service_account().to_owned());
+        if pods.running.contains(&instance) {
+            Ok(requested)
+        } else {
+            Err(E::NotOnNode { requested, node: node.to_owned() })
+        }
+    }
+}
+
+fn node_of<'a>(caller: &Caller, pods: &'a Pods) -> Result<&'a str, ImpersonationError> {
+    use ImpersonationError as E;
+    let claimed = caller.pod.as_ref().ok_or(E::NoPod)?;
+    let name = ObjectName::new(caller.id.namespace(), claimed.name.as_str());
+    match pods.by_name.get(&name) {
+        None => Err(E::UnknownPod(name)),
+        Some(pod) if *pod.uid != claimed.uid => Err(E::PodUid(name)),
+        Some(pod) if pod.service_account != caller.id.service_account() => Err(E::PodAccount(name)),
+        Some(pod) => Ok(&pod.node),
+    }
+}
+
+#[cfg(test)]
+mod tests;

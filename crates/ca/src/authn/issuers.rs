@@ -1,0 +1,268 @@
+//! JWT issuers and their key sets, from files or https URLs.
+//!
+//! A missing file is an error at startup. A URL is retried; until its first response, the tokens of its issuer are
+//! rejected. Later failures keep the last valid keys. Tokens with an unknown key ID trigger an early, rate-limited
+//! fetch.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use http::Uri;
+use portcullis_base::text;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::https::{self, FetchError};
+use super::jwt::{Jwks, JwksError, JwtIssuer};
+use crate::bundle::RootBundle;
+
+/// Interval of reading files and checking which fetches are due.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+/// Delay after a failed fetch, and minimum interval between two fetches.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeySource {
+    File(PathBuf),
+    Url(Uri),
+}
+
+impl KeySource {
+    /// Accepts an https URL or a file path.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        if !text.contains("://") {
+            return Ok(Self::File(text.into()));
+        }
+        let url: Uri = text.parse().map_err(|_| "not a URL")?;
+        match url.authority() {
+            _ if url.scheme_str() != Some("https") => Err("only https URLs are supported"),
+            Some(authority) if authority.as_str().contains('@') => {
+                Err("the URL must not contain credentials")
+            }
+            Some(_) => Ok(Self::Url(url)),
+            None => Err("the URL has no host"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IssuerOptions {
+    /// Must equal the `iss` claim.
+    pub issuer: String,
+    pub keys: KeySource,
+}
+
+/// The last fetched key sets, by URL. Clones share them. They let [`Issuers`] start while a URL does not respond.
+#[derive(Clone, Debug, Default)]
+pub struct FetchedKeys(Arc<Mutex<BTreeMap<String, String>>>);
+
+impl FetchedKeys {
+    pub fn all(&self) -> BTreeMap<String, String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Accepts the result of [`all`](Self::all), for example from another process.
+    pub fn replace(&self, all: BTreeMap<String, String>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = all;
+    }
+
+    fn get(&self, url: &Uri) -> Option<String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&url.to_string()).cloned()
+    }
+
+    fn set(&self, url: &Uri, keys: &[u8]) {
+        let keys = String::from_utf8_lossy(keys).into_owned();
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(url.to_string(), keys);
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeysError {
+    #[error("{path}: {reason}")]
+    File { path: String, reason: String },
+    #[error("{path}: {reason}")]
+    FileKeys { path: String, reason: JwksError },
+    #[error("{url}: {reason}")]
+    Fetch { url: String, reason: FetchError },
+    #[error("{url}: {reason}")]
+    FetchedKeys { url: String, reason: JwksError },
+}
+
+pub struct Issuers {
+    audiences: Vec<String>,
+    /// Root certificates for https URLs; `None` means the public web PKI.
+    roots: Option<RootBundle>,
+    entries: Vec<IssuerState>,
+    fetched: FetchedKeys,
+    unknown_key: Arc<Notify>,
+}
+
+struct IssuerState {
+    options: IssuerOptions,
+    keys: Option<Jwks>,
+    /// The last file content or response body, valid or not.
+    last_content: Vec<u8>,
+    last_fetch: Instant,
+    next_fetch: Instant,
+}
+
+impl Issuers {
+    /// Reads all files and fetches all URLs once. For a URL that does not respond, it uses the keys in `fetched`.
+    ///
+    /// # Errors
+    ///
+    /// A file is missing or contains no usable keys.
+    pub async fn load(
+        issuers: Vec<IssuerOptions>,
+        audiences: Vec<String>,
+        roots: Option<RootBundle>,
+        fetched: FetchedKeys,
+    ) -> Result<Self, KeysError> {
+        let entries = issuers.into_iter().map(|options| IssuerState::new(options, &fetched)).collect();
+        let mut this = Self { audiences, roots, entries, fetched, unknown_key: Arc::default() };
+        for (entry, outcome) in this.refresh_all().await {
+            match (&entry.options.keys, outcome) {
+                (KeySource::File(_), Err(error)) => return Err(error),
+                (KeySource::Url(_), Err(error)) if entry.keys.is_some() => {
+                    tracing::warn!(%error, "cannot fetch the keys of a token issuer; the last fetched keys stay in use");
+                }
+                (KeySource::Url(_), Err(error)) => {
+                    tracing::warn!(%error, "cannot fetch the keys of a token issuer; its tokens are rejected until a retry succeeds")
+                }
+                (_, Ok(_)) => {}
+            }
+        }
+        Ok(this)
+    }
+
+    /// Triggers an early fetch.
+    pub fn unknown_key(&self) -> Arc<Notify> {
+        Arc::clone(&self.unknown_key)
+    }
+
+    /// Issuers without keys are left out.
+    pub fn current(&self) -> Vec<JwtIssuer> {
+        let known = self.entries.iter().filter_map(|entry| Some((entry, entry.keys.clone()?)));
+        known
+            .map(|(entry, keys)| JwtIssuer {
+                issuer: entry.options.issuer.clone(),
+                audiences: self.audiences.clone(),
+                keys,
+            })
+            .collect()
+    }
+
+    /// Updates the keys until dropped, and calls `on_change` with all issuers after a change.
+    pub async fn follow(mut self, on_change: impl Fn(Vec<JwtIssuer>)) {
+        let unknown_key = self.unknown_key();
+        loop {
+            tokio::select! {
+                () = sleep(POLL_INTERVAL) => {}
+                () = unknown_key.notified() => {
+                    sleep(MIN_INTERVAL).await;
+                    self.schedule_early_fetch();
+                }
+            }
+            let mut changed = false;
+            for (_, outcome) in self.refresh_all().await {
+                match outcome {
+                    Ok(new) => changed |= new,
+                    Err(error) => {
+                        tracing::error!(%error, "cannot update the keys of a token issuer; the current keys stay in use")
+                    }
+                }
+            }
+            if changed {
+                on_change(self.current());
+            }
+        }
+    }
+
+    /// Makes all URLs due that were not fetched within the last [`RETRY_DELAY`].
+    fn schedule_early_fetch(&mut self) {
+        let now = Instant::now();
+        for entry in &mut self.entries {
+            entry.next_fetch = entry.next_fetch.min(now.max(entry.last_fetch + RETRY_DELAY));
+        }
+    }
+
+    /// Updates all sources that are due and returns whether the keys of each changed.
+    async fn refresh_all(&mut self) -> Vec<(&IssuerState, Result<bool, KeysError>)> {
+        let mut outcomes = Vec::new();
+        for entry in &mut self.entries {
+            let outcome = match &entry.options.keys {
+                KeySource::File(path) => {
+                    let path = path.clone();
+                    entry.read(&path)
+                }
+                KeySource::Url(_) if Instant::now() < entry.next_fetch => continue,
+                KeySource::Url(url) => {
+                    let url = url.clone();
+                    entry.fetch(&url, self.roots.as_ref(), &self.fetched).await
+                }
+            };
+            outcomes.push((&*entry, outcome));
+        }
+        outcomes
+    }
+}
+
+impl IssuerState {
+    fn new(options: IssuerOptions, fetched: &FetchedKeys) -> Self {
+        let now = Instant::now();
+        let known = match &options.keys {
+            KeySource::File(_) => None,
+            KeySource::Url(url) => fetched.get(url),
+        };
+        let mut entry =
+            Self { options, keys: None, last_content: Vec::new(), last_fetch: now, next_fetch: now };
+        if let Some(known) = known {
+            // Possibly written by another version: then there are no keys until the first fetch.
+            let _ = entry.take(known.as_bytes());
+        }
+        entry
+    }
+
+    fn read(&mut self, path: &Path) -> Result<bool, KeysError> {
+        let path_text = || path.display().to_string();
+        let bytes = text::read(path)
+            .map_err(|error| KeysError::File { path: path_text(), reason: error.to_string() })?;
+        self.take(&bytes).map_err(|reason| KeysError::FileKeys { path: path_text(), reason })
+    }
+
+    async fn fetch(
+        &mut self,
+        url: &Uri,
+        roots: Option<&RootBundle>,
+        known: &FetchedKeys,
+    ) -> Result<bool, KeysError> {
+        self.last_fetch = Instant::now();
+        self.next_fetch = self.last_fetch + RETRY_DELAY;
+        let fetched = https::get(url, roots).await;
+        let bytes = fetched.map_err(|reason| KeysError::Fetch { url: url.to_string(), reason })?;
+        let changed = self.take(&bytes);
+        let changed = changed.map_err(|reason| KeysError::FetchedKeys { url: url.to_string(), reason })?;
+        self.next_fetch = self.last_fetch + REFRESH_INTERVAL;
+        known.set(url, &self.last_content);
+        Ok(changed)
+    }
+
+    /// Returns whether the keys changed. Unchanged bytes are not parsed again, so that an error is reported once.
+    fn take(&mut self, bytes: &[u8]) -> Result<bool, JwksError> {
+        if self.last_content == bytes {
+            return Ok(false);
+        }
+        self.last_content = bytes.to_vec();
+        let keys = Jwks::from_json(bytes)?;
+        let changed = self.keys.as_ref() != Some(&keys);
+        self.keys = Some(keys);
+        Ok(changed)
+    }
+}
+
+#[cfg(test)]
+mod tests;

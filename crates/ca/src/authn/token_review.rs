@@ -1,0 +1,120 @@
+//! Authentication with the Kubernetes TokenReview API (`authentication.k8s.io/v1`).
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
+use tokio::sync::Semaphore;
+
+use super::{AuthnMethod, Caller, CallerPod, service_account};
+use crate::source_limit::SourceLimit;
+
+/// Client of the TokenReview API.
+pub trait TokenReview: Send + Sync {
+    /// `cluster` selects the API server; empty means the CA's own cluster. An unknown cluster must return
+    /// [`ReviewError::UnknownCluster`], never the result of another cluster.
+    fn review<'a>(
+        &'a self,
+        token: &'a str,
+        audiences: &'a [String],
+        cluster: &'a str,
+    ) -> BoxFuture<'a, Result<ReviewStatus, ReviewError>>;
+}
+
+/// Concurrent reviews over all callers. Anyone can send tokens, so the load on the API server is limited.
+const MAX_REVIEWS: usize = 64;
+const MAX_REVIEWS_PER_SOURCE: usize = 8;
+
+/// Shorter parts of a token also occur in ordinary words.
+const MIN_SECRET_LENGTH: usize = 8;
+const MAX_REASON_LENGTH: usize = 512;
+
+/// Clones share the limits.
+#[derive(Clone)]
+pub struct TokenReviewer {
+    pub review: Arc<dyn TokenReview>,
+    /// Accepted audiences; a token needs one of them.
+    pub audiences: Vec<String>,
+    permits: Arc<Semaphore>,
+    sources: SourceLimit,
+}
+
+impl TokenReviewer {
+    pub fn new(review: Arc<dyn TokenReview>, audiences: Vec<String>) -> Self {
+        let (permits, sources) = (Semaphore::new(MAX_REVIEWS), SourceLimit::new(MAX_REVIEWS_PER_SOURCE));
+        Self { review, audiences, permits: Arc::new(permits), sources }
+    }
+
+    /// `source` is the client address, if known.
+    pub async fn caller(
+        &self,
+        token: &str,
+        cluster: &str,
+        source: Option<IpAddr>,
+        trust_domain: &str,
+    ) -> Result<Caller, ReviewError> {
+        let own =
+            source.map(|source| self.sources.try_acquire(source).ok_or(ReviewError::Busy)).transpose()?;
+        let permit = self.permits.try_acquire().map_err(|_| ReviewError::Busy)?;
+        let mut status = self.review.review(token, &self.audiences, cluster).await?;
+        drop((own, permit));
+        status.error = without_token(&status.error, token);
+        status.caller(&self.audiences, trust_domain)
+    }
+}
+
+/// An authentication webhook of the API server may quote the token in its error.
+fn without_token(error: &str, token: &str) -> String {
+    let parts = token.split('.').filter(|part| part.len() >= MIN_SECRET_LENGTH);
+    let error = parts.fold(error.to_owned(), |error, part| error.replace(part, "…"));
+    error.chars().take(MAX_REASON_LENGTH).collect()
+}
+
+/// The fields of `status` that the CA uses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReviewStatus {
+    pub authenticated: bool,
+    pub error: String,
+    pub username: String,
+    pub groups: Vec<String>,
+    pub audiences: Vec<String>,
+    /// From `authentication.kubernetes.io/pod-name` and `…/pod-uid` in `user.extra`.
+    pub pod: Option<CallerPod>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReviewError {
+    #[error("too many concurrent reviews")]
+    Busy,
+    #[error("the API server is not available: {0}")]
+    Unavailable(String),
+    #[error("cluster {cluster:?} is unknown; known clusters:  {}", .known.join(", "))]
+    UnknownCluster { cluster: String, known: Vec<String> },
+    #[error("the API server rejected the token: {0:?}")]
+    NotAuthenticated(String),
+    #[error("its audiences ({}) are not accepted by this CA", .0.join(", "))]
+    Audience(Vec<String>),
+    #[error("the user is not a ServiceAccount")]
+    NotServiceAccount,
+    #[error("{0}")]
+    Identity(#[from] SpiffeError),
+}
+
+impl ReviewStatus {
+    /// Checks the audiences again: an API server without support for `spec.audiences` accepts any token.
+    pub fn caller(self, audiences: &[String], trust_domain: &str) -> Result<Caller, ReviewError> {
+        if !self.authenticated || !self.error.is_empty() {
+            return Err(ReviewError::NotAuthenticated(self.error));
+        }
+        if !self.audiences.iter().any(|audience| audiences.contains(audience)) {
+            return Err(ReviewError::Audience(self.audiences));
+        }
+        if !self.groups.iter().any(|group| group == "system:serviceaccounts") {
+            return Err(ReviewError::NotServiceAccount);
+        }
+        let (namespace, account) = service_account(&self.username).ok_or(ReviewError::NotServiceAccount)?;
+        let id = SpiffeId::new(trust_domain, namespace, account)?;
+        Ok(Caller { id, pod: self.pod, method: AuthnMethod::TokenReview })
+    }
+}

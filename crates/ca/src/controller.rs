@@ -1,0 +1,283 @@
+//! Control loop of the CA: updates the root, ConfigMaps and Secrets.
+//!
+//! [`Controller::reconcile`] is level-triggered and safe to repeat. Its parts fail independently: errors are logged and
+//! retried, and the current authority stays in use. All replicas follow the root; only the leader writes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use time::OffsetDateTime;
+use tokio::sync::watch;
+
+use super::accounts::{self, AccountOptions, History, ReconcileSummary};
+use super::authority::Authority;
+use super::distribution::{self, DistributionSummary, RootConfigMaps};
+use super::hosts::{self, HostOptions};
+use super::metrics::Metrics;
+use super::roots::RootOptions;
+use super::signing_ca::{CaSource, SigningCa, SigningCaError};
+use super::store::{CaStore, ChangeToken, StoreError};
+
+const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
+const EXPIRY_WARNING_INTERVAL: time::Duration = time::Duration::hours(1);
+
+#[derive(Clone, Debug)]
+pub struct ControllerOptions {
+    pub root: RootOptions,
+    /// `None` disables Secrets for ServiceAccounts.
+    pub accounts: Option<AccountOptions>,
+    /// `None` disables Secrets for Ingress hosts.
+    pub hosts: Option<HostOptions>,
+    pub maps: RootConfigMaps,
+}
+
+pub struct Controller<S> {
+    store: S,
+    options: ControllerOptions,
+    signing_ca: SigningCa,
+    history: History,
+    authority: Arc<ArcSwap<Authority>>,
+    metrics: Metrics,
+    /// Whether this replica is the leader; `None` without leader election.
+    is_leader: Option<watch::Receiver<bool>>,
+    /// Before the last reconciliation.
+    last_token: Option<ChangeToken>,
+    steady_state: Option<SteadyState>,
+    last_expiry_warning: Option<OffsetDateTime>,
+    /// Of the last reconciliation, to log each error once. The root is read again until the error is gone.
+    root_error: Option<String>,
+    /// Errors of the last reconciliation, to log each one once.
+    reported_errors: BTreeSet<String>,
+}
+
+/// The state in which a reconciliation found nothing to do.
+struct SteadyState {
+    token: ChangeToken,
+    authority: Arc<Authority>,
+    is_leader: bool,
+    /// The next renewal.
+    until: Option<OffsetDateTime>,
+}
+
+impl<S: CaStore> Controller<S> {
+    pub async fn start(
+        store: S,
+        options: ControllerOptions,
+        source: &CaSource,
+        metrics: Metrics,
+        clock: impl Fn() -> OffsetDateTime,
+    ) -> Result<Self, SigningCaError> {
+        let (signing_ca, authority) = SigningCa::load(&store, source, &options.root, &clock).await?;
+        metrics.set_expiry(&authority, clock());
+        warn_if_revoked(&authority);
+        Ok(Self {
+            store,
+            options,
+            signing_ca,
+            history: History::default(),
+            authority: Arc::new(ArcSwap::new(authority)),
+            metrics,
+            is_leader: None,
+            last_token: None,
+            steady_state: None,
+            last_expiry_warning: None,
+            root_error: None,
+            reported_errors: BTreeSet::new(),
+        })
+    }
+
+    pub fn set_leadership(&mut self, is_leader: watch::Receiver<bool>) {
+        self.is_leader = Some(is_leader);
+    }
+
+    /// Replaced on rotation and reload.
+    pub fn authority(&self) -> Arc<ArcSwap<Authority>> {
+        Arc::clone(&self.authority)
+    }
+
+    /// Why the last reconciliation could not read, renew or restore the CA certificate.
+    pub fn root_error(&self) -> Option<&str> {
+        self.root_error.as_deref()
+    }
+
+    /// Reads the change token first, so that changes during a reconciliation cause another one. Without changes and due
+    /// renewals, no object is read.
+    pub async fn reconcile(&mut self, now: OffsetDateTime) {
+        let token = self.store.change_token().await;
+        let steady = |this: &Self| {
+            let token = token.as_ref().ok();
+            token.is_some_and(|token| this.is_steady(token, &this.authority.load(), now))
+        };
+        if self.signing_ca.needs_polling() || !steady(self) {
+            self.update_authority(now).await;
+        }
+        let authority = self.authority.load_full();
+        self.metrics.set_expiry(&authority, now);
+        self.metrics.is_leader.set(self.is_leader().into());
+        self.warn_before_expiry(&authority, now);
+        if steady(self) {
+            return;
+        }
+        match token {
+            Ok(token) => self.update_objects(token, authority, now).await,
+            Err(error) => tracing::warn!(%error, "cannot read the state of ConfigMaps and Secrets, retrying"),
+        }
+    }
+
+    /// Completes when the store or the leadership may have changed since the last reconciliation.
+    pub async fn changed(&mut self) {
+        let Self { store, last_token, is_leader, .. } = self;
+        let store_changed = async {
+            match last_token {
+                Some(last_token) => store.changed(last_token).await,
+                None => std::future::pending().await,
+            }
+        };
+        let leader_changed = async {
+            let alive = match is_leader {
+                Some(is_leader) => is_leader.changed().await.is_ok(),
+                None => false,
+            };
+            if !alive {
+                std::future::pending().await
+            }
+        };
+        tokio::select! {
+            () = store_changed => {}
+            () = leader_changed => {}
+        }
+    }
+
+    fn is_leader(&self) -> bool {
+        self.is_leader.as_ref().is_none_or(|is_leader| *is_leader.borrow())
+    }
+
+    fn is_steady(&self, token: &ChangeToken, authority: &Arc<Authority>, now: OffsetDateTime) -> bool {
+        self.steady_state.as_ref().is_some_and(|steady| {
+            steady.token == *token
+                && Arc::ptr_eq(&steady.authority, authority)
+                && steady.is_leader == self.is_leader()
+                && steady.until.is_none_or(|until| now < until)
+        })
+    }
+
+    /// Updates ConfigMaps and Secrets if this replica is the leader. The three parts fail independently.
+    async fn update_objects(&mut self, token: ChangeToken, authority: Arc<Authority>, now: OffsetDateTime) {
+        self.steady_state = None;
+        self.last_token = Some(token.clone());
+        let is_leader = self.is_leader();
+        if !is_leader {
+            self.history = History::default();
+            if self.root_error.is_none() {
+                self.steady_state = Some(SteadyState { token, authority, is_leader, until: None });
+            }
+            return;
+        }
+        let mut errors = BTreeSet::new();
+        let maps_are_current = log_store_error("ConfigMaps", self.distribute(&authority).await);
+        let accounts =
+            log_store_error("accounts", self.reconcile_accounts(&authority, now, &mut errors).await);
+        let hosts = log_store_error("hosts", self.reconcile_hosts(&authority, now, &mut errors).await);
+        errors.difference(&self.reported_errors).for_each(|error| tracing::warn!("{error}"));
+        self.reported_errors = errors;
+        let (Some(maps_are_current), Some(accounts), Some(hosts)) = (maps_are_current, accounts, hosts)
+        else {
+            return;
+        };
+        if self.root_error.is_none() && maps_are_current && accounts.is_unchanged() && hosts.is_unchanged() {
+            let until =
+                [self.signing_ca.next_change(), accounts.next, hosts.next].into_iter().flatten().min();
+            self.steady_state = Some(SteadyState { token, authority, is_leader, until });
+        }
+    }
+
+    fn warn_before_expiry(&mut self, authority: &Authority, now: OffsetDateTime) {
+        let left = authority.expires_at() - now;
+        if left < EXPIRY_WARNING_PERIOD
+            && self.last_expiry_warning.is_none_or(|last| now - last >= EXPIRY_WARNING_INTERVAL)
+        {
+            self.last_expiry_warning = Some(now);
+            let end = authority.expires_at();
+            tracing::error!(days = left.whole_days(), %end, "the CA certificate expires soon; renew it");
+        }
+    }
+
+    async fn update_authority(&mut self, now: OffsetDateTime) {
+        let is_leader = self.is_leader();
+        let changed = self.signing_ca.update(&self.store, &self.authority.load_full(), is_leader, now).await;
+        let error = changed.as_ref().err().map(ToString::to_string);
+        if let Some(error) = error.as_ref().filter(|error| self.root_error.as_ref() != Some(*error)) {
+            tracing::error!(%error, "cannot renew or reload the CA certificate; the current one stays in use");
+        }
+        self.root_error = error;
+        if let Ok(Some(authority)) = changed {
+            tracing::info!(serial = authority.signer().serial, "the CA signing certificate was replaced");
+            warn_if_revoked(&authority);
+            self.authority.store(authority);
+        }
+    }
+
+    /// Returns whether all ConfigMaps were up to date.
+    async fn distribute(&self, authority: &Authority) -> Result<bool, StoreError> {
+        let namespace = &self.options.root.storage_namespace;
+        let done = distribution::distribute(&self.store, authority, namespace, &self.options.maps).await?;
+        for (name, error) in &done.failed {
+            tracing::warn!(config_map = %name, %error, "cannot write the root certificates");
+        }
+        Ok(done == DistributionSummary::default())
+    }
+
+    async fn reconcile_accounts(
+        &mut self,
+        authority: &Authority,
+        now: OffsetDateTime,
+        errors: &mut BTreeSet<String>,
+    ) -> Result<ReconcileSummary, StoreError> {
+        let Some(options) = &self.options.accounts else { return Ok(ReconcileSummary::default()) };
+        let done = accounts::reconcile_all(&self.store, authority, options, now).await?;
+        self.metrics.count_accounts(&done, self.history.record(&done.accounts));
+        log("ServiceAccounts", &done, errors);
+        Ok(done)
+    }
+
+    async fn reconcile_hosts(
+        &self,
+        authority: &Authority,
+        now: OffsetDateTime,
+        errors: &mut BTreeSet<String>,
+    ) -> Result<ReconcileSummary, StoreError> {
+        let Some(options) = &self.options.hosts else { return Ok(ReconcileSummary::default()) };
+        let (done, refused) = hosts::reconcile(&self.store, authority, options, now).await?;
+        self.metrics.count_hosts(&done);
+        log("hosts", &done, errors);
+        errors.extend(refused.into_iter().map(|(ingress, error)| format!("Ingress {ingress}: {error}")));
+        Ok(done)
+    }
+}
+
+fn warn_if_revoked(authority: &Authority) {
+    if authority.is_revoked() {
+        tracing::error!(
+            subject = authority.signer().subject_text,
+            "a CRL of the CA revokes its own certificate chain: peers with this CRL reject all issued certificates; replace the CA certificate"
+        );
+    }
+}
+
+fn log_store_error<T>(of: &'static str, result: Result<T, StoreError>) -> Option<T> {
+    result.inspect_err(|error| tracing::warn!(of, %error, "cannot read all objects, retrying")).ok()
+}
+
+fn log(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<String>) {
+    let ReconcileSummary { created, refreshed, roots_updated, deleted, failed, .. } = done;
+    if created + refreshed + roots_updated + deleted > 0 {
+        tracing::info!(of, created, refreshed, roots_updated, deleted, "Secrets written");
+    }
+    errors.extend(
+        failed.iter().map(|(name, error)| format!("cannot update the Secret for {name} ({of}): {error}")),
+    );
+}
+
+#[cfg(test)]
+mod tests;

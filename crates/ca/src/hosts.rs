@@ -1,0 +1,283 @@
+//! TLS Secrets for Ingress hosts, requested with the annotation `issue-certificate`.
+//!
+//! The CA manages only Secrets with its own label and deletes those that no Ingress requests. Permission to write an
+//! Ingress must not allow impersonation: the CA issues no certificates for cluster-internal names or for hosts that
+//! another namespace claimed first, and the certificates are valid for servers only.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt};
+use portcullis_base::fair_queue::in_turns;
+use portcullis_base::names::object::ObjectName;
+use time::OffsetDateTime;
+
+use super::accounts::{ReconcileOutcome, ReconcileSummary, SecretError, WriteShares, outcome};
+use super::authority::Authority;
+use super::csr::PublicKey;
+use super::identity::is_dns_name;
+use super::key::{KeyAlgorithm, PrivateKey};
+use super::profile::SubjectName;
+use super::renewal::{self, GracePeriod, IssueReason, RenewalAction};
+use super::store::{CaStore, IngressHosts, Namespace, RawSecret, StoreError};
+
+pub const SECRET_TYPE: &str = "kubernetes.io/tls";
+/// Marks the Secrets that the CA manages.
+pub const LABEL: (&str, &str) = ("portcullis.dev/issued-by", "workload-ca");
+
+pub(super) const CERTIFICATE: &str = "tls.crt";
+const KEY: &str = "tls.key";
+pub(super) const ROOTS: &str = "ca.crt";
+
+const MAX_CONCURRENT_WRITES: usize = 16;
+
+#[derive(Clone, Debug)]
+pub struct HostOptions {
+    pub key: KeyAlgorithm,
+    pub lifetime: Duration,
+    pub grace: GracePeriod,
+    /// Names of the CSR service, which are never issued.
+    pub reserved: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HostError {
+    #[error("no certificate for {0:?}: not a valid host name")]
+    Malformed(String),
+    #[error("no certificate for {0:?}: names without a dot are reserved for cluster services")]
+    SingleLabel(String),
+    #[error("no certificate for {0:?}: reserved for cluster services or the CA")]
+    Reserved(String),
+    #[error(
+        "no certificate for {0:?}: its last label is a namespace, so it may be the name of a cluster service"
+    )]
+    InNamespace(String),
+    #[error("no certificate for {host:?}: an Ingress in namespace {namespace} claimed the host first")]
+    Claimed { host: String, namespace: String },
+}
+
+#[derive(Debug, Default)]
+pub struct RequestedHosts {
+    pub hosts: BTreeMap<ObjectName, BTreeSet<String>>,
+    /// By Ingress; its other hosts are issued.
+    pub refused: Vec<(ObjectName, HostError)>,
+}
+
+/// Requests for the same Secret are merged.
+pub fn collect_requests(
+    ingresses: &[IngressHosts],
+    namespaces: &BTreeSet<&str>,
+    options: &HostOptions,
+) -> RequestedHosts {
+    let claims = Claims::of(ingresses);
+    let mut requested = RequestedHosts::default();
+    for (ingress, request) in ingresses.iter().flat_map(|it| it.requests.iter().map(move |one| (it, one))) {
+        let hosts = requested.hosts.entry(request.secret.clone()).or_default();
+        for host in &request.hosts {
+            let host = host.to_ascii_lowercase();
+            let namespace = &*ingress.ingress.namespace;
+            let checked = validate_name(&host, namespaces, options);
+            match checked.and_then(|()| claims.check(&host, namespace)) {
+                Ok(()) => drop(hosts.insert(host)),
+                Err(error) => requested.refused.push((request.ingress.clone(), error)),
+            }
+        }
+    }
+    requested.hosts.retain(|_, hosts| !hosts.is_empty());
+    requested
+}
+
+/// Precedence of claims: hosts of rules before hosts that are only in `tls`, then the older Ingress.
+type Precedence<'a> = (bool, i64, &'a str, &'a str);
+
+#[derive(Default)]
+struct Claims<'a> {
+    first: BTreeMap<String, Precedence<'a>>,
+    /// Claimed hosts by parent domain, to find the hosts that a wildcard covers.
+    below: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl<'a> Claims<'a> {
+    fn of(ingresses: &'a [IngressHosts]) -> Self {
+        let mut claims = Self::default();
+        for it in ingresses {
+            let precedence = |in_tls| {
+                let created = it.created.unwrap_or(i64::MAX);
+                (in_tls, created, &*it.ingress.namespace, &*it.ingress.name)
+            };
+            it.claims.iter().for_each(|host| claims.add(host.clone(), precedence(false)));
+            let requested = it.requests.iter().flat_map(|request| &request.hosts);
+            requested.for_each(|host| claims.add(host.to_ascii_lowercase(), precedence(true)));
+        }
+        claims
+    }
+
+    fn add(&mut self, host: String, precedence: Precedence<'a>) {
+        if let Some((_, parent)) = host.split_once('.') {
+            self.below.entry(parent.to_owned()).or_default().insert(host.clone());
+        }
+        let first = self.first.entry(host).or_insert(precedence);
+        *first = precedence.min(*first);
+    }
+
+    /// Whether `namespace` claimed `host` first. A wildcard must also be older than claims of other namespaces for
+    /// hosts that it covers.
+    fn check(&self, host: &str, namespace: &str) -> Result<(), HostError> {
+        let claimed = |(.., owner, _): &Precedence<'_>| HostError::Claimed {
+            host: host.to_owned(),
+            namespace: (*owner).to_owned(),
+        };
+        let Some(own) = self.first.get(host) else { return Ok(()) };
+        if own.2 != namespace {
+            return Err(claimed(own));
+        }
+        let covered = host.strip_prefix("*.").and_then(|parent| self.below.get(parent));
+        let covered = covered.into_iter().flatten().filter_map(|host| self.first.get(host));
+        match covered.filter(|precedence| precedence.2 != namespace && *precedence < own).min() {
+            Some(older) => Err(claimed(older)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// `hosts` is `None` if no Ingress requests the Secret. `existing` must be a managed Secret.
+pub fn plan(
+    name: &ObjectName,
+    hosts: Option<&BTreeSet<String>>,
+    existing: Option<&RawSecret>,
+    authority: &Authority,
+    options: &HostOptions,
+    now: OffsetDateTime,
+) -> RenewalAction {
+    let (hosts, existing) = match (hosts, existing) {
+        (None, None) => return RenewalAction::Keep { until: None },
+        (None, Some(_)) => return RenewalAction::Delete,
+        (Some(_), None) => return RenewalAction::Issue(IssueReason::Missing),
+        (Some(_), Some(existing)) if existing.kind != SECRET_TYPE => return RenewalAction::Unmanaged,
+        (Some(hosts), Some(existing)) => (hosts, existing),
+    };
+    let leaf = renewal::usable_leaf(existing.bytes(CERTIFICATE), existing.bytes(KEY));
+    let Some(leaf) = leaf else { return RenewalAction::Issue(IssueReason::Unusable) };
+    // Certificates that are also valid for clients are replaced.
+    if !leaf.uris.is_empty() || !leaf.dns_names.iter().eq(hosts) || leaf.permissions.allows_mutual_tls {
+        return RenewalAction::Issue(IssueReason::NamesChanged);
+    }
+    renewal::plan_current(&leaf, existing.bytes(ROOTS), name, authority, &options.grace, now)
+}
+
+/// Creates, renews and deletes the Secrets of all hosts. Also returns the rejected hosts by Ingress.
+pub async fn reconcile<S: CaStore>(
+    store: &S,
+    authority: &Authority,
+    options: &HostOptions,
+    now: OffsetDateTime,
+) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
+    let (ingresses, namespaces) = (store.ingresses().await?, store.namespaces().await?);
+    let of_ingresses = ingresses.iter().map(|it| &*it.ingress.namespace);
+    let namespaces = namespaces.iter().map(Namespace::name).chain(of_ingresses).collect();
+    let RequestedHosts { hosts, refused } = collect_requests(&ingresses, &namespaces, options);
+    let ours: BTreeMap<ObjectName, RawSecret> =
+        store.issued_secrets().await?.into_iter().map(|secret| (secret.name.clone(), secret)).collect();
+    let names: BTreeSet<ObjectName> = hosts.keys().chain(ours.keys()).cloned().collect();
+    let shares = WriteShares::default();
+    let one = async |name: ObjectName| {
+        let (hosts, existing) = (hosts.get(&name), ours.get(&name));
+        let action = plan(&name, hosts, existing, authority, options, now);
+        let apply = apply_action(store, &name, hosts, existing, action.clone(), authority, options, now);
+        let outcome = shares.apply(&name.namespace, &action, apply).await;
+        (name, action, outcome)
+    };
+    let names: Vec<_> = in_turns(names, |name| name.namespace.clone()).collect();
+    let mut outcomes = stream::iter(names).map(one).buffer_unordered(MAX_CONCURRENT_WRITES);
+    let mut done = ReconcileSummary::default();
+    while let Some((name, action, outcome)) = outcomes.next().await {
+        done.add(name, action, outcome);
+    }
+    Ok((done, refused))
+}
+
+#[allow(clippy::too_many_arguments, reason = "the inputs of `plan`")]
+async fn apply_action<S: CaStore>(
+    store: &S,
+    name: &ObjectName,
+    hosts: Option<&BTreeSet<String>>,
+    existing: Option<&RawSecret>,
+    action: RenewalAction,
+    authority: &Authority,
+    options: &HostOptions,
+    now: OffsetDateTime,
+) -> Result<ReconcileOutcome, SecretError> {
+    let done = match (action, hosts, existing) {
+        (RenewalAction::Delete, _, Some(existing)) => store.delete_secret(existing).await,
+        (RenewalAction::Unmanaged, ..) => return Err(SecretError::Unmanaged(name.clone())),
+        (RenewalAction::UpdateRoots, _, Some(existing)) => {
+            let mut secret = existing.clone();
+            secret.data.insert(ROOTS.to_owned(), authority.roots().to_pem().into());
+            store.write_secret(&secret).await
+        }
+        (RenewalAction::Issue(_), Some(hosts), _) => {
+            store.write_secret(&issue(name, hosts, existing, authority, options, now)?).await
+        }
+        _ => Ok(()),
+    };
+    outcome(store, done, is_managed).await
+}
+
+pub fn is_managed(secret: &RawSecret) -> bool {
+    secret.labels.get(LABEL.0).is_some_and(|value| value == LABEL.1)
+}
+
+fn issue(
+    name: &ObjectName,
+    hosts: &BTreeSet<String>,
+    existing: Option<&RawSecret>,
+    authority: &Authority,
+    options: &HostOptions,
+    now: OffsetDateTime,
+) -> Result<RawSecret, SecretError> {
+    let names: Vec<_> = hosts.iter().cloned().map(SubjectName::Dns).collect();
+    let key = PrivateKey::generate(options.key)?;
+    let issued = authority.issue_server(&PublicKey::from_own_key(&key), &names, options.lifetime, now)?;
+    let mut secret = existing.cloned().unwrap_or_else(|| RawSecret::new(name.clone(), SECRET_TYPE));
+    secret.labels.insert(LABEL.0.to_owned(), LABEL.1.to_owned());
+    secret.data.insert(CERTIFICATE.to_owned(), authority.chain_pem(&issued.leaf).into());
+    secret.data.insert(KEY.to_owned(), key.to_pem().as_bytes().into());
+    secret.data.insert(ROOTS.to_owned(), authority.roots().to_pem().into());
+    Ok(secret)
+}
+
+/// Rejects names by which cluster clients may reach a service: `NAME.NAMESPACE`, `NAME.NAMESPACE.svc` and everything
+/// in the cluster domain, which is not known here.
+fn validate_name(host: &str, namespaces: &BTreeSet<&str>, options: &HostOptions) -> Result<(), HostError> {
+    let name = host.strip_prefix("*.").unwrap_or(host);
+    if !is_dns_name(name) {
+        return Err(HostError::Malformed(host.to_owned()));
+    }
+    let Some((_, last)) = name.rsplit_once('.') else {
+        return Err(HostError::SingleLabel(host.to_owned()));
+    };
+    if namespaces.contains(last) {
+        return Err(HostError::InNamespace(host.to_owned()));
+    }
+    let inside = name.split('.').any(|label| label == "svc") || is_in_domain(name, "cluster.local");
+    if inside || options.reserved.iter().any(|reserved| covers(host, reserved)) {
+        Err(HostError::Reserved(host.to_owned()))
+    } else {
+        Ok(())
+    }
+}
+
+fn is_in_domain(name: &str, domain: &str) -> bool {
+    name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
+/// Whether `host`, possibly a wildcard, matches `name` (RFC 9525, section 6.3).
+fn covers(host: &str, name: &str) -> bool {
+    match host.strip_prefix("*.") {
+        Some(parent) => name.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(parent)),
+        None => name.eq_ignore_ascii_case(host),
+    }
+}
+
+#[cfg(test)]
+mod tests;

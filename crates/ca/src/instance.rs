@@ -1,0 +1,323 @@
+//! A running CA: controller, CSR service, token issuers, pods and leader election.
+//!
+//! `portcullis ca serve` runs it in the foreground, the gateway in a separate thread.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::pod::PodIdentity;
+use portcullis_tls::own_identity::OwnIdentity;
+use portcullis_tls::services::ServiceTls;
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
+use time::OffsetDateTime;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::authn::Authenticators;
+use super::authn::api_server::ApiServer;
+use super::authn::impersonation::{Impersonation, Pods};
+use super::authn::issuers::{FetchedKeys, IssuerOptions, Issuers, KeysError};
+use super::authn::jwt::JwtIssuer;
+use super::authn::token_review::TokenReviewer;
+use super::authority::TtlPolicy;
+use super::bundle::RootBundle;
+use super::controller::{Controller, ControllerOptions};
+use super::leadership::Leadership;
+use super::listener;
+use super::metrics::Metrics;
+use super::own_certificate::OwnCertificate;
+use super::server_certificate::{ServerCertificate, ServerCertificateError, csr_tls};
+use super::service::{CertificateService, SigningLimits};
+use super::signing_ca::{CaSource, SigningCaError};
+use super::store::any::AnyStore;
+use super::store::kubernetes::{KubernetesStore, WatchOptions};
+use super::store::{CaStore, ChangeToken};
+
+/// Delay after a change, to process several changes together.
+const DEBOUNCE: Duration = Duration::from_millis(200);
+/// Lower limit of [`InstanceOptions::resync`].
+const MIN_RESYNC_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug)]
+pub struct InstanceOptions {
+    pub controller: ControllerOptions,
+    pub source: CaSource,
+    /// Limits Secrets and ConfigMaps in a cluster to these namespaces; empty means all.
+    pub namespaces: Vec<String>,
+    /// Verifies tokens with the API server.
+    pub token_review: bool,
+    pub ttl: TtlPolicy,
+    /// DNS names and IP addresses in the certificate of the CSR service.
+    pub hosts: Vec<String>,
+    pub issuers: Vec<IssuerOptions>,
+    /// Root certificates for https key sets; `None` means the public web PKI.
+    pub issuer_roots: Option<RootBundle>,
+    /// Initial key sets, and later the fetched ones.
+    pub fetched_keys: FetchedKeys,
+    /// Accepted audiences; a token needs one of them.
+    pub audiences: Vec<String>,
+    /// (namespace, name) of accounts that may request certificates for the workloads on their node.
+    pub trusted: BTreeSet<(String, String)>,
+    /// The `clusterid` of the CA's own cluster.
+    pub cluster: String,
+    /// The account of the gateway, and the identity that the CA keeps up to date.
+    pub own: Option<(ObjectName, OwnIdentity)>,
+    /// Identity in the leader election.
+    pub pod: PodIdentity,
+    /// Interval of reconciliations without a detected change.
+    pub resync: Duration,
+    /// The most connections that the limit on open files allows.
+    pub max_connections: usize,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum InstanceError {
+    #[error(transparent)]
+    Start(#[from] SigningCaError),
+    #[error("keys of token issuers: {0}")]
+    Keys(#[from] KeysError),
+    #[error("certificate of the CSR service: {0}")]
+    ServerCertificate(#[from] ServerCertificateError),
+    #[error("identity of the gateway: {0}")]
+    Identity(#[from] SpiffeError),
+    #[error("CSR service: {0}")]
+    Service(#[from] std::io::Error),
+}
+
+/// A failure of a CA that still issues certificates.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CaProblem {
+    #[error("writes no Secrets and ConfigMaps, because it must be able to {requirement}: {error}")]
+    Election { requirement: String, error: String },
+    #[error("uses the certificate in its memory: {0}")]
+    Root(String),
+}
+
+pub struct Instance {
+    store: AnyStore,
+    setup: InstanceOptions,
+    controller: Controller<AnyStore>,
+    service: Arc<CertificateService>,
+    server_certificate: ServerCertificate,
+    own: Option<OwnCertificate>,
+    issuers: Issuers,
+}
+
+impl Instance {
+    /// Loads or creates the CA. Must be called within a Tokio runtime, which then runs the watches.
+    pub async fn start(
+        store: AnyStore,
+        setup: InstanceOptions,
+        metrics: Metrics,
+    ) -> Result<Self, InstanceError> {
+        let store = store.follow(&WatchOptions {
+            storage_namespace: setup.controller.root.storage_namespace.clone(),
+            namespaces: setup.namespaces.clone(),
+            accounts: setup.controller.accounts.is_some(),
+            hosts: setup.controller.hosts.is_some(),
+            pods: !setup.trusted.is_empty(),
+        });
+        let (issuers, roots) = (setup.issuers.clone(), setup.issuer_roots.clone());
+        let fetched = setup.fetched_keys.clone();
+        let issuers = Issuers::load(issuers, setup.audiences.clone(), roots, fetched).await?;
+        let (options, source) = (setup.controller.clone(), &setup.source);
+        let controller = Controller::start(store.clone(), options, source, metrics.clone(), now).await?;
+        let authority = controller.authority();
+        let server_certificate = ServerCertificate::new(csr_tls, &setup.hosts, authority.load_full(), now())?;
+        let own = setup.own.as_ref().map(|(account, identity)| {
+            let trust_domain = &setup.controller.root.trust_domain;
+            let id = SpiffeId::new(trust_domain, &account.namespace, &account.name)?;
+            Ok::<_, SpiffeError>(OwnCertificate::new(id, setup.ttl.default, identity.clone()))
+        });
+        let own = own.transpose()?;
+        let authenticators =
+            AuthenticatorFactory::new(&store, &setup, &issuers).authenticators(issuers.current());
+        let service = CertificateService::new(
+            authority,
+            authenticators,
+            setup.ttl,
+            SigningLimits::default(),
+            metrics,
+            now,
+        );
+        let trusted = setup.trusted.clone();
+        service.set_impersonation(Impersonation { trusted, clusters: BTreeMap::new() });
+        Ok(Self { store, setup, controller, service: Arc::new(service), server_certificate, own, issuers })
+    }
+
+    /// Runs until `stop` becomes true, then drains open calls. Calls `report` when the problem changes.
+    pub async fn run(
+        self,
+        listeners: Vec<TcpListener>,
+        mut stop: watch::Receiver<bool>,
+        report: impl Fn(Option<&CaProblem>),
+    ) -> Result<(), InstanceError> {
+        let Self { store, setup, mut controller, service, mut server_certificate, mut own, issuers } = self;
+        let server = serve(
+            listeners,
+            server_certificate.tls(),
+            Arc::clone(&service),
+            setup.max_connections,
+            stop.clone(),
+        )?;
+        let mut tasks = JoinSet::new();
+        let mut leadership =
+            Leadership::start(&store, &setup.controller.root.storage_namespace, &setup.pod, stop.clone());
+        controller.set_leadership(leadership.is_leader.clone());
+        let mut reported = None;
+        if let AnyStore::Kubernetes(store) = &store
+            && !setup.trusted.is_empty()
+        {
+            tasks.spawn(follow_pods(store.clone(), setup.clone(), Arc::clone(&service)));
+        }
+        if !setup.issuers.is_empty() {
+            let tokens = AuthenticatorFactory::new(&store, &setup, &issuers);
+            let service = Arc::clone(&service);
+            tasks.spawn(
+                issuers.follow(move |issuers| service.set_authenticators(tokens.authenticators(issuers))),
+            );
+        }
+        let authority = controller.authority();
+        let mut resync = interval(setup.resync.max(MIN_RESYNC_INTERVAL));
+        resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                _ = resync.tick() => {}
+                Ok(()) = leadership.error.changed() => {}
+                () = controller.changed() => sleep(DEBOUNCE).await,
+                _ = stop.wait_for(|stop| *stop) => break,
+            }
+            // Cancelling is safe: each object is written atomically.
+            tokio::select! {
+                () = controller.reconcile(now()) => {}
+                () = leadership.lost() => {}
+                _ = stop.wait_for(|stop| *stop) => break,
+            }
+            let problem = problem(&controller, &leadership);
+            if problem != reported {
+                report(problem.as_ref());
+                reported = problem;
+            }
+            match server_certificate.refresh(&authority.load_full(), now()) {
+                Ok(false) => {}
+                Ok(true) => tracing::info!("renewed the certificate of the CSR service"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot renew the certificate of the CSR service; the current one stays in use")
+                }
+            }
+            match own.as_mut().map(|own| own.refresh(&authority.load_full(), now())) {
+                None | Some(Ok(false)) => {}
+                Some(Ok(true)) => tracing::info!("renewed the workload certificate of the gateway"),
+                Some(Err(error)) => {
+                    tracing::error!(%error, "cannot renew the workload certificate of the gateway; the current one stays in use")
+                }
+            }
+        }
+        let _ = leadership.task.await;
+        let joined = tokio::task::spawn_blocking(move || server.join()).await;
+        match joined {
+            Ok(Ok(())) => Ok(()),
+            _ => Err(std::io::Error::other("its thread panicked").into()),
+        }
+    }
+}
+
+struct AuthenticatorFactory {
+    trust_domain: String,
+    unknown_key: Arc<tokio::sync::Notify>,
+    review: Option<TokenReviewer>,
+}
+
+impl AuthenticatorFactory {
+    fn new(store: &AnyStore, setup: &InstanceOptions, issuers: &Issuers) -> Self {
+        let review = match store {
+            AnyStore::Kubernetes(store) if setup.token_review => {
+                let server = ApiServer::new(store.api().clone(), &setup.cluster);
+                Some(TokenReviewer::new(Arc::new(server), setup.audiences.clone()))
+            }
+            _ => None,
+        };
+        let trust_domain = setup.controller.root.trust_domain.clone();
+        Self { trust_domain, unknown_key: issuers.unknown_key(), review }
+    }
+
+    fn authenticators(&self, jwt: Vec<JwtIssuer>) -> Authenticators {
+        Authenticators {
+            trust_domain: self.trust_domain.clone(),
+            jwt,
+            unknown_key: Arc::clone(&self.unknown_key),
+            token_review: self.review.clone(),
+        }
+    }
+}
+
+/// Uses a separate thread, so that long reconciliations do not delay calls.
+fn serve(
+    listeners: Vec<TcpListener>,
+    tls: watch::Receiver<ServiceTls>,
+    service: Arc<CertificateService>,
+    max_connections: usize,
+    stop: watch::Receiver<bool>,
+) -> std::io::Result<thread::JoinHandle<()>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut ready = Vec::new();
+    {
+        let _inside = runtime.enter();
+        for listener in listeners {
+            listener.set_nonblocking(true)?;
+            ready.push(tokio::net::TcpListener::from_std(listener)?);
+        }
+    }
+    let work = move || {
+        lower_thread_priority();
+        runtime.block_on(async {
+            let mut serving = JoinSet::new();
+            let per_port = max_connections / ready.len().max(1);
+            for listener in ready {
+                let server = Arc::clone(&service).into_server();
+                serving.spawn(listener::serve(listener, tls.clone(), server, per_port, stop.clone()));
+            }
+            serving.join_all().await;
+        });
+    };
+    thread::Builder::new().name("ca-service".to_owned()).spawn(work)
+}
+
+/// Workers that serve requests take precedence. On Linux, priorities are per thread.
+pub fn lower_thread_priority() {
+    if let Err(error) = rustix::process::nice(5) {
+        tracing::debug!(%error, "cannot lower the priority of the CA thread");
+    }
+}
+
+fn problem(controller: &Controller<AnyStore>, leadership: &Leadership) -> Option<CaProblem> {
+    let election = |error| CaProblem::Election { requirement: leadership.requirement.clone(), error };
+    let root = controller.root_error().map(|error| CaProblem::Root(error.to_owned()));
+    root.or_else(|| leadership.error.borrow().clone().map(election))
+}
+
+async fn follow_pods(store: KubernetesStore, setup: InstanceOptions, service: Arc<CertificateService>) {
+    let mut seen: Option<ChangeToken> = None;
+    loop {
+        if let Some(seen) = &seen {
+            store.changed(seen).await;
+            sleep(DEBOUNCE).await;
+        }
+        seen = store.change_token().await.ok();
+        if let Some(pods) = store.pods() {
+            let pods = Arc::new(Pods::new(pods));
+            let clusters = [String::new(), setup.cluster.clone()].map(|name| (name, Arc::clone(&pods)));
+            let trusted = setup.trusted.clone();
+            service.set_impersonation(Impersonation { trusted, clusters: clusters.into() });
+        }
+    }
+}
+
+fn now() -> OffsetDateTime {
+    OffsetDateTime::now_utc()
+}

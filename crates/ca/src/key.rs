@@ -1,0 +1,155 @@
+//! Private keys that sign certificates and requests.
+
+use std::fmt;
+use std::str::FromStr;
+
+use der::Decode;
+use der::asn1::{AnyRef, ObjectIdentifier};
+use portcullis_base::pem::{self, PemError};
+use rcgen::{PublicKeyData, SigningKey};
+use rustls_pki_types::PrivateKeyDer;
+use zeroize::Zeroizing;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum KeyAlgorithm {
+    /// ECDSA on P-256.
+    #[default]
+    #[value(name = "ecdsa-p256")]
+    EcdsaP256,
+    /// RSA with 2048 bits, for peers without support for ECDSA.
+    #[value(name = "rsa-2048")]
+    Rsa2048,
+}
+
+impl fmt::Display for KeyAlgorithm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::EcdsaP256 => "ecdsa-p256",
+            Self::Rsa2048 => "rsa-2048",
+        })
+    }
+}
+
+impl FromStr for KeyAlgorithm {
+    type Err = KeyError;
+
+    fn from_str(text: &str) -> Result<Self, KeyError> {
+        match text {
+            "ecdsa-p256" => Ok(Self::EcdsaP256),
+            "rsa-2048" => Ok(Self::Rsa2048),
+            _ => Err(KeyError::Unsupported),
+        }
+    }
+}
+
+/// Never contains parts of a key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyError {
+    #[error("invalid private key: {0}")]
+    Pem(#[from] PemError),
+    #[error("invalid private key: expected PKCS#8, PKCS#1 or SEC1")]
+    Malformed,
+    #[error(
+        "unsupported type of private key: use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 bits or more"
+    )]
+    Unsupported,
+    #[error("cannot generate a key")]
+    Generation,
+    #[error("signing failed")]
+    Signing,
+}
+
+pub struct PrivateKey {
+    pair: rcgen::KeyPair,
+    signature_oid: ObjectIdentifier,
+    /// RSA with PKCS#1 v1.5 requires NULL parameters (RFC 4055, section 5).
+    null_parameters: bool,
+}
+
+impl PrivateKey {
+    pub fn generate(algorithm: KeyAlgorithm) -> Result<Self, KeyError> {
+        let algorithm = match algorithm {
+            KeyAlgorithm::EcdsaP256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+            KeyAlgorithm::Rsa2048 => &rcgen::PKCS_RSA_SHA256,
+        };
+        Self::from_pair(rcgen::KeyPair::generate_for(algorithm).map_err(|_| KeyError::Generation)?)
+    }
+
+    /// Reads the first private key in PKCS#8, PKCS#1 or SEC1 format.
+    pub fn from_pem(text: &[u8]) -> Result<Self, KeyError> {
+        let der = pem::private_key(text)?;
+        let parsed = PrivateKeyDer::try_from(der.as_slice()).map_err(|_| KeyError::Malformed)?;
+        Self::from_pair(rcgen::KeyPair::try_from(&parsed).map_err(|_| KeyError::Malformed)?)
+    }
+
+    /// Generated keys are PKCS#8; others keep their format.
+    pub fn to_pem(&self) -> Zeroizing<String> {
+        let der = self.pair.serialized_der();
+        let label = match PrivateKeyDer::try_from(der) {
+            Ok(PrivateKeyDer::Pkcs1(_)) => "RSA PRIVATE KEY",
+            Ok(PrivateKeyDer::Sec1(_)) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        Zeroizing::new(pem::encode(label, der))
+    }
+
+    /// `None` unless this is an RSA key in PKCS#8 format, whose third field is the PKCS#1 key (RFC 5208, section 5).
+    pub fn to_pkcs1_pem(&self) -> Option<Zeroizing<String>> {
+        match Vec::<AnyRef<'_>>::from_der(self.pair.serialized_der()).ok()?.as_slice() {
+            [_, _, key] if self.algorithm() == KeyAlgorithm::Rsa2048 => {
+                Some(Zeroizing::new(pem::encode("RSA PRIVATE KEY", key.value())))
+            }
+            _ => None,
+        }
+    }
+
+    pub fn to_der(&self) -> Option<PrivateKeyDer<'static>> {
+        PrivateKeyDer::try_from(self.pair.serialized_der()).ok().map(|der| der.clone_key())
+    }
+
+    /// DER of `SubjectPublicKeyInfo`.
+    pub fn public_key_info(&self) -> Vec<u8> {
+        self.pair.subject_public_key_info()
+    }
+
+    pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, KeyError> {
+        self.pair.sign(message).map_err(|_| KeyError::Signing)
+    }
+
+    /// The OID, and whether the algorithm identifier has NULL parameters.
+    pub fn signature_algorithm(&self) -> (ObjectIdentifier, bool) {
+        (self.signature_oid, self.null_parameters)
+    }
+
+    /// For new keys of the same family.
+    pub fn algorithm(&self) -> KeyAlgorithm {
+        if self.null_parameters { KeyAlgorithm::Rsa2048 } else { KeyAlgorithm::EcdsaP256 }
+    }
+
+    #[cfg(test)]
+    pub fn pair(&self) -> &rcgen::KeyPair {
+        &self.pair
+    }
+
+    fn from_pair(pair: rcgen::KeyPair) -> Result<Self, KeyError> {
+        let algorithm = pair.algorithm();
+        let (oid, null_parameters) = if algorithm == &rcgen::PKCS_ECDSA_P256_SHA256 {
+            ("1.2.840.10045.4.3.2", false)
+        } else if algorithm == &rcgen::PKCS_ECDSA_P384_SHA384 {
+            ("1.2.840.10045.4.3.3", false)
+        } else if algorithm == &rcgen::PKCS_ED25519 {
+            ("1.3.101.112", false)
+        } else if algorithm == &rcgen::PKCS_RSA_SHA256 {
+            ("1.2.840.113549.1.1.11", true)
+        } else {
+            return Err(KeyError::Unsupported);
+        };
+        Ok(Self { pair, signature_oid: ObjectIdentifier::new_unwrap(oid), null_parameters })
+    }
+}
+
+impl fmt::Debug for PrivateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PrivateKey(..)")
+    }
+}

@@ -1,0 +1,42 @@
+//! Workload CA: a root certificate, certificates for ServiceAccounts and Ingress hosts, and a CSR service.
+//!
+//! ```text
+//! store ──────────► roots / plugged_in ►  Authority ──► accounts (Secrets) ── distribution (ConfigMaps)
+//!                                            └────────► service (gRPC) ◄── authn
+//! ```
+//!
+//! An [`authority::Authority`] is immutable; rotation and reload replace it. Callers pass the current time. Private
+//! keys never appear in logs, errors or `Debug`.
+
+pub mod accounts;
+pub mod authn;
+pub mod authority;
+pub mod bundle;
+pub mod certificate;
+pub mod client;
+pub mod controller;
+pub mod csr;
+pub mod distribution;
+#[cfg(test)]
+mod fixtures;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
+pub mod hosts;
+pub mod identity;
+pub mod instance;
+pub mod key;
+mod leadership;
+pub mod listener;
+pub mod metrics;
+pub mod own_certificate;
+pub mod plugged_in;
+mod profile;
+pub mod proto;
+pub mod renewal;
+pub mod roots;
+pub mod server_certificate;
+pub mod service;
+pub mod signing_ca;
+mod source_limit;
+pub mod store;
+pub mod webhook;

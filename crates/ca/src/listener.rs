@@ -1,0 +1,199 @@
+//! HTTP/2 listener of the CSR service, with optional client certificates.
+//!
+//! When the server certificate or the trusted roots change, existing connections get a GOAWAY and clients reconnect.
+//! Clients may connect without credentials, so idle connections are closed and connections are limited per source
+//! address.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use portcullis_net::control_port::{ControlPort, Stop, stopped};
+use portcullis_net::drain::LAST_REQUEST;
+use portcullis_tls::services::{ServiceTls, peer_chain};
+use rustls_pki_types::CertificateDer;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout};
+use tonic::codegen::Service;
+
+use super::source_limit::SourceLimit;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// From the handshake to the first call.
+const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Between calls.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+/// Includes reading the request.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Agents have one connection each.
+const MAX_CONNECTIONS: usize = 4096;
+/// All agents of a node may share one address.
+const MAX_CONNECTIONS_PER_SOURCE: usize = 256;
+/// Minimum interval between warnings about the connection limit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Detects dead peers.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Request extension: the client certificate chain, leaf first. Verified in the handshake, which may be long ago.
+#[derive(Clone, Debug)]
+pub struct PeerChain(pub Arc<[CertificateDer<'static>]>);
+
+/// Request extension: the client address.
+#[derive(Clone, Copy, Debug)]
+pub struct PeerAddress(pub IpAddr);
+
+/// Returns when the port has drained.
+pub async fn serve<S, B>(
+    listener: TcpListener,
+    tls: watch::Receiver<ServiceTls>,
+    service: S,
+    max_connections: usize,
+    stop: Stop,
+) where
+    S: Service<http::Request<Incoming>, Response = http::Response<B>> + Clone + Send + 'static,
+    S::Future: Send,
+    S::Error: Into<BoxError>,
+    B: http_body::Body + Send + 'static,
+    B::Data: Send,
+    B::Error: Into<BoxError>,
+{
+    let max_connections = max_connections.min(MAX_CONNECTIONS);
+    let permits = Arc::new(Semaphore::new(max_connections));
+    let sources = SourceLimit::new(MAX_CONNECTIONS_PER_SOURCE);
+    let mut warned: Option<Instant> = None;
+    let mut admit = |source: IpAddr| {
+        let permit = Arc::clone(&permits).try_acquire_owned().ok();
+        let permit = permit.and_then(|permit| Some((permit, sources.try_acquire(source)?)));
+        if permit.is_none() && warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            warned = Some(Instant::now());
+            let open = max_connections - permits.available_permits();
+            tracing::warn!(open, %source, "CSR service: connection rejected, limit of connections reached");
+        }
+        Some((PeerAddress(source), permit?))
+    };
+    // The additional one is rejected, so that its client tries another replica instead of waiting.
+    let port = ControlPort { listener, name: "ca", max_connections: max_connections + 1, stop };
+    let serve = move |stream: TcpStream, stop| {
+        let admitted = stream.peer_addr().ok().and_then(|address| admit(address.ip()));
+        let (tls, service) = (tls.clone(), service.clone());
+        async move {
+            let Some((peer, _permit)) = admitted else { return };
+            if let Err(error) = connection(stream, peer, tls, service, stop).await {
+                tracing::debug!(%error, "connection to the CSR service failed");
+            }
+        }
+    };
+    port.serve(serve).await;
+}
+
+async fn connection<S, B>(
+    stream: TcpStream,
+    address: PeerAddress,
+    mut tls: watch::Receiver<ServiceTls>,
+    service: S,
+    mut stop: Stop,
+) -> io::Result<()>
+where
+    S: Service<http::Request<Incoming>, Response = http::Response<B>> + Clone + Send + 'static,
+    S::Future: Send,
+    S::Error: Into<BoxError>,
+    B: http_body::Body + Send + 'static,
+    B::Data: Send,
+    B::Error: Into<BoxError>,
+{
+    let _ = stream.set_nodelay(true);
+    let current = tls.borrow_and_update().clone();
+    let stream = timeout(HANDSHAKE_TIMEOUT, current.accept(stream)).await??;
+    let peer = peer_chain(&stream).map(PeerChain);
+    let calls = watch::Sender::new(CallCounts::default());
+    let (mut seen, mut last_calls) = (calls.subscribe(), calls.subscribe());
+    let inner = TowerToHyperService::new(service);
+    let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
+        request.extensions_mut().insert(address);
+        if let Some(peer) = peer.clone() {
+            request.extensions_mut().insert(peer);
+        }
+        let call = CallGuard::start(calls.clone());
+        let answer = timeout(CALL_TIMEOUT, hyper::service::Service::call(&inner, request));
+        async move {
+            let answer = answer.await;
+            drop(call);
+            answer.map_err(io::Error::from)?.map_err(io::Error::other)
+        }
+    });
+    let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+        .timer(TokioTimer::new())
+        .keep_alive_interval(PING_INTERVAL)
+        .max_concurrent_streams(128)
+        .max_header_list_size(32 * 1024)
+        .serve_connection(TokioIo::new(stream), service);
+    let mut connection = std::pin::pin!(connection);
+    let draining = async {
+        stopped(&mut stop).await;
+        wait_for_last_call(&mut last_calls).await;
+    };
+    tokio::select! {
+        done = connection.as_mut() => return done.map_err(io::Error::other),
+        () = wait_until_idle(&mut seen) => {}
+        Ok(()) = tls.changed() => {}
+        () = draining => {}
+    }
+    connection.as_mut().graceful_shutdown();
+    timeout(CALL_TIMEOUT, connection).await?.map_err(io::Error::other)
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct CallCounts {
+    started: u64,
+    in_flight: usize,
+}
+
+/// Counts as in flight until dropped.
+struct CallGuard(watch::Sender<CallCounts>);
+
+impl CallGuard {
+    fn start(calls: watch::Sender<CallCounts>) -> Self {
+        calls.send_modify(|calls| {
+            calls.started += 1;
+            calls.in_flight += 1;
+        });
+        Self(calls)
+    }
+}
+
+impl Drop for CallGuard {
+    fn drop(&mut self) {
+        self.0.send_modify(|calls| calls.in_flight -= 1);
+    }
+}
+
+/// Completes when a GOAWAY is safe. A client that is about to call would fail instead of reconnecting, unless its
+/// library retries.
+async fn wait_for_last_call(calls: &mut watch::Receiver<CallCounts>) {
+    let before = calls.borrow().started;
+    let has_called = |calls: &CallCounts| calls.in_flight > 0 || calls.started != before;
+    let _ = timeout(LAST_REQUEST, calls.wait_for(has_called)).await;
+}
+
+/// Completes when the connection has been idle for too long.
+async fn wait_until_idle(calls: &mut watch::Receiver<CallCounts>) {
+    let mut idle_timeout = FIRST_CALL_TIMEOUT;
+    // The sender lives as long as the connection.
+    while let Ok(started) = calls.wait_for(|calls| calls.in_flight == 0).await.map(|calls| calls.started) {
+        if timeout(idle_timeout, calls.wait_for(|calls| calls.started != started)).await.is_err() {
+            return;
+        }
+        idle_timeout = IDLE_TIMEOUT;
+    }
+    std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,262 @@
+use std::collections::BTreeSet;
+use std::os::unix::fs::symlink;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_tls::spiffe::SpiffeId;
+
+use super::*;
+use crate::csr::PublicKey;
+use crate::distribution::{self, RootConfigMaps};
+use crate::fixtures::{
+    HOUR, NOW, TestCa, ca_params, hours, issue, namespace, openssl_verify, revocation_list,
+};
+use crate::identity::WorkloadNames;
+use crate::key::KeyAlgorithm;
+use crate::store::memory::MemoryStore;
+
+fn write(folder: &Path, ca: &TestCa) {
+    fs::create_dir_all(folder).unwrap();
+    let chain: String = ca.chain().iter().map(Certificate::to_pem).collect();
+    fs::write(folder.join("ca-cert.pem"), ca.signer().to_pem()).unwrap();
+    fs::write(folder.join("ca-key.pem"), ca.key.serialize_pem()).unwrap();
+    fs::write(folder.join("cert-chain.pem"), chain).unwrap();
+    fs::write(folder.join("root-cert.pem"), ca.root_bundle().to_pem()).unwrap();
+}
+
+fn two_levels() -> TestCa {
+    TestCa::root(ca_params("root")).below(ca_params("signer"))
+}
+
+#[test]
+fn both_formats_are_supported() {
+    let folder = tempfile::tempdir().unwrap();
+    let ca = two_levels();
+    write(&folder.path().join("classic"), &ca);
+    let tls = folder.path().join("tls");
+    fs::create_dir(&tls).unwrap();
+    fs::write(tls.join("tls.crt"), ca.signer().to_pem()).unwrap();
+    fs::write(tls.join("tls.key"), ca.key.serialize_pem()).unwrap();
+    fs::write(tls.join("ca.crt"), ca.root_bundle().to_pem()).unwrap();
+    for name in ["classic", "tls"] {
+        let (_, authority) = PluggedInCa::load(&folder.path().join(name), NOW).unwrap().unwrap();
+        assert_eq!(authority.signer(), ca.signer());
+        let issued = issue(&authority, std::time::Duration::from_secs(60), NOW);
+        let answer = authority.csr_response(&issued.leaf);
+        assert_eq!(answer.len(), 3);
+        assert_eq!(openssl_verify(&answer[..2].concat(), &answer[2], NOW), Ok(()));
+    }
+}
+
+#[test]
+fn ca_17_missing_files_are_named() {
+    let all = ["ca-cert.pem", "ca-key.pem", "root-cert.pem", "cert-chain.pem"];
+    let source = tempfile::tempdir().unwrap();
+    write(source.path(), &two_levels());
+    for present in 0..16_usize {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut kept, mut missing) = (0, BTreeSet::new());
+        for (bit, name) in all.iter().enumerate() {
+            if present & 1 << bit != 0 {
+                fs::copy(source.path().join(name), folder.path().join(name)).unwrap();
+                kept += 1;
+            } else {
+                missing.insert(*name);
+            }
+        }
+        match PluggedInCa::load(folder.path(), NOW) {
+            Ok(None) => assert_eq!(kept, 0),
+            Ok(Some(_)) => assert_eq!(kept, 4),
+            Err(PluggedInCaError::Incomplete { missing: named, .. }) => {
+                assert_eq!(named.into_iter().collect::<BTreeSet<_>>(), missing);
+            }
+            Err(error) => panic!("{error}"),
+        }
+    }
+}
+
+#[test]
+fn a_tls_key_without_certificate_is_incomplete() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("tls.key"), "x").unwrap();
+    assert!(matches!(PluggedInCa::load(folder.path(), NOW), Err(PluggedInCaError::Incomplete { .. })));
+}
+
+#[test]
+fn a_missing_directory_is_not_a_plugged_in_ca() {
+    assert!(PluggedInCa::load(Path::new("/does/not/exist"), NOW).unwrap().is_none());
+}
+
+#[test]
+fn a_secret_generated_by_istio_is_not_a_plugged_in_ca() {
+    let mut secret = RawSecret::new(ObjectName::new("istio-system", "cacerts"), "istio.io/ca-root");
+    secret.data.insert("ca-cert.pem".to_owned(), "x".into());
+    secret.data.insert("istio-generated".to_owned(), "".into());
+    assert!(CaFiles::from_secret(&secret).authority(NOW).unwrap().is_none());
+}
+
+#[test]
+fn errors_name_file_and_cause() {
+    let folder = tempfile::tempdir().unwrap();
+    write(folder.path(), &two_levels());
+    fs::write(folder.path().join("ca-key.pem"), "secret words").unwrap();
+    let error = CaFiles::read(folder.path()).unwrap().authority(NOW).unwrap_err().to_string();
+    assert!(error.contains("ca-key.pem") && error.contains("no PRIVATE KEY block"), "{error}");
+    assert!(!error.contains("secret words"));
+}
+
+#[tokio::test]
+async fn a_new_intermediate_in_a_mounted_secret_is_loaded() {
+    let store = MemoryStore::default();
+    // In a mounted Secret, the files link to `..data`, a link that the kubelet replaces.
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path();
+    let root = TestCa::root(ca_params("root"));
+    write(&path.join("..1"), &root.below(ca_params("first signer")));
+    symlink("..1", path.join("..data")).unwrap();
+    for name in ["ca-cert.pem", "ca-key.pem", "cert-chain.pem", "root-cert.pem"] {
+        symlink(Path::new("..data").join(name), path.join(name)).unwrap();
+    }
+    let (mut plugged, authority) = PluggedInCa::load(path, NOW).unwrap().unwrap();
+    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none());
+
+    let second = root.below(ca_params("second signer"));
+    write(&path.join("..2"), &second);
+    symlink("..2", path.join("..next")).unwrap();
+    fs::rename(path.join("..next"), path.join("..data")).unwrap();
+    let next = plugged.reload(&store, &authority, NOW).await.unwrap().unwrap();
+    assert_eq!(next.signer(), second.signer());
+    assert!(next.roots().same_as(authority.roots()));
+}
+
+#[tokio::test]
+async fn a_partial_update_is_rejected() {
+    let store = MemoryStore::default();
+    let folder = tempfile::tempdir().unwrap();
+    let first = two_levels();
+    write(folder.path(), &first);
+    let (mut plugged, authority) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
+    // A certificate without its key.
+    fs::write(folder.path().join("ca-cert.pem"), two_levels().signer().to_pem()).unwrap();
+    assert!(matches!(plugged.reload(&store, &authority, NOW).await, Err(PluggedInCaError::Material { .. })));
+    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none(), "reported once per change");
+    fs::remove_file(folder.path().join("ca-key.pem")).unwrap();
+    assert!(matches!(
+        plugged.reload(&store, &authority, NOW).await,
+        Err(PluggedInCaError::Incomplete { .. })
+    ));
+    write(folder.path(), &first);
+    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none(), "equal to the files in use");
+}
+
+#[tokio::test]
+async fn unrelated_roots_are_rejected_and_their_order_is_ignored() {
+    let store = MemoryStore::default();
+    let folder = tempfile::tempdir().unwrap();
+    let (first, other) = (two_levels(), two_levels());
+    write(folder.path(), &first);
+    let roots =
+        |one: &TestCa, two: &TestCa| format!("{}{}", one.root_bundle().to_pem(), two.root_bundle().to_pem());
+    fs::write(folder.path().join("root-cert.pem"), roots(&first, &other)).unwrap();
+    let (mut plugged, authority) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
+    fs::write(folder.path().join("root-cert.pem"), format!("# reordered\n{}", roots(&other, &first)))
+        .unwrap();
+    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none());
+    write(folder.path(), &two_levels());
+    assert!(matches!(
+        plugged.reload(&store, &authority, NOW).await,
+        Err(PluggedInCaError::UnrelatedRoots(_))
+    ));
+}
+
+#[tokio::test]
+async fn all_crls_are_distributed_and_must_be_valid() {
+    let may_revoke = |name| {
+        let mut params = ca_params(name);
+        params.key_usages.push(rcgen::KeyUsagePurpose::CrlSign);
+        params
+    };
+    let root = TestCa::root(may_revoke("root"));
+    let ca = root.below(may_revoke("signer"));
+    let folder = tempfile::tempdir().unwrap();
+    write(folder.path(), &ca);
+    let load = |lists: &str| {
+        fs::write(folder.path().join("ca-crl.pem"), lists).unwrap();
+        CaFiles::read(folder.path()).unwrap().authority(NOW).map(Option::unwrap)
+    };
+    let encode = |list: &[u8]| portcullis_base::pem::encode("X509 CRL", list);
+    let [of_root, of_signer] = [&root, &ca].map(|issuer| encode(&revocation_list(issuer, "07")));
+    let both = format!("{of_root}{of_signer}");
+    let authority = load(&both).unwrap();
+    assert_eq!(authority.revocations().len(), 2);
+    let maps = distribution::missing_writes(
+        &authority,
+        &[namespace("shop", &[])],
+        &BTreeMap::new(),
+        "istio-system",
+        &RootConfigMaps::default(),
+    );
+    let map = maps.iter().find(|map| &*map.name.name == distribution::CRL_MAP).unwrap();
+    assert_eq!(map.data["ca-crl.pem"], both);
+    // A CRL that revokes the CA itself is distributed as well.
+    assert!(!authority.is_revoked());
+    let of_itself = load(&encode(&revocation_list(&root, &ca.signer().serial))).unwrap();
+    assert!(of_itself.is_revoked());
+    // Signed with a key that is not the issuer's.
+    let forged = encode(&revocation_list(&TestCa::root(may_revoke("root")), "07"));
+    let garbage = encode(&[1, 2, 3]);
+    let cut = format!("{of_root}-----BEGIN X509 CRL-----\nAAAA\n");
+    for bad in [garbage, forged, cut, String::new()] {
+        let error = load(&bad).unwrap_err();
+        let material =
+            matches!(&error, PluggedInCaError::Material { reason: CaMaterialError::RevocationList(_), .. });
+        assert!(material, "{error}");
+    }
+}
+
+#[test]
+fn a_ca_with_name_constraints_is_accepted() {
+    // Content of the extension: `permitted;URI:cluster.local`.
+    let constraint = [&[0x30, 19, 0xa0, 17, 0x30, 15, 0x86, 13][..], b"cluster.local"].concat();
+    let constrained = |name| {
+        let mut params = ca_params(name);
+        let mut extension = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], constraint.clone());
+        extension.set_criticality(true);
+        params.custom_extensions.push(extension);
+        params
+    };
+    for ca in [
+        TestCa::root(ca_params("root")).below(constrained("signer")),
+        TestCa::root(constrained("root")).below(ca_params("signer")),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        write(folder.path(), &ca);
+        let authority = CaFiles::read(folder.path()).unwrap().authority(NOW).unwrap().unwrap();
+        let verify = |domain: &str| {
+            let names = WorkloadNames::of(SpiffeId::new(domain, "shop", "web").unwrap());
+            let key = PublicKey::from_own_key(&PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap());
+            let leaf = authority.issue(&key, &names, HOUR, NOW).unwrap().leaf;
+            authority.verify_client(&authority.chain_der(leaf), NOW).map(drop)
+        };
+        assert_eq!(verify("cluster.local"), Ok(()));
+        assert_eq!(verify("other.example"), Err(webpki::Error::NameConstraintViolation.into()));
+    }
+}
+
+#[tokio::test]
+async fn a_ca_that_is_not_valid_yet_is_loaded_once_it_is() {
+    let store = MemoryStore::default();
+    let folder = tempfile::tempdir().unwrap();
+    let root = TestCa::root(ca_params("root"));
+    write(folder.path(), &root.below(ca_params("first signer")));
+    let (mut plugged, authority) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
+    let mut params = ca_params("second signer");
+    params.not_before = NOW + hours(1);
+    let second = root.below(params);
+    write(folder.path(), &second);
+    assert!(plugged.reload(&store, &authority, NOW).await.is_err());
+    assert!(plugged.has_rejected_update());
+    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none(), "reported once");
+    let next = plugged.reload(&store, &authority, NOW + hours(2)).await.unwrap().unwrap();
+    assert_eq!(next.signer(), second.signer());
+    assert!(!plugged.has_rejected_update());
+}

@@ -1,0 +1,265 @@
+//! Self-signed root: creation, renewal with the same key, and replacement of the key.
+//!
+//! The state is one Secret, `istio-ca-secret`. Every change is a single write against the version that was read, so
+//! concurrent replicas cannot overwrite each other. An invalid Secret is reported and never overwritten.
+
+mod material;
+pub mod rollover;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::names::object::ObjectName;
+use time::OffsetDateTime;
+
+pub use self::material::{RolloverState, RootMaterial};
+use super::authority::{Authority, BACKDATE, CaMaterialError};
+use super::bundle::RootBundle;
+use super::certificate::Certificate;
+use super::key::{KeyAlgorithm, KeyError, PrivateKey};
+use super::plugged_in::{self, GENERATED_MARKER};
+use super::profile::{self, ProfileError, RootProfile};
+use super::store::{CaStore, RawSecret, StoreError};
+
+pub const SECRET_NAME: &str = "istio-ca-secret";
+pub const SECRET_TYPE: &str = "istio.io/ca-root";
+
+#[derive(Clone, Debug)]
+pub struct RootOptions {
+    /// Namespace and name of the Secret.
+    pub storage_namespace: String,
+    pub secret: String,
+    /// Organization in the subject of a new root.
+    pub trust_domain: String,
+    pub key: KeyAlgorithm,
+    pub lifetime: Duration,
+    /// The last part of a root's lifetime in which it is renewed, in percent.
+    pub grace_percent: u32,
+    /// Additional trusted roots, which are not written to the Secret.
+    pub extra_roots: RootBundle,
+    /// The maximum TTL of the CSR service in this process. The Secret stores the highest value, which a replacement
+    /// of the key has to wait for.
+    pub max_workload_ttl: Option<Duration>,
+}
+
+impl Default for RootOptions {
+    fn default() -> Self {
+        Self {
+            storage_namespace: "istio-system".to_owned(),
+            secret: SECRET_NAME.to_owned(),
+            trust_domain: super::identity::DEFAULT_TRUST_DOMAIN.to_owned(),
+            key: KeyAlgorithm::default(),
+            lifetime: Duration::from_secs(3650 * 24 * 3600),
+            grace_percent: 20,
+            extra_roots: RootBundle::default(),
+            max_workload_ttl: None,
+        }
+    }
+}
+
+impl RootOptions {
+    pub fn secret_name(&self) -> ObjectName {
+        ObjectName::new(self.storage_namespace.as_str(), self.secret.as_str())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RootError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("Secret {secret}: {reason}; the Secret was not changed, repair or delete it")]
+    Refused { secret: ObjectName, reason: CaMaterialError },
+    #[error("Secret {0} does not exist: there is no root certificate yet")]
+    Missing(ObjectName),
+    #[error(
+        "Secret {secret} was deleted and cannot be written back ({reason}); restore it before the CA restarts, or the CA creates a new root that no workload trusts"
+    )]
+    Deleted { secret: ObjectName, reason: StoreError },
+    #[error("Secret {0} now contains a plugged-in CA; restart the CA to use it")]
+    PluggedIn(ObjectName),
+    #[error("cannot create a root certificate: {0}")]
+    Generation(#[from] ProfileError),
+    #[error("cannot generate a CA key: {0}")]
+    Key(#[from] KeyError),
+}
+
+#[derive(Debug)]
+pub struct SelfSignedRoot {
+    pub authority: Arc<Authority>,
+    pub rollover: RolloverState,
+    pub material: RootMaterial,
+}
+
+impl SelfSignedRoot {
+    /// When the next root other than the signing one expires and leaves the bundle.
+    pub fn next_bundle_expiry(&self) -> Option<OffsetDateTime> {
+        let signer = self.authority.signer();
+        let ends = self.authority.roots().iter().map(|root| root.not_after);
+        ends.filter(|end| *end < signer.not_after).min()
+    }
+}
+
+#[derive(Debug)]
+pub enum RootCheck {
+    /// The root in memory is current and renewal is not due.
+    Unchanged,
+    /// The Secret was changed by another writer, or a superseded root expired.
+    Reloaded(Box<SelfSignedRoot>),
+    Renewed(Box<SelfSignedRoot>),
+}
+
+/// The options for the root of an existing mesh: without `istio-ca-secret`, it can be in a Secret `cacerts` that
+/// istiod generated.
+pub async fn locate<S: CaStore>(store: &S, options: &RootOptions) -> Result<RootOptions, StoreError> {
+    let generated = RootOptions { secret: plugged_in::SECRET_NAME.to_owned(), ..options.clone() };
+    let is_generated = store.secret(&options.secret_name()).await?.is_none()
+        && store
+            .secret(&generated.secret_name())
+            .await?
+            .is_some_and(|it| it.data.contains_key(GENERATED_MARKER));
+    Ok(if is_generated { generated } else { options.clone() })
+}
+
+/// Re-creates the deleted Secret of `root`.
+pub async fn restore<S: CaStore>(store: &S, root: &SelfSignedRoot) -> Result<(), RootError> {
+    let secret = RawSecret { version: None, owner: None, ..root.material.secret.clone() };
+    match store.write_secret(&secret).await {
+        Ok(()) | Err(StoreError::AlreadyExists(_)) => Ok(()),
+        Err(reason) => Err(RootError::Deleted { secret: secret.name, reason }),
+    }
+}
+
+/// Creates a root only if the Secret certainly does not exist. Concurrent callers all get the root that was created
+/// first.
+pub async fn load_or_create<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    now: OffsetDateTime,
+) -> Result<SelfSignedRoot, RootError> {
+    match load(store, options, now).await {
+        Err(RootError::Missing(_)) => {}
+        other => return other,
+    }
+    match store.write_secret(&create(options, now)?).await {
+        Ok(()) | Err(StoreError::AlreadyExists(_)) => load(store, options, now).await,
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Renews an expired root first, because it cannot sign.
+pub async fn load<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    now: OffsetDateTime,
+) -> Result<SelfSignedRoot, RootError> {
+    let material = read(store, options).await?;
+    if material.certificate.not_after < now {
+        renew(store, options, material, now).await
+    } else {
+        material.into_self_signed(options, now)
+    }
+}
+
+/// Reloads the root if the Secret changed. Renews it if that is due and `may_renew` is set.
+pub async fn check<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    current: &SelfSignedRoot,
+    may_renew: bool,
+    now: OffsetDateTime,
+) -> Result<RootCheck, RootError> {
+    let mut material = read(store, options).await?;
+    if may_renew && material.record_max_workload_ttl(options.max_workload_ttl) {
+        store.write_secret(&material.secret).await?;
+        material = read(store, options).await?;
+    }
+    if may_renew && is_due(&material.certificate, options.grace_percent, now) {
+        return Ok(RootCheck::Renewed(Box::new(renew(store, options, material, now).await?)));
+    }
+    let same = material.secret.version == current.material.secret.version;
+    if same && current.next_bundle_expiry().is_none_or(|end| now <= end) {
+        Ok(RootCheck::Unchanged)
+    } else {
+        Ok(RootCheck::Reloaded(Box::new(material.into_self_signed(options, now)?)))
+    }
+}
+
+/// Renews the root with the same key and subject, due or not. The old root stays in the bundle until it expires.
+pub async fn rotate<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    now: OffsetDateTime,
+) -> Result<SelfSignedRoot, RootError> {
+    renew(store, options, read(store, options).await?, now).await
+}
+
+pub fn is_due(root: &Certificate, grace_percent: u32, now: OffsetDateTime) -> bool {
+    now >= due_at(root, grace_percent)
+}
+
+/// Start of the last `grace_percent` of the lifetime.
+pub fn due_at(root: &Certificate, grace_percent: u32) -> OffsetDateTime {
+    let lifetime = root.not_after - root.not_before;
+    // Floating point, because whole seconds times a percentage overflow for very long lifetimes.
+    let grace = lifetime.as_seconds_f64() * f64::from(grace_percent) / 100.0;
+    root.not_after - time::Duration::saturating_seconds_f64(grace)
+}
+
+async fn read<S: CaStore>(store: &S, options: &RootOptions) -> Result<RootMaterial, RootError> {
+    let name = options.secret_name();
+    let secret = store.secret(&name).await?.ok_or_else(|| RootError::Missing(name.clone()))?;
+    if options.secret == plugged_in::SECRET_NAME && !secret.data.contains_key(GENERATED_MARKER) {
+        return Err(RootError::PluggedIn(name));
+    }
+    RootMaterial::from_secret(secret).map_err(|reason| RootError::Refused { secret: name, reason })
+}
+
+async fn renew<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    mut material: RootMaterial,
+    now: OffsetDateTime,
+) -> Result<SelfSignedRoot, RootError> {
+    let old = &material.certificate;
+    let root = self_sign(&material.key, &old.subject, old.subject_key_id.as_deref(), options, now)?;
+    material.set_signer(root.clone(), None, now);
+    store.write_secret(&material.secret).await?;
+    // Read again for the version that the next write needs.
+    read(store, options).await?.into_self_signed(options, now)
+}
+
+/// Has the same five keys as the Secret of `istio_ca`; two of them stay empty.
+fn create(options: &RootOptions, now: OffsetDateTime) -> Result<RawSecret, RootError> {
+    let key = PrivateKey::generate(options.key)?;
+    let name = profile::organization_name(&options.trust_domain)?;
+    let root = self_sign(&key, &name, None, options, now)?;
+    let mut secret = RawSecret::new(options.secret_name(), SECRET_TYPE);
+    for (data_key, value) in [
+        (material::CA_CERT, root.to_pem()),
+        (material::CA_KEY, key.to_pem().to_string()),
+        (material::CERT_CHAIN, String::new()),
+        (material::KEY, String::new()),
+        (material::ROOT_CERT, root.to_pem()),
+    ] {
+        secret.data.insert(data_key.to_owned(), value.into());
+    }
+    Ok(secret)
+}
+
+fn self_sign(
+    key: &PrivateKey,
+    name: &[u8],
+    key_id: Option<&[u8]>,
+    options: &RootOptions,
+    now: OffsetDateTime,
+) -> Result<Certificate, RootError> {
+    let now = now.replace_nanosecond(0).unwrap_or(now);
+    let lifetime = time::Duration::try_from(options.lifetime).unwrap_or(time::Duration::MAX);
+    let not_after = now.checked_add(lifetime).ok_or(ProfileError::Encoding("time"))?;
+    let root = RootProfile { name, key_id, not_before: now - BACKDATE, not_after };
+    let signed = profile::sign_root(&root, key)?;
+    Certificate::from_der(signed.der).map_err(|_| ProfileError::Encoding("root").into())
+}
+
+#[cfg(test)]
+mod tests;

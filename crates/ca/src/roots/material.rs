@@ -1,0 +1,182 @@
+//! Parsed content of the Secret `istio-ca-secret`, and its changes by rotation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::{RootError, RootOptions, SelfSignedRoot};
+use crate::authority::{Authority, CaMaterialError};
+use crate::bundle::RootBundle;
+use crate::certificate::Certificate;
+use crate::key::PrivateKey;
+use crate::store::RawSecret;
+
+pub const CA_CERT: &str = "ca-cert.pem";
+pub const CA_KEY: &str = "ca-key.pem";
+pub const CERT_CHAIN: &str = "cert-chain.pem";
+pub const KEY: &str = "key.pem";
+pub const ROOT_CERT: &str = "root-cert.pem";
+
+/// Next root and key, in the trust phase only.
+const NEXT_CERT: &str = "next-ca-cert.pem";
+const NEXT_KEY: &str = "next-ca-key.pem";
+
+const PHASE: &str = "ca.portcullis.dev/rollover-phase";
+const SINCE: &str = "ca.portcullis.dev/rollover-since";
+/// In seconds.
+const MAX_WORKLOAD_TTL: &str = "ca.portcullis.dev/longest-life";
+
+/// Phases of a CA key replacement; see [`super::rollover`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RolloverState {
+    /// No replacement in progress.
+    Steady,
+    /// The old key signs; the next root is distributed as trusted.
+    Trust { since: OffsetDateTime, next: Box<Certificate> },
+    /// The new key signs; the old root is still trusted.
+    Sign { since: OffsetDateTime },
+}
+
+/// The key matches the certificate; the validity period is not checked.
+#[derive(Debug)]
+pub struct RootMaterial {
+    pub certificate: Certificate,
+    pub key: PrivateKey,
+    /// The signing root first, then old and next ones.
+    pub roots: RootBundle,
+    pub rollover: RolloverState,
+    /// As read; unknown keys and annotations are preserved.
+    pub secret: RawSecret,
+}
+
+impl RootMaterial {
+    pub fn from_secret(secret: RawSecret) -> Result<Self, CaMaterialError> {
+        let certificate = Certificate::first_from_pem(secret.bytes(CA_CERT))
+            .map_err(|error| CaMaterialError::Certificate(CA_CERT, error))?;
+        let key = PrivateKey::from_pem(secret.bytes(CA_KEY))
+            .map_err(|error| CaMaterialError::Key(CA_KEY, error))?;
+        if certificate.public_key_info != key.public_key_info() {
+            return Err(CaMaterialError::KeyMismatch);
+        }
+        let stored = Certificate::from_pem(secret.bytes(ROOT_CERT))
+            .map_err(|error| CaMaterialError::Certificate(ROOT_CERT, error))?;
+        let roots = RootBundle::new(std::iter::once(certificate.clone()).chain(stored));
+        let rollover = rollover_state(&secret)?;
+        Ok(Self { certificate, key, roots, rollover, secret })
+    }
+
+    pub fn into_self_signed(
+        self,
+        options: &RootOptions,
+        now: OffsetDateTime,
+    ) -> Result<SelfSignedRoot, RootError> {
+        let refused = |reason| RootError::Refused { secret: options.secret_name(), reason };
+        let key = PrivateKey::from_pem(self.secret.bytes(CA_KEY))
+            .map_err(|error| refused(CaMaterialError::Key(CA_KEY, error)))?;
+        let mut roots = self.roots.clone();
+        for extra in options.extra_roots.iter() {
+            roots.insert(extra.clone());
+        }
+        let roots = roots.without_expired(now);
+        let authority = Authority::new(self.certificate.clone(), key, Vec::new(), roots, Vec::new(), now)
+            .map_err(refused)?;
+        Ok(SelfSignedRoot { authority: Arc::new(authority), rollover: self.rollover.clone(), material: self })
+    }
+
+    /// `key` is `None` if the key stays the same. Expired roots leave the bundle.
+    pub(super) fn set_signer(&mut self, root: Certificate, key: Option<&PrivateKey>, now: OffsetDateTime) {
+        let previous = self.roots.clone().without_expired(now);
+        self.certificate = root.clone();
+        self.set(CA_CERT, root.to_pem());
+        if let Some(key) = key {
+            self.set(CA_KEY, key.to_pem().to_string());
+        }
+        self.set_roots(RootBundle::new(std::iter::once(root).chain(previous.iter().cloned())));
+    }
+
+    /// The highest maximum TTL that a CSR service had so far.
+    pub fn max_workload_ttl(&self) -> Option<Duration> {
+        let seconds = self.secret.annotations.get(MAX_WORKLOAD_TTL)?.parse().ok()?;
+        Some(Duration::from_secs(seconds))
+    }
+
+    /// Stores `lifetime` if it is higher than the stored value; returns whether it is.
+    pub(super) fn record_max_workload_ttl(&mut self, lifetime: Option<Duration>) -> bool {
+        let Some(lifetime) =
+            lifetime.filter(|lifetime| self.max_workload_ttl().is_none_or(|noted| noted < *lifetime))
+        else {
+            return false;
+        };
+        self.secret.annotations.insert(MAX_WORKLOAD_TTL.to_owned(), lifetime.as_secs().to_string());
+        true
+    }
+
+    pub(super) fn set_roots(&mut self, roots: RootBundle) {
+        self.set(ROOT_CERT, roots.to_pem());
+        self.roots = roots;
+    }
+
+    /// Enters the trust phase.
+    pub(super) fn set_next(&mut self, next: &Certificate, key: &PrivateKey, now: OffsetDateTime) {
+        self.set(NEXT_CERT, next.to_pem());
+        self.set(NEXT_KEY, key.to_pem().to_string());
+        let mut roots = self.roots.clone();
+        roots.insert(next.clone());
+        self.set_roots(roots);
+        self.set_phase(Some("trust"), now);
+    }
+
+    /// Removes and returns the next root and its key.
+    pub(super) fn take_next(&mut self) -> Result<(Certificate, PrivateKey), CaMaterialError> {
+        let (next, key) = next_of(&self.secret)?;
+        self.secret.data.remove(NEXT_CERT);
+        self.secret.data.remove(NEXT_KEY);
+        Ok((next, key))
+    }
+
+    pub(super) fn set_phase(&mut self, phase: Option<&str>, now: OffsetDateTime) {
+        let annotations = &mut self.secret.annotations;
+        match phase {
+            None => {
+                annotations.remove(PHASE);
+                annotations.remove(SINCE);
+            }
+            Some(phase) => {
+                annotations.insert(PHASE.to_owned(), phase.to_owned());
+                let since = now.replace_nanosecond(0).unwrap_or(now).format(&Rfc3339).unwrap_or_default();
+                annotations.insert(SINCE.to_owned(), since);
+            }
+        }
+    }
+
+    fn set(&mut self, key: &str, text: String) {
+        self.secret.data.insert(key.to_owned(), text.into());
+    }
+}
+
+fn rollover_state(secret: &RawSecret) -> Result<RolloverState, CaMaterialError> {
+    let since = || {
+        let text = secret.annotations.get(SINCE).map_or("", String::as_str);
+        OffsetDateTime::parse(text, &Rfc3339).map_err(|_| CaMaterialError::Rollover(SINCE))
+    };
+    match secret.annotations.get(PHASE).map(String::as_str) {
+        None => Ok(RolloverState::Steady),
+        Some("trust") => Ok(RolloverState::Trust { since: since()?, next: Box::new(next_of(secret)?.0) }),
+        Some("sign") => Ok(RolloverState::Sign { since: since()? }),
+        Some(_) => Err(CaMaterialError::Rollover(PHASE)),
+    }
+}
+
+fn next_of(secret: &RawSecret) -> Result<(Certificate, PrivateKey), CaMaterialError> {
+    let next = Certificate::first_from_pem(secret.bytes(NEXT_CERT))
+        .map_err(|error| CaMaterialError::Certificate(NEXT_CERT, error))?;
+    let key = PrivateKey::from_pem(secret.bytes(NEXT_KEY))
+        .map_err(|error| CaMaterialError::Key(NEXT_KEY, error))?;
+    if next.public_key_info == key.public_key_info() {
+        Ok((next, key))
+    } else {
+        Err(CaMaterialError::KeyMismatch)
+    }
+}

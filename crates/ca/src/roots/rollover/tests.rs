@@ -1,0 +1,138 @@
+use portcullis_base::names::object::ObjectName;
+
+use super::*;
+use crate::accounts::{AccountOptions, reconcile_all};
+use crate::authority::verify;
+use crate::fixtures::{HOUR, NOW, account, hours, issue, namespace, openssl_verify, self_signed};
+use crate::hosts::HostOptions;
+use crate::key::KeyAlgorithm;
+use crate::renewal::GracePeriod;
+use crate::store::memory::MemoryStore;
+use crate::store::{CertificateRequest, IngressHosts};
+
+struct Fixture {
+    store: MemoryStore,
+    maps: RootConfigMaps,
+}
+
+impl Fixture {
+    async fn new() -> Self {
+        let store = MemoryStore::default();
+        {
+            let mut contents = store.contents();
+            contents.namespaces = vec![namespace("shop", &[]), namespace("istio-system", &[])];
+            contents.accounts = vec![account("shop", "web"), account("shop", "db")];
+            let ingress = ObjectName::new("shop", "web");
+            let request = CertificateRequest {
+                ingress: ingress.clone(),
+                secret: ObjectName::new("shop", "tls"),
+                hosts: vec!["a.example.com".to_owned()],
+            };
+            let requests = vec![request];
+            contents.ingresses = vec![IngressHosts { ingress, created: None, claims: Vec::new(), requests }];
+        }
+        let fixture = Self { store, maps: RootConfigMaps::default() };
+        fixture.spread(&self_signed(&fixture.store).await, NOW).await;
+        fixture
+    }
+
+    /// Performs the controller's steps of one reconciliation.
+    async fn spread(&self, root: &SelfSignedRoot, now: OffsetDateTime) {
+        distribution::distribute(&self.store, &root.authority, "istio-system", &self.maps).await.unwrap();
+        let done =
+            reconcile_all(&self.store, &root.authority, &AccountOptions::default(), now).await.unwrap();
+        assert!(done.failed.is_empty(), "{done:?}");
+        let (grace, key) = (GracePeriod::default(), KeyAlgorithm::default());
+        let hosts = HostOptions { key, lifetime: 24 * 90 * HOUR, grace, reserved: Vec::new() };
+        let done = hosts::reconcile(&self.store, &root.authority, &hosts, now).await.unwrap().0;
+        assert!(done.failed.is_empty(), "{done:?}");
+    }
+
+    async fn advance(&self, now: OffsetDateTime) -> Result<SelfSignedRoot, RolloverError> {
+        advance(&self.store, &RootOptions::default(), &self.maps, 24 * HOUR, false, now).await
+    }
+
+    async fn missing(&self, now: OffsetDateTime) -> Vec<String> {
+        readiness(&self.store, &RootOptions::default(), &self.maps, 24 * HOUR, now).await.unwrap().missing
+    }
+}
+
+fn verifies(signer: &SelfSignedRoot, trusting: &SelfSignedRoot, now: OffsetDateTime) -> bool {
+    let issued = issue(&signer.authority, HOUR, now);
+    let roots = trusting.authority.roots();
+    let ours = verify(&issued.leaf, &[], roots, webpki::KeyUsage::server_auth(), now).is_ok();
+    let theirs = openssl_verify(&signer.authority.chain_pem(&issued.leaf), &roots.to_pem(), now).is_ok();
+    assert_eq!(ours, theirs);
+    ours
+}
+
+#[tokio::test]
+async fn each_phase_waits_for_all_workloads() {
+    let fixture = Fixture::new().await;
+    let start = self_signed(&fixture.store).await;
+
+    let trust = fixture.advance(NOW).await.unwrap();
+    assert_eq!(trust.rollover.phase(), Phase::Trust);
+    assert_eq!(trust.authority.signer(), start.authority.signer(), "the old key signs");
+    assert_eq!(trust.authority.roots().len(), 2);
+    assert!(verifies(&trust, &start, NOW) && verifies(&start, &trust, NOW));
+    let missing = fixture.missing(NOW).await;
+    assert_eq!(missing.iter().filter(|line| line.starts_with("ConfigMap")).count(), 3, "{missing:?}");
+    assert_eq!(missing.iter().filter(|line| line.starts_with("Secret")).count(), 3, "{missing:?}");
+    fixture.spread(&trust, NOW).await;
+    let missing = fixture.missing(NOW).await;
+    assert!(
+        matches!(missing.as_slice(), [line] if line.starts_with("callers of the CSR service")),
+        "{missing:?}"
+    );
+    assert!(matches!(fixture.advance(NOW + hours(23)).await, Err(RolloverError::NotReady(_))));
+
+    let now = NOW + hours(24);
+    let sign = fixture.advance(now).await.unwrap();
+    assert_eq!(sign.rollover.phase(), Phase::Sign);
+    assert_ne!(sign.authority.signer().public_key_info, start.authority.signer().public_key_info);
+    // Old and new certificates verify on both sides.
+    assert!(verifies(&sign, &trust, now) && verifies(&trust, &sign, now));
+    assert!(!verifies(&sign, &start, now), "a workload without the next root would fail");
+    let missing = fixture.missing(now).await;
+    assert_eq!(missing.iter().filter(|line| line.contains("old key")).count(), 3, "{missing:?}");
+    fixture.spread(&sign, now).await;
+    assert!(matches!(fixture.advance(now).await, Err(RolloverError::NotReady(_))));
+
+    let now = now + hours(24);
+    let drop = fixture.advance(now).await.unwrap();
+    assert_eq!(drop.rollover.phase(), Phase::Steady);
+    assert_eq!(drop.authority.roots().len(), 1);
+    assert!(verifies(&sign, &drop, now) && !verifies(&start, &drop, now));
+    let secret = fixture.store.contents().secrets.get(&RootOptions::default().secret_name()).unwrap().clone();
+    assert_eq!(secret.data.len(), 5, "the keys of the replacement are removed");
+    assert!(secret.annotations.is_empty());
+}
+
+#[tokio::test]
+async fn a_phase_survives_a_restart_and_a_renewal() {
+    let fixture = Fixture::new().await;
+    fixture.advance(NOW).await.unwrap();
+    let renewed = super::super::rotate(&fixture.store, &RootOptions::default(), NOW).await.unwrap();
+    assert_eq!(renewed.rollover.phase(), Phase::Trust);
+    assert_eq!(renewed.authority.roots().len(), 3);
+    assert_eq!(self_signed(&fixture.store).await.rollover, renewed.rollover);
+}
+
+#[tokio::test]
+async fn a_failed_write_does_not_change_the_phase() {
+    let fixture = Fixture::new().await;
+    fixture.store.contents().fail_writes = Some(StoreError::Forbidden("403".to_owned()));
+    assert!(fixture.advance(NOW).await.is_err());
+    fixture.store.contents().fail_writes = None;
+    assert_eq!(self_signed(&fixture.store).await.rollover, RolloverState::Steady);
+}
+
+#[tokio::test]
+async fn force_ignores_missing_workloads() {
+    let fixture = Fixture::new().await;
+    fixture.advance(NOW).await.unwrap();
+    let options = RootOptions::default();
+    let forced = advance(&fixture.store, &options, &fixture.maps, 24 * HOUR, true, NOW).await.unwrap();
+    assert_eq!(forced.rollover.phase(), Phase::Sign);
+}

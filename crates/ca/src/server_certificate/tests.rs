@@ -1,0 +1,211 @@
+use arc_swap::ArcSwap;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use super::*;
+use crate::authn::Authenticators;
+use crate::authority::TtlPolicy;
+use crate::bundle::RootBundle;
+use crate::certificate::Certificate;
+use crate::csr;
+use crate::fixtures::{self, HOUR, hours, self_signed, web};
+use crate::key::KeyAlgorithm;
+use crate::metrics::Metrics;
+use crate::proto::IstioCertificateRequest;
+use crate::proto::istio_certificate_service_client::IstioCertificateServiceClient;
+use crate::roots::{RootOptions, rotate};
+use crate::service::{CertificateService, SigningLimits};
+use crate::store::memory::MemoryStore;
+use crate::{client, listener};
+
+/// Uses the system clock, as TLS handshakes do.
+struct Running {
+    store: MemoryStore,
+    authority: Arc<ArcSwap<Authority>>,
+    server_certificate: ServerCertificate,
+    address: String,
+    stop: watch::Sender<bool>,
+}
+
+fn now() -> OffsetDateTime {
+    OffsetDateTime::now_utc()
+}
+
+struct Identity {
+    chain: Vec<rustls_pki_types::CertificateDer<'static>>,
+    key: PrivateKey,
+}
+
+impl Running {
+    async fn start() -> Self {
+        let store = MemoryStore::default();
+        let options = RootOptions::default();
+        let root = crate::roots::load_or_create(&store, &options, now()).await.unwrap();
+        let authority = Arc::new(ArcSwap::new(root.authority));
+        let server_certificate =
+            ServerCertificate::new(csr_tls, &["localhost".to_owned()], authority.load_full(), now()).unwrap();
+        let authenticators = Authenticators {
+            trust_domain: "cluster.local".to_owned(),
+            jwt: Vec::new(),
+            unknown_key: Arc::default(),
+            token_review: None,
+        };
+        let (ttl, limits) = (TtlPolicy::default(), SigningLimits::default());
+        let service = CertificateService::new(
+            Arc::clone(&authority),
+            authenticators,
+            ttl,
+            limits,
+            Metrics::default(),
+            now,
+        );
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let (stop, stopped) = watch::channel(false);
+        tokio::spawn(listener::serve(
+            listener,
+            server_certificate.tls(),
+            Arc::new(service).into_server(),
+            usize::MAX,
+            stopped,
+        ));
+        Self { store, authority, server_certificate, address, stop }
+    }
+
+    async fn rotate(&mut self) {
+        let next = rotate(&self.store, &RootOptions::default(), now()).await.unwrap().authority;
+        self.authority.store(Arc::clone(&next));
+        assert!(self.server_certificate.refresh(&next, now()).unwrap());
+    }
+
+    fn identity(&self, authority: &Authority) -> Identity {
+        let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
+        let issued = authority.issue(&PublicKey::from_own_key(&key), &web(), HOUR, now()).unwrap();
+        Identity { chain: authority.chain_der(issued.leaf), key }
+    }
+
+    /// Makes one call on a new connection.
+    async fn call(&self, roots: &RootBundle, identity: Option<&Identity>) -> Result<Vec<String>, String> {
+        let identity = identity.map(|identity| (identity.chain.clone(), identity.key.to_der().unwrap()));
+        let anchors = roots.iter().map(Certificate::der);
+        let sender = client::connect(&self.address, Some("localhost"), anchors, identity)
+            .await
+            .map_err(|error| error.to_string())?;
+        let origin = "https://localhost".parse().unwrap();
+        let mut service = IstioCertificateServiceClient::with_origin(client::GrpcService(sender), origin);
+        let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
+        let csr = csr::create(&key).unwrap();
+        let request = IstioCertificateRequest { csr, validity_duration: 60, metadata: None };
+        let answer = service.create_certificate(request).await.map_err(|status| status.to_string())?;
+        Ok(answer.into_inner().cert_chain)
+    }
+}
+
+#[tokio::test]
+async fn a_client_certificate_of_another_ca_fails_the_handshake() {
+    let running = Running::start().await;
+    let stranger = self_signed(&MemoryStore::default()).await.authority;
+    let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
+    let issued = stranger.issue(&PublicKey::from_own_key(&key), &web(), HOUR, fixtures::NOW).unwrap();
+    let stranger = Identity { chain: vec![issued.leaf], key };
+    let roots = running.authority.load().roots().clone();
+    assert!(running.call(&roots, Some(&stranger)).await.is_err());
+    let known = running.identity(&running.authority.load());
+    assert!(running.call(&roots, Some(&known)).await.is_ok());
+    let status = running.call(&roots, None).await.unwrap_err();
+    assert!(
+        status.contains("request authenticate failure"),
+        "the handshake succeeds without a certificate, the call fails: {status}"
+    );
+}
+
+#[tokio::test]
+async fn rotation_under_load_fails_no_handshake() {
+    let mut running = Running::start().await;
+    let first_roots = running.authority.load().roots().clone();
+    let mut identities = vec![running.identity(&running.authority.load())];
+    for _ in 0..20 {
+        running.rotate().await;
+        let present = running.authority.load_full();
+        identities.push(running.identity(&present));
+        let (oldest, youngest) = (identities.first(), identities.last());
+        // Clients with the first root and with the current bundle; the oldest and the newest certificate.
+        let calls = [
+            running.call(&first_roots, oldest),
+            running.call(&first_roots, youngest),
+            running.call(present.roots(), oldest),
+            running.call(present.roots(), youngest),
+        ];
+        for answer in futures_util::future::join_all(calls).await {
+            assert!(answer.is_ok(), "{answer:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn client_certificates_of_an_added_root_are_accepted() {
+    let mut running = Running::start().await;
+    let roots = running.authority.load().roots().clone();
+    let store = MemoryStore::default();
+    let other = crate::roots::load_or_create(&store, &RootOptions::default(), now()).await.unwrap().authority;
+    let stranger = running.identity(&other);
+    assert!(running.call(&roots, Some(&stranger)).await.is_err());
+    let extra_roots = other.roots().clone();
+    let options = RootOptions { extra_roots, ..RootOptions::default() };
+    let joined = crate::roots::load(&running.store, &options, now()).await.unwrap().authority;
+    running.authority.store(Arc::clone(&joined));
+    running.server_certificate.refresh(&joined, now()).unwrap();
+    assert!(running.call(&roots, Some(&stranger)).await.is_ok());
+}
+
+#[tokio::test]
+async fn the_certificate_is_renewed_after_half_of_its_lifetime() {
+    let running = Running::start().await;
+    let authority = running.authority.load_full();
+    let mut server_certificate = running.server_certificate;
+    let start = now();
+    assert!(!server_certificate.refresh(&authority, start).unwrap());
+    assert!(!server_certificate.refresh(&authority, start + hours(11)).unwrap());
+    assert!(server_certificate.refresh(&authority, start + hours(13)).unwrap());
+    assert!(!server_certificate.refresh(&authority, start + hours(13)).unwrap());
+}
+
+#[tokio::test]
+async fn the_listener_stops() {
+    let running = Running::start().await;
+    let roots = running.authority.load().roots().clone();
+    running.stop.send_replace(true);
+    while tokio::net::TcpStream::connect(&running.address).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    assert!(running.call(&roots, None).await.is_err());
+}
+
+#[tokio::test]
+async fn after_a_change_connections_are_closed_and_identities_verified_again() {
+    let mut running = Running::start().await;
+    let first = running.authority.load_full();
+    let identity = running.identity(&first);
+    let connect = async |identity: &Identity| {
+        let anchors = first.roots().iter().map(Certificate::der);
+        let shown = Some((identity.chain.clone(), identity.key.to_der().unwrap()));
+        client::connect(&running.address, Some("localhost"), anchors, shown).await.unwrap()
+    };
+    let mut sender = connect(&identity).await;
+    sender.ready().await.unwrap();
+    // An unrelated CA replaces the first one, which is no longer trusted.
+    let (store, options) = (MemoryStore::default(), RootOptions::default());
+    let next = crate::roots::load_or_create(&store, &options, now()).await.unwrap().authority;
+    running.authority.store(Arc::clone(&next));
+    let origin = "https://localhost".parse().unwrap();
+    let mut service =
+        IstioCertificateServiceClient::with_origin(client::GrpcService(connect(&identity).await), origin);
+    let csr = csr::create(&PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap()).unwrap();
+    let request = IstioCertificateRequest { csr, validity_duration: 60, metadata: None };
+    let refused = service.create_certificate(request).await.unwrap_err();
+    assert_eq!(refused.code(), tonic::Code::Unauthenticated);
+    assert!(running.server_certificate.refresh(&next, now()).unwrap());
+    while sender.ready().await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+}

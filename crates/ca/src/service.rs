@@ -1,0 +1,225 @@
+//! CSR service (`istio.v1.auth.IstioCertificateService`).
+//!
+//! The identity in a certificate comes from authentication or authorized impersonation, never from the request.
+//! Responses contain no details about failed authentication; the log does, without tokens or keys.
+
+mod limits;
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use portcullis_tls::spiffe::SpiffeId;
+use time::OffsetDateTime;
+use tonic::{Code, Request, Response, Status};
+
+pub use self::limits::SigningLimits;
+use self::limits::{CallLimiter, RateExceeded};
+use super::authn::impersonation::{self, Impersonation};
+use super::authn::{Authenticators, Caller, Credentials};
+use super::authority::{Authority, IssueError, TtlPolicy};
+use super::csr::{MAX_CSR_BYTES, PublicKey};
+use super::identity::WorkloadNames;
+use super::listener::{PeerAddress, PeerChain};
+use super::metrics::Metrics;
+use super::proto::istio_certificate_service_server::{
+    IstioCertificateService, IstioCertificateServiceServer,
+};
+use super::proto::{IstioCertificateRequest, IstioCertificateResponse};
+
+/// A CSR of maximum size with metadata.
+const MAX_MESSAGE_BYTES: usize = 4 * MAX_CSR_BYTES;
+
+pub struct CertificateService {
+    authority: Arc<ArcSwap<Authority>>,
+    authenticators: ArcSwap<Authenticators>,
+    impersonation: ArcSwap<Impersonation>,
+    ttl: TtlPolicy,
+    limiter: CallLimiter,
+    metrics: Metrics,
+    clock: fn() -> OffsetDateTime,
+}
+
+impl CertificateService {
+    /// Each call uses the current value of `authority`.
+    pub fn new(
+        authority: Arc<ArcSwap<Authority>>,
+        authenticators: Authenticators,
+        ttl: TtlPolicy,
+        limits: SigningLimits,
+        metrics: Metrics,
+        clock: fn() -> OffsetDateTime,
+    ) -> Self {
+        Self {
+            authority,
+            authenticators: ArcSwap::from_pointee(authenticators),
+            impersonation: ArcSwap::default(),
+            ttl,
+            limiter: CallLimiter::new(limits),
+            metrics,
+            clock,
+        }
+    }
+
+    /// Open calls finish with the previous authenticators.
+    pub fn set_authenticators(&self, authenticators: Authenticators) {
+        self.authenticators.store(Arc::new(authenticators));
+    }
+
+    pub fn set_impersonation(&self, impersonation: Impersonation) {
+        self.impersonation.store(Arc::new(impersonation));
+    }
+
+    pub fn into_server(self: Arc<Self>) -> IstioCertificateServiceServer<Self> {
+        IstioCertificateServiceServer::from_arc(self).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    async fn sign(&self, request: Request<IstioCertificateRequest>) -> Result<Vec<String>, CallError> {
+        self.metrics.csr_count.inc();
+        let now = (self.clock)();
+        let caller = self.authenticate(&request, now).await?;
+        self.limiter
+            .check_rate(&caller.id, now)
+            .map_err(|RateExceeded| CallError::RateLimited(caller.id.clone()))?;
+        let id = self.subject(&caller, &request)?;
+        // After authentication: anonymous clients must not use up the limit.
+        let _slot = self.limiter.acquire(id.namespace()).await.ok_or(CallError::Busy)?;
+        let message = request.get_ref();
+        let issue = || {
+            let ttl = self.ttl.resolve(message.validity_duration)?;
+            let key = PublicKey::from_csr(message.csr.as_bytes())?;
+            let names = WorkloadNames::of(id.clone());
+            let authority = self.authority.load();
+            let issued = authority.issue(&key, &names, ttl, now)?;
+            Ok((authority.csr_response(&issued.leaf), issued.serial))
+        };
+        let (answer, serial) = issue().map_err(|error| {
+            self.metrics.count_sign_error(&error);
+            CallError::Issue { caller: caller.id.clone(), error }
+        })?;
+        self.metrics.issued.inc();
+        tracing::info!(caller = %caller.id, id = %id, method = ?caller.method, serial, "certificate issued");
+        Ok(answer)
+    }
+
+    async fn authenticate(
+        &self,
+        request: &Request<IstioCertificateRequest>,
+        now: OffsetDateTime,
+    ) -> Result<Caller, CallError> {
+        // The handshake may be long ago: since then, roots, CRLs or the validity of the certificate may have changed.
+        let authority = self.authority.load_full();
+        let peer = request.extensions().get::<PeerChain>();
+        let certificate = peer.map(|peer| authority.verify_client(&peer.0, now));
+        let credentials = Credentials {
+            certificate: certificate.as_ref().map(Result::as_ref),
+            token: header(request, "authorization").and_then(bearer),
+            cluster: header(request, "clusterid").unwrap_or_default(),
+            source: request.extensions().get::<PeerAddress>().map(|peer| peer.0),
+        };
+        let caller = self.authenticators.load_full().authenticate(credentials, now).await;
+        caller.map_err(|error| {
+            if error.is_unavailable() {
+                return CallError::Unavailable(error.to_string());
+            }
+            self.metrics.authentication_failures.inc();
+            if error.is_identity_error() {
+                self.metrics.id_extraction_errors.inc();
+            }
+            if error.is_overloaded() {
+                CallError::Busy
+            } else {
+                CallError::Unauthenticated(error.to_string())
+            }
+        })
+    }
+
+    /// The identity to issue for: the caller's, or the impersonated one.
+    fn subject(
+        &self,
+        caller: &Caller,
+        request: &Request<IstioCertificateRequest>,
+    ) -> Result<SpiffeId, CallError> {
+        let Some(requested) = impersonated(request.get_ref()) else { return Ok(caller.id.clone()) };
+        let cluster = header(request, "clusterid").unwrap_or_default();
+        self.impersonation.load().authorize(caller, requested, cluster).map_err(|error| {
+            self.metrics.authentication_failures.inc();
+            CallError::Impersonation { caller: caller.id.clone(), reason: error.to_string() }
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl IstioCertificateService for CertificateService {
+    async fn create_certificate(
+        &self,
+        request: Request<IstioCertificateRequest>,
+    ) -> Result<Response<IstioCertificateResponse>, Status> {
+        match self.sign(request).await {
+            Ok(cert_chain) => Ok(Response::new(IstioCertificateResponse { cert_chain })),
+            Err(error) => {
+                tracing::warn!(reason = %error, "certificate request rejected");
+                Err(error.into())
+            }
+        }
+    }
+}
+
+/// `Display` is for the log, [`Status`] for the client.
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error("too many concurrent requests")]
+    Busy,
+    #[error("rate limit exceeded by {0}")]
+    RateLimited(SpiffeId),
+    #[error("cannot authenticate: {0}")]
+    Unavailable(String),
+    #[error("not authenticated: {0}")]
+    Unauthenticated(String),
+    #[error("impersonation by {caller} denied: {reason}")]
+    Impersonation { caller: SpiffeId, reason: String },
+    #[error("{caller}: {} {error}", .error.label())]
+    Issue { caller: SpiffeId, error: IssueError },
+}
+
+impl From<CallError> for Status {
+    fn from(error: CallError) -> Self {
+        match &error {
+            CallError::Busy | CallError::RateLimited(_) => {
+                Self::new(Code::ResourceExhausted, "too many requests")
+            }
+            CallError::Unavailable(_) => {
+                Self::new(Code::Unavailable, "the token cannot be verified now, try again")
+            }
+            CallError::Unauthenticated(_) => Self::new(Code::Unauthenticated, "request authenticate failure"),
+            CallError::Impersonation { .. } => {
+                Self::new(Code::Unauthenticated, "request impersonation authentication failure")
+            }
+            // Only errors that the client can fix have details.
+            CallError::Issue { error, .. } if error.is_client_error() => {
+                Self::new(Code::InvalidArgument, format!("CSR signing error ({error})"))
+            }
+            CallError::Issue { .. } => Self::new(Code::Internal, "CSR signing error"),
+        }
+    }
+}
+
+fn header<'a>(request: &'a Request<IstioCertificateRequest>, name: &str) -> Option<&'a str> {
+    request.metadata().get(name).and_then(|value| value.to_str().ok())
+}
+
+/// The scheme is case-insensitive (RFC 9110, section 11.1).
+fn bearer(header: &str) -> Option<&str> {
+    let (scheme, token) = header.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
+}
+
+fn impersonated(message: &IstioCertificateRequest) -> Option<&str> {
+    use prost_types::value::Kind;
+    match message.metadata.as_ref()?.fields.get(impersonation::METADATA_KEY)?.kind.as_ref()? {
+        Kind::StringValue(identity) if !identity.is_empty() => Some(identity),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

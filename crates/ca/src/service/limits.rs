@@ -1,0 +1,88 @@
+//! Limits of the CSR service: concurrent calls, and calls per second of each caller.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use portcullis_base::fair_queue::{FairSlots, Slot};
+use portcullis_tls::spiffe::SpiffeId;
+use time::OffsetDateTime;
+
+/// Above this number, callers with a full token bucket are removed.
+const MAX_CALLERS: usize = 10_000;
+/// Calls that sign at the same time. The others wait, and their namespaces take turns.
+const SIGNING: usize = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct SigningLimits {
+    /// Calls that sign or wait, over all callers.
+    pub concurrent: usize,
+    /// Sustained rate of one caller.
+    pub per_second: f64,
+    /// Burst of one caller.
+    pub burst: f64,
+}
+
+impl Default for SigningLimits {
+    fn default() -> Self {
+        // At startup, a node agent requests a certificate for every workload on its node.
+        Self { concurrent: 4096, per_second: 50.0, burst: 500.0 }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct RateExceeded;
+
+pub struct CallLimiter {
+    limits: SigningLimits,
+    slots: FairSlots<String>,
+    callers: Mutex<BTreeMap<SpiffeId, Bucket>>,
+}
+
+struct Bucket {
+    tokens: f64,
+    updated: OffsetDateTime,
+}
+
+impl Bucket {
+    fn fill(&mut self, limits: &SigningLimits, now: OffsetDateTime) {
+        let passed = (now - self.updated).as_seconds_f64().max(0.0);
+        self.tokens = (self.tokens + passed * limits.per_second).min(limits.burst);
+        self.updated = now;
+    }
+}
+
+impl CallLimiter {
+    pub fn new(limits: SigningLimits) -> Self {
+        let signing = SIGNING.min(limits.concurrent);
+        let slots = FairSlots::new(signing, signing, limits.concurrent - signing);
+        Self { limits, slots, callers: Mutex::default() }
+    }
+
+    /// Waits for the turn of `namespace`. Returns `None` if too many calls wait, and most are from this namespace.
+    pub async fn acquire(&self, namespace: &str) -> Option<Slot<String>> {
+        let slot = self.slots.acquire(namespace.to_owned()).await;
+        // Signing does not yield. Without this, other calls would wait in the queue of the runtime instead.
+        tokio::task::yield_now().await;
+        slot
+    }
+
+    /// Counts a call of `caller`.
+    pub fn check_rate(&self, caller: &SpiffeId, now: OffsetDateTime) -> Result<(), RateExceeded> {
+        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        if callers.len() >= MAX_CALLERS && !callers.contains_key(caller) {
+            callers.retain(|_, bucket| {
+                bucket.fill(&self.limits, now);
+                bucket.tokens < self.limits.burst
+            });
+        }
+        let full = || Bucket { tokens: self.limits.burst, updated: now };
+        let bucket = callers.entry(caller.clone()).or_insert_with(full);
+        bucket.fill(&self.limits, now);
+        if bucket.tokens >= 1.0 {
+            bucket.tokens -= 1.0;
+            Ok(())
+        } else {
+            Err(RateExceeded)
+        }
+    }
+}

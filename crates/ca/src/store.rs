@@ -1,0 +1,84 @@
+//! Storage of the CA: Secrets and ConfigMaps, and the ServiceAccounts, Namespaces and Ingresses it reads.
+//!
+//! Writes use optimistic concurrency: each write names the version that it replaces, or none to create the object.
+//! Implementations are [`directory::DirectoryStore`], [`kubernetes::KubernetesStore`] and [`any::AnyStore`].
+
+pub mod any;
+pub mod directory;
+mod documents;
+mod ingress_hosts;
+pub mod kubernetes;
+#[cfg(any(test, feature = "testing"))]
+pub mod memory;
+
+use portcullis_base::names::object::ObjectName;
+
+pub use self::ingress_hosts::{CertificateRequest, IngressHosts};
+pub use portcullis_store::objects::Namespace;
+pub use portcullis_store::objects::raw::{Account, RawConfigMap, RawSecret, ResourceVersion, SecretBytes};
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StoreError {
+    #[error("{0} already exists")]
+    AlreadyExists(ObjectName),
+    #[error("{0} was changed by another writer, try again")]
+    Conflict(ObjectName),
+    #[error("namespace {0} is being deleted")]
+    NamespaceTerminating(String),
+    #[error("namespace {0} does not exist")]
+    NamespaceNotFound(String),
+    #[error("permission denied: {0}")]
+    Forbidden(String),
+    #[error("the store is unavailable: {0}")]
+    Unavailable(String),
+    #[error("{object} is invalid: {reason}")]
+    Malformed { object: String, reason: String },
+}
+
+/// Changes with every object of the store that the CA reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangeToken(pub String);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Accounts {
+    pub list: Vec<Account>,
+    /// Whether the list is complete. If not, a missing account may still exist.
+    pub complete: bool,
+}
+
+pub trait CaStore: Send + Sync {
+    /// Must be much cheaper than reading the objects: called in every reconciliation.
+    fn change_token(&self) -> impl Future<Output = Result<ChangeToken, StoreError>> + Send;
+
+    /// Completes when the change token may differ from `since`; never, if the store has no change notifications.
+    fn changed(&self, since: &ChangeToken) -> impl Future<Output = ()> + Send;
+
+    /// `None` only if the Secret certainly does not exist.
+    fn secret(&self, name: &ObjectName)
+    -> impl Future<Output = Result<Option<RawSecret>, StoreError>> + Send;
+
+    /// In all namespaces.
+    fn secrets(&self, kind: &str) -> impl Future<Output = Result<Vec<RawSecret>, StoreError>> + Send;
+
+    /// Creates the Secret (`version` is `None`) or replaces exactly that version.
+    fn write_secret(&self, secret: &RawSecret) -> impl Future<Output = Result<(), StoreError>> + Send;
+
+    /// Deletes exactly the version that was read. A missing Secret is not an error.
+    fn delete_secret(&self, secret: &RawSecret) -> impl Future<Output = Result<(), StoreError>> + Send;
+
+    /// In all namespaces.
+    fn config_maps(&self, name: &str) -> impl Future<Output = Result<Vec<RawConfigMap>, StoreError>> + Send;
+
+    /// Creates the ConfigMap (`version` is `None`) or replaces exactly that version.
+    fn write_config_map(&self, map: &RawConfigMap) -> impl Future<Output = Result<(), StoreError>> + Send;
+
+    fn accounts(&self) -> impl Future<Output = Result<Accounts, StoreError>> + Send;
+
+    /// Ingresses with hosts or certificate requests, without requests for Secrets that have another source.
+    fn ingresses(&self) -> impl Future<Output = Result<Vec<IngressHosts>, StoreError>> + Send;
+
+    /// The Secrets managed by [`hosts`](super::hosts).
+    fn issued_secrets(&self) -> impl Future<Output = Result<Vec<RawSecret>, StoreError>> + Send;
+
+    fn namespaces(&self) -> impl Future<Output = Result<Vec<Namespace>, StoreError>> + Send;
+}

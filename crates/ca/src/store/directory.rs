@@ -1,0 +1,437 @@
+//! Store in local files, for use without a cluster.
+//!
+//! ```text
+//! DIR/secrets/NAMESPACE/NAME.json      0600, directories 0700
+//! DIR/configmaps/NAMESPACE/NAME.json
+//! ```
+//!
+//! The files are valid manifests for `kubectl apply -f`. They are replaced atomically, so readers never see a partial
+//! file. ServiceAccounts, Namespaces and Ingresses come from the directories of [`manifests`].
+//!
+//! An invalid file does not affect others. If the CA can re-create its content, it is read as an empty object.
+
+mod manifests;
+mod watches;
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use aws_lc_rs::digest::{Context, SHA256, digest};
+use data_encoding::HEXLOWER;
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::{state_files, text};
+use zeroize::Zeroizing;
+
+use self::manifests::Manifests;
+use self::watches::Watches;
+use super::{
+    Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion,
+    StoreError, documents,
+};
+use crate::{accounts, hosts};
+
+/// In bytes; somewhat more than the API server accepts for one object.
+const MAX_FILE_BYTES: u64 = 2 * 1024 * 1024;
+
+/// Older temporary files were left by a process that died.
+const MAX_TEMPORARY_FILE_AGE: Duration = Duration::from_secs(3600);
+
+#[derive(Clone)]
+pub struct DirectoryStore {
+    state: PathBuf,
+    manifests: Arc<Manifests>,
+    watches: Option<Arc<Watches>>,
+}
+
+impl DirectoryStore {
+    /// The CA writes to `state` and reads manifests from the directories in `manifests`. Does not access the files
+    /// yet.
+    pub fn new(state: impl Into<PathBuf>, manifests: Vec<PathBuf>) -> Self {
+        Self { state: state.into(), manifests: Arc::new(Manifests::new(manifests)), watches: None }
+    }
+
+    /// Watches the directories for changes. If that fails, every call of `change_token` checks all files.
+    pub fn follow(mut self) -> Self {
+        let own = self.create_state_directories();
+        match Watches::new(&own, self.manifests.folders()) {
+            Ok(watches) => self.watches = Some(Arc::new(watches)),
+            Err(error) => {
+                tracing::warn!(%error, "cannot watch the directories for changes, polling them instead")
+            }
+        }
+        self
+    }
+
+    /// Creates and returns the directories that the CA writes to. Deletes old temporary files, which may contain
+    /// private keys.
+    pub fn create_state_directories(&self) -> [PathBuf; 2] {
+        let own = [Kind::Secret, Kind::ConfigMap].map(|kind| self.state.join(kind.folder()));
+        for folder in &own {
+            if let Err(error) = state_files::create_folder(folder) {
+                tracing::warn!(folder = %folder.display(), %error, "cannot create the directory");
+            }
+            let namespaces = list(folder).unwrap_or_default();
+            let files = namespaces.iter().flat_map(|namespace| list(namespace).unwrap_or_default());
+            files.filter(|path| is_abandoned(path)).for_each(|path| drop(fs::remove_file(path)));
+        }
+        own
+    }
+
+    fn path(&self, kind: Kind, name: &ObjectName) -> Result<PathBuf, StoreError> {
+        let (namespace, name) = (file_name(&name.namespace)?, file_name(&name.name)?);
+        Ok(self.state.join(kind.folder()).join(namespace).join(format!("{name}.json")))
+    }
+
+    /// The names come from the paths, not from the content. For an invalid file, `unreadable` returns a replacement
+    /// or `None` to skip it.
+    fn read_all<T>(
+        &self,
+        kind: Kind,
+        parse: impl Fn(&[u8], ObjectName) -> Result<T, String>,
+        unreadable: impl Fn(ObjectName, ResourceVersion) -> Option<T>,
+    ) -> Result<Vec<T>, StoreError> {
+        let mut all = Vec::new();
+        for namespace in list(&self.state.join(kind.folder()))? {
+            for path in list(&namespace)?.into_iter().filter(|path| is_object_file(path)) {
+                let Some(name) = name_of(&path) else { continue };
+                let (version, parsed) = match read(&path) {
+                    Ok(None) => continue,
+                    Ok(Some(bytes)) => {
+                        let parsed = parse(&bytes, name.clone()).map_err(|reason| malformed(&path, reason));
+                        (version_of(&bytes), parsed)
+                    }
+                    // Matches no content, so a write reports the cause.
+                    Err(error) => (ResourceVersion(String::new()), Err(error)),
+                };
+                match parsed {
+                    Ok(object) => all.push(object),
+                    Err(error) => {
+                        if let Some(object) = unreadable(name, version) {
+                            tracing::warn!(%error, "invalid file, its content will be re-created");
+                            all.push(object);
+                        }
+                    }
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// On a blocking thread: `fsync` is slow, but several can run at the same time.
+    async fn write_blocking(
+        &self,
+        kind: Kind,
+        name: &ObjectName,
+        version: Option<&ResourceVersion>,
+        content: Zeroizing<String>,
+    ) -> Result<(), StoreError> {
+        let (this, name, version) = (self.clone(), name.clone(), version.cloned());
+        let write = move || this.write(kind, &name, version.as_ref(), content.as_bytes());
+        let panicked = |_| Err(StoreError::Unavailable("the write was aborted".to_owned()));
+        tokio::task::spawn_blocking(write).await.unwrap_or_else(panicked)
+    }
+
+    fn write(
+        &self,
+        kind: Kind,
+        name: &ObjectName,
+        version: Option<&ResourceVersion>,
+        content: &[u8],
+    ) -> Result<(), StoreError> {
+        let path = self.path(kind, name)?;
+        let folder = path.parent().unwrap_or(&self.state);
+        state_files::create_folder(folder).map_err(|error| failed(folder, &error))?;
+        let draft = draft_path(folder);
+        // A file with this name was left by a process that died.
+        let _ = fs::remove_file(&draft);
+        let draft = state_files::stage_at(&draft, 0o600, content).map_err(|error| failed(folder, &error))?;
+        match version {
+            None => match draft.persist_noclobber(&path).map(drop).map_err(io::Error::from) {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                    return Err(StoreError::AlreadyExists(name.clone()));
+                }
+                other => other.map_err(|error| failed(&path, &error))?,
+            },
+            Some(version) => {
+                // The lock makes comparing and renaming atomic.
+                let _lock = self.lock()?;
+                if read(&path)?.is_none_or(|current| version_of(&current) != *version) {
+                    return Err(StoreError::Conflict(name.clone()));
+                }
+                draft.persist(&path).map_err(|error| failed(&path, &error.error))?;
+            }
+        }
+        state_files::sync_folder(folder).map_err(|error| failed(folder, &error))
+    }
+
+    fn lock(&self) -> Result<File, StoreError> {
+        let path = self.state.join(".lock");
+        open_lock(&path).and_then(|file| file.lock().map(|()| file)).map_err(|error| failed(&path, &error))
+    }
+
+    /// `None` if another process is the leader. Closing the file releases the lock.
+    pub fn try_lock_leadership(&self) -> Result<Option<File>, StoreError> {
+        let path = self.state.join(".leader");
+        let file = open_lock(&path).map_err(|error| failed(&path, &error))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Some(file)),
+            Err(TryLockError::WouldBlock) => Ok(None),
+            Err(TryLockError::Error(error)) => Err(failed(&path, &error)),
+        }
+    }
+
+    /// Hashes path, inode, size and times of all files. Each write of the CA creates a new inode.
+    fn scan(&self) -> Result<ChangeToken, StoreError> {
+        let mut hash = Context::new(&SHA256);
+        for kind in [Kind::Secret, Kind::ConfigMap] {
+            for namespace in list(&self.state.join(kind.folder()))? {
+                list(&namespace)?
+                    .iter()
+                    .filter(|path| is_object_file(path))
+                    .for_each(|path| stamp(path, &mut hash));
+            }
+        }
+        for folder in self.manifests.folders() {
+            list(folder)?
+                .iter()
+                .filter(|path| manifests::is_manifest(path))
+                .for_each(|path| stamp(path, &mut hash));
+        }
+        Ok(ChangeToken(HEXLOWER.encode(hash.finish().as_ref())))
+    }
+}
+
+fn open_lock(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
+impl CaStore for DirectoryStore {
+    async fn change_token(&self) -> Result<ChangeToken, StoreError> {
+        match &self.watches {
+            Some(watches) => watches.change_token(|| self.scan()),
+            None => self.scan(),
+        }
+    }
+
+    async fn changed(&self, since: &ChangeToken) {
+        match &self.watches {
+            Some(watches) => watches.changed(since).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
+        let path = self.path(Kind::Secret, name)?;
+        let Some(bytes) = read(&path)? else { return Ok(None) };
+        parse_secret(&bytes, name.clone()).map(Some).map_err(|reason| malformed(&path, reason))
+    }
+
+    async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
+        let of_account = |name: &ObjectName| accounts::account_name(name).is_some();
+        let unreadable = |name, version| {
+            let ours = kind == accounts::SECRET_TYPE && of_account(&name);
+            ours.then(|| RawSecret { version: Some(version), ..RawSecret::new(name, kind) })
+        };
+        let mut all = self.read_all(Kind::Secret, parse_secret, unreadable)?;
+        all.retain(|secret| secret.kind == kind);
+        Ok(all)
+    }
+
+    async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
+        let content = documents::encode_secret(secret);
+        self.write_blocking(Kind::Secret, &secret.name, secret.version.as_ref(), content).await
+    }
+
+    async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
+        let path = self.path(Kind::Secret, &secret.name)?;
+        let _lock = self.lock()?;
+        match read(&path)? {
+            None => Ok(()),
+            Some(current) if secret.version.as_ref() != Some(&version_of(&current)) => {
+                Err(StoreError::Conflict(secret.name.clone()))
+            }
+            Some(_) => fs::remove_file(&path).map_err(|error| failed(&path, &error)),
+        }
+    }
+
+    async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
+        let unreadable = |found: ObjectName, version| {
+            let (labels, data) = (BTreeMap::new(), BTreeMap::new());
+            (*found.name == *name).then_some(RawConfigMap {
+                name: found,
+                labels,
+                data,
+                version: Some(version),
+            })
+        };
+        let mut all = self.read_all(Kind::ConfigMap, parse_config_map, unreadable)?;
+        all.retain(|map| &*map.name.name == name);
+        Ok(all)
+    }
+
+    async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
+        let content = documents::encode_config_map(map);
+        self.write_blocking(Kind::ConfigMap, &map.name, map.version.as_ref(), content).await
+    }
+
+    async fn accounts(&self) -> Result<Accounts, StoreError> {
+        let (documents, unread) = self.manifests.read()?;
+        let complete = unread.is_none();
+        Ok(Accounts { list: documents.accounts.into_iter().collect(), complete })
+    }
+
+    /// An error if any manifest is invalid, because its Ingress may have claimed a host first.
+    async fn ingresses(&self) -> Result<Vec<IngressHosts>, StoreError> {
+        let (mut documents, unread) = self.manifests.read()?;
+        if let Some(error) = unread {
+            return Err(error);
+        }
+        for ingress in &mut documents.ingresses {
+            ingress.requests.retain(|request| !documents.secrets.contains(&request.secret));
+        }
+        Ok(documents.ingresses)
+    }
+
+    async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
+        let mut all = self.read_all(Kind::Secret, parse_secret, |_, _| None)?;
+        all.retain(hosts::is_managed);
+        Ok(all)
+    }
+
+    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
+        let (documents, _) = self.manifests.read()?;
+        let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
+        // Without a manifest, a namespace exists if it contains a Secret or a ServiceAccount.
+        let folders = list(&self.state.join(Kind::Secret.folder()))?;
+        let of_secrets = folders.iter().filter_map(|folder| Some(folder.file_name()?.to_str()?.to_owned()));
+        let of_accounts = documents.accounts.iter().map(|account| account.name.namespace.to_string());
+        for name in of_secrets.chain(of_accounts) {
+            all.insert(name.clone(), Namespace::named(&name));
+        }
+        all.extend(
+            documents.namespaces.into_iter().map(|namespace| (namespace.name().to_owned(), namespace)),
+        );
+        Ok(all.into_values().collect())
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Secret,
+    ConfigMap,
+}
+
+impl Kind {
+    fn folder(self) -> &'static str {
+        match self {
+            Self::Secret => "secrets",
+            Self::ConfigMap => "configmaps",
+        }
+    }
+}
+
+/// A new name for a temporary file in `folder`.
+fn draft_path(folder: &Path) -> PathBuf {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let number = NEXT.fetch_add(1, Ordering::Relaxed);
+    folder.join(format!(".draft-{}-{number}", std::process::id()))
+}
+
+/// Prevents path traversal: accepts only characters that Kubernetes allows in names.
+fn file_name(name: &str) -> Result<&str, StoreError> {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+    let fits = !name.is_empty() && !name.starts_with('.') && name.len() <= 240 && name.bytes().all(allowed);
+    let reason = "expected letters, digits, '-', '_' and '.'";
+    let error = || StoreError::Malformed { object: format!("name {name:?}"), reason: reason.to_owned() };
+    fits.then_some(name).ok_or_else(error)
+}
+
+fn name_of(path: &Path) -> Option<ObjectName> {
+    let namespace = path.parent()?.file_name()?.to_str()?;
+    Some(ObjectName::new(namespace, path.file_stem()?.to_str()?))
+}
+
+fn is_abandoned(path: &Path) -> bool {
+    let is_draft = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".draft-"));
+    let written = || fs::symlink_metadata(path).and_then(|found| found.modified()).ok();
+    let age = || written().and_then(|written| written.elapsed().ok());
+    is_draft && age().is_some_and(|age| age >= MAX_TEMPORARY_FILE_AGE)
+}
+
+fn is_object_file(path: &Path) -> bool {
+    let hidden = path.file_name().is_none_or(|name| name.as_encoded_bytes().starts_with(b"."));
+    !hidden && path.extension().is_some_and(|extension| extension == "json")
+}
+
+fn list(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            return Ok(Vec::new());
+        }
+        other => other.map_err(|error| failed(folder, &error))?,
+    };
+    let mut paths = Vec::new();
+    for entry in entries {
+        paths.push(entry.map_err(|error| failed(folder, &error))?.path());
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+/// A file that was deleted meanwhile adds nothing, which changes the hash as well.
+fn stamp(path: &Path, hash: &mut Context) {
+    let Ok(found) = fs::metadata(path) else { return };
+    hash.update(path.as_os_str().as_encoded_bytes());
+    for number in [found.ino(), found.size()] {
+        hash.update(&number.to_le_bytes());
+    }
+    for number in [found.mtime(), found.mtime_nsec(), found.ctime(), found.ctime_nsec()] {
+        hash.update(&number.to_le_bytes());
+    }
+}
+
+fn read(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
+    let size = match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        other => other.map_err(|error| failed(path, &error))?.len(),
+    };
+    if size > MAX_FILE_BYTES {
+        return Err(malformed(path, format!("{size} bytes, more than the limit of {MAX_FILE_BYTES}")));
+    }
+    match text::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Zeroizing::new).map(Some).map_err(|error| failed(path, &error)),
+    }
+}
+
+fn parse_secret(content: &[u8], name: ObjectName) -> Result<RawSecret, String> {
+    RawSecret::decode(name, &documents::parse(content, "Secret")?.document, version_of(content))
+}
+
+fn parse_config_map(content: &[u8], name: ObjectName) -> Result<RawConfigMap, String> {
+    Ok(RawConfigMap::decode(name, &documents::parse(content, "ConfigMap")?.document, version_of(content)))
+}
+
+fn version_of(content: &[u8]) -> ResourceVersion {
+    ResourceVersion(HEXLOWER.encode(digest(&SHA256, content).as_ref()))
+}
+
+fn failed(path: &Path, error: &io::Error) -> StoreError {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => StoreError::Forbidden(path.display().to_string()),
+        _ => StoreError::Unavailable(format!("{}: {error}", path.display())),
+    }
+}
+
+fn malformed(path: &Path, reason: String) -> StoreError {
+    StoreError::Malformed { object: path.display().to_string(), reason }
+}
+
+#[cfg(test)]
+mod tests;

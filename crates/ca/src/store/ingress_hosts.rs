@@ -1,0 +1,68 @@
+//! Translation of an Ingress for the CA. A change of its paths or other annotations starts no reconciliation.
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_store::annotations::requests_certificate;
+use portcullis_store::objects::{Ingress, IngressTls};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IngressHosts {
+    pub ingress: ObjectName,
+    /// `metadata.creationTimestamp` as Unix time; manifests may have none.
+    pub created: Option<i64>,
+    /// Hosts of the rules, in lower case.
+    pub claims: Vec<String>,
+    pub requests: Vec<CertificateRequest>,
+}
+
+/// A `tls` entry of an Ingress with the annotation `issue-certificate`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateRequest {
+    pub ingress: ObjectName,
+    pub secret: ObjectName,
+    /// Not normalized. Defaults to the hosts of the rules.
+    pub hosts: Vec<String>,
+}
+
+impl From<Ingress> for IngressHosts {
+    fn from(Ingress { metadata, tls, rules, .. }: Ingress) -> Self {
+        let of_rules = rules.iter().filter_map(|rule| rule.host.as_deref()).filter(|host| !host.is_empty());
+        let claims: Vec<_> = of_rules.map(str::to_ascii_lowercase).collect();
+        let request = |IngressTls { hosts, secret, .. }| {
+            Some(CertificateRequest {
+                ingress: metadata.name.clone(),
+                secret: ObjectName::new(metadata.name.namespace.clone(), secret.name()?),
+                hosts: if hosts.is_empty() {
+                    claims.clone()
+                } else {
+                    hosts.into_iter().map(|it| it.host).collect()
+                },
+            })
+        };
+        let requested = if requests_certificate(&metadata.annotations) { tls } else { Vec::new() };
+        let requests = requested.into_iter().filter_map(request).collect();
+        Self { ingress: metadata.name, created: metadata.created, claims, requests }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_entry_with_invalid_hosts_does_not_request_those_of_the_rules() {
+        let tls = json!([
+            "no entry",
+            { "secretName": "typo", "hosts": ["https://a.example"] },
+            { "secretName": "all" },
+        ]);
+        let document = json!({
+            "metadata": { "name": "web", "annotations": { "portcullis.dev/issue-certificate": "true" } },
+            "spec": { "tls": tls, "rules": [{ "host": "b.example" }] },
+        });
+        let ingress = Ingress::read(&serde_json::from_str(&document.to_string()).unwrap()).unwrap();
+        let requests = IngressHosts::from(ingress).requests.into_iter().map(|request| request.hosts);
+        assert_eq!(requests.collect::<Vec<_>>(), [["https://a.example"], ["b.example"]]);
+    }
+}

@@ -1,0 +1,388 @@
+//! Store on the Kubernetes API server.
+//!
+//! Updates are patches with a precondition on `resourceVersion`; they preserve fields of other writers. With
+//! [`KubernetesStore::follow`], lists come from watches; otherwise every call is a request. Single Secrets, such as the
+//! root, are always read from the API server.
+
+mod kinds;
+mod mirror;
+mod scope;
+
+use std::slice;
+use std::sync::Arc;
+
+use http::Method;
+use portcullis_base::names::object::ObjectName;
+use portcullis_kube::{Api, ApiError, ApiObject, Collection};
+use portcullis_store::objects::Pod;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use zeroize::Zeroizing;
+
+use self::kinds::WatchedKind;
+use self::mirror::{Mirror, follow, list};
+use self::scope::Scoped;
+use super::{
+    Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
+    ResourceVersion, StoreError, documents,
+};
+use crate::{accounts, distribution, hosts, plugged_in, roots};
+
+const JSON: &str = "application/json";
+const JSON_PATCH: &str = "application/json-patch+json";
+
+/// The objects to watch.
+#[derive(Clone, Debug)]
+pub struct WatchOptions {
+    /// Namespace of the CA's own Secrets.
+    pub storage_namespace: String,
+    /// Namespaces of ServiceAccounts, their Secrets and ConfigMaps; empty means all.
+    pub namespaces: Vec<String>,
+    /// ServiceAccounts and their Secrets.
+    pub accounts: bool,
+    /// Ingresses and the Secrets of their hosts.
+    pub hosts: bool,
+    /// Pods, for requests of node agents.
+    pub pods: bool,
+}
+
+/// Clones share the watches.
+#[derive(Clone)]
+pub struct KubernetesStore {
+    api: Api,
+    followed: Option<Arc<Watched>>,
+}
+
+/// The tasks stop when the last clone of the store is dropped.
+struct Watched {
+    mirrors: Mirrors,
+    _tasks: JoinSet<()>,
+}
+
+struct Mirrors {
+    changes: watch::Sender<u64>,
+    accounts: Option<Scoped<Account>>,
+    secrets: Option<Scoped<RawSecret>>,
+    /// `None` with `listed_namespaces`: reading Namespaces requires a ClusterRole.
+    namespaces: Option<Scoped<Namespace>>,
+    listed_namespaces: Vec<String>,
+    config_maps: [(&'static str, Scoped<RawConfigMap>); 3],
+    ingresses: Option<Scoped<IngressHosts>>,
+    issued: Option<Scoped<RawSecret>>,
+    pods: Option<Scoped<Pod>>,
+}
+
+impl KubernetesStore {
+    /// Without watches.
+    pub fn new(api: Api) -> Self {
+        Self { api, followed: None }
+    }
+
+    /// Must be called within a Tokio runtime, which then runs the watches.
+    pub fn follow(api: Api, needs: &WatchOptions) -> Self {
+        let changes = watch::Sender::new(0);
+        let mut watches = Watches { api: api.clone(), changes: changes.clone(), tasks: JoinSet::new() };
+        // Only changes of these Secrets matter, not their content.
+        for name in [roots::SECRET_NAME, plugged_in::SECRET_NAME] {
+            watches.start(kinds::secret_versions(&needs.storage_namespace, name));
+        }
+        let (scope, storage) = (needs.namespaces.as_slice(), slice::from_ref(&needs.storage_namespace));
+        let maps = [
+            (distribution::ROOT_MAP, scope),
+            (distribution::LEGACY_MAP, storage),
+            (distribution::CRL_MAP, scope),
+        ];
+        let mirrors = Mirrors {
+            accounts: needs.accounts.then(|| watches.within(scope, kinds::accounts())),
+            secrets: needs
+                .accounts
+                .then(|| watches.within(scope, kinds::secrets_of_type(accounts::SECRET_TYPE))),
+            namespaces: scope.is_empty().then(|| watches.within(&[], kinds::namespaces())),
+            listed_namespaces: scope.to_vec(),
+            config_maps: maps
+                .map(|(name, scope)| (name, watches.within(scope, kinds::config_maps_called(name)))),
+            ingresses: needs.hosts.then(|| watches.within(&[], kinds::ingresses())),
+            issued: needs.hosts.then(|| watches.within(&[], kinds::issued_secrets())),
+            pods: needs.pods.then(|| watches.within(&[], kinds::pods())),
+            changes,
+        };
+        Self { api, followed: Some(Arc::new(Watched { mirrors, _tasks: watches.tasks })) }
+    }
+
+    pub fn api(&self) -> &Api {
+        &self.api
+    }
+
+    /// `None` if pods are not watched or not listed yet.
+    pub fn pods(&self) -> Option<Vec<Pod>> {
+        self.mirrors()?.pods.as_ref()?.all()
+    }
+
+    fn mirrors(&self) -> Option<&Mirrors> {
+        self.followed.as_ref().map(|followed| &followed.mirrors)
+    }
+
+    /// Uses the watch if there is one, otherwise the API server.
+    async fn all<T: Clone + PartialEq>(
+        &self,
+        mirror: impl FnOnce(&Mirrors) -> Option<&Scoped<T>>,
+        kind: WatchedKind<T>,
+    ) -> Result<Vec<T>, StoreError> {
+        match self.mirrors().and_then(mirror) {
+            Some(mirror) => mirror.all().ok_or_else(|| not_listed(&kind.collection)),
+            None => list(&self.api, kind).await.map_err(refused),
+        }
+    }
+
+    /// Returns the object as stored by the API server.
+    async fn write(
+        &self,
+        collection: Collection,
+        name: &ObjectName,
+        content: Content,
+    ) -> Result<Zeroizing<Vec<u8>>, StoreError> {
+        let collection = collection.in_namespace(&name.namespace);
+        match content {
+            Content::New(object) => {
+                let created = self.api.write(Method::POST, &collection.path(&[]), JSON, object).await;
+                created.map_err(|error| not_created(error, name))
+            }
+            Content::Patch(patch) => {
+                let path = collection.path_of(&name.name);
+                let patched = self.api.write(Method::PATCH, &path, JSON_PATCH, patch).await;
+                patched.map_err(|error| match error {
+                    // Deleted meanwhile.
+                    ApiError::Refused { code: 404 | 409, .. } => StoreError::Conflict(name.clone()),
+                    error => refused(error),
+                })
+            }
+        }
+    }
+}
+
+/// Request body, as JSON.
+enum Content {
+    /// For creation.
+    New(Zeroizing<String>),
+    /// For an update.
+    Patch(Zeroizing<String>),
+}
+
+impl CaStore for KubernetesStore {
+    /// Without watches, every change token is different.
+    async fn change_token(&self) -> Result<ChangeToken, StoreError> {
+        match self.mirrors() {
+            Some(mirrors) => Ok(token_of(*mirrors.changes.borrow())),
+            None => Ok(ChangeToken(format!("{:016x}", fastrand::u64(..)))),
+        }
+    }
+
+    async fn changed(&self, since: &ChangeToken) {
+        if let Some(mirrors) = self.mirrors() {
+            let mut changes = mirrors.changes.subscribe();
+            if changes.wait_for(|count| token_of(*count) != *since).await.is_ok() {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
+        match self.api.get(&path_of(name)).await {
+            Ok(text) => {
+                let secret = ApiObject::parse(&text).ok().and_then(|object| kinds::secret(&object));
+                secret.map(Some).ok_or_else(|| unreadable(name))
+            }
+            Err(ApiError::Refused { code: 404, .. }) => Ok(None),
+            Err(error) => Err(refused(error)),
+        }
+    }
+
+    async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
+        self.all(|mirrors| mirrors.secrets(kind), kinds::secrets_of_type(kind)).await
+    }
+
+    async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
+        let content = match &secret.version {
+            None => Content::New(documents::encode_secret(secret)),
+            Some(version) => {
+                let mut parts = vec![
+                    ("/data", Value::Object(documents::data_of(secret))),
+                    ("/metadata/labels", json!(secret.labels)),
+                    ("/metadata/annotations", json!(secret.annotations)),
+                ];
+                if let Some(owner) = &secret.owner {
+                    parts.push(("/metadata/ownerReferences", json!([documents::owner_reference(owner)])));
+                }
+                Content::Patch(patch(version, parts))
+            }
+        };
+        let written = self.write(kinds::secrets(), &secret.name, content).await?;
+        let written = ApiObject::parse(&written).map_err(refused)?;
+        if let Some(mirror) = self.mirrors().and_then(|mirrors| mirrors.holding(secret))
+            && let Some(now) = kinds::secret(&written)
+        {
+            mirror.put_written(secret.name.clone(), now, |known| {
+                known.and_then(|it| it.version.as_ref()) == secret.version.as_ref()
+            });
+        }
+        Ok(())
+    }
+
+    async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
+        let version = secret.version.as_ref().map_or("", |version| version.0.as_str());
+        let options = json!({
+            "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "resourceVersion": version },
+        });
+        let path = path_of(&secret.name);
+        match self.api.write(Method::DELETE, &path, JSON, Zeroizing::new(options.to_string())).await {
+            Ok(_) | Err(ApiError::Refused { code: 404, .. }) => {
+                if let Some(mirror) = self.mirrors().and_then(|mirrors| mirrors.holding(secret)) {
+                    mirror.remove(&secret.name);
+                }
+                Ok(())
+            }
+            Err(ApiError::Refused { code: 409, .. }) => Err(StoreError::Conflict(secret.name.clone())),
+            Err(error) => Err(refused(error)),
+        }
+    }
+
+    async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
+        self.all(|mirrors| mirrors.config_maps(name), kinds::config_maps_called(name)).await
+    }
+
+    async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
+        let content = match &map.version {
+            None => Content::New(documents::encode_config_map(map)),
+            Some(version) => {
+                let parts = vec![("/data", json!(map.data)), ("/metadata/labels", json!(map.labels))];
+                Content::Patch(patch(version, parts))
+            }
+        };
+        let written = self.write(kinds::config_maps(), &map.name, content).await?;
+        let written = ApiObject::parse(&written).map_err(refused)?;
+        if let Some(mirror) =
+            self.mirrors().and_then(|mirrors| mirrors.config_maps(&map.name.name)?.of(&map.name.namespace))
+            && let Some(now) = kinds::config_map(&written)
+        {
+            mirror.put_written(map.name.clone(), now, |known| {
+                known.and_then(|it| it.version.as_ref()) == map.version.as_ref()
+            });
+        }
+        Ok(())
+    }
+
+    async fn accounts(&self) -> Result<Accounts, StoreError> {
+        // Before the list, which can only become more complete.
+        let complete =
+            !self.mirrors().and_then(|mirrors| mirrors.accounts.as_ref()).is_some_and(Scoped::is_partial);
+        let list = self.all(|mirrors| mirrors.accounts.as_ref(), kinds::accounts()).await?;
+        Ok(Accounts { list, complete })
+    }
+
+    async fn ingresses(&self) -> Result<Vec<IngressHosts>, StoreError> {
+        self.all(|mirrors| mirrors.ingresses.as_ref(), kinds::ingresses()).await
+    }
+
+    async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
+        self.all(|mirrors| mirrors.issued.as_ref(), kinds::issued_secrets()).await
+    }
+
+    async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
+        if let Some(Mirrors { namespaces: None, listed_namespaces, .. }) = self.mirrors() {
+            return Ok(listed_namespaces.iter().map(|name| Namespace::named(name)).collect());
+        }
+        self.all(|mirrors| mirrors.namespaces.as_ref(), kinds::namespaces()).await
+    }
+}
+
+struct Watches {
+    api: Api,
+    changes: watch::Sender<u64>,
+    tasks: JoinSet<()>,
+}
+
+impl Watches {
+    /// No namespace means all.
+    fn within<T: Clone + PartialEq + Send + 'static>(
+        &mut self,
+        namespaces: &[String],
+        kind: WatchedKind<T>,
+    ) -> Scoped<T> {
+        if namespaces.is_empty() {
+            return Scoped::Cluster(self.start(kind));
+        }
+        let start = |namespace: &String| {
+            let collection = kind.collection.clone().in_namespace(namespace);
+            (namespace.clone(), self.start(WatchedKind { collection, decode: kind.decode }))
+        };
+        Scoped::Namespaces(namespaces.iter().map(start).collect())
+    }
+
+    fn start<T: Clone + PartialEq + Send + 'static>(&mut self, kind: WatchedKind<T>) -> Arc<Mirror<T>> {
+        let mirror = Arc::new(Mirror::new(self.changes.clone()));
+        let (api, kept) = (self.api.clone(), Arc::clone(&mirror));
+        self.tasks.spawn(async move { follow(api, kind, &kept).await });
+        mirror
+    }
+}
+
+impl Mirrors {
+    fn config_maps(&self, name: &str) -> Option<&Scoped<RawConfigMap>> {
+        self.config_maps.iter().find(|(known, _)| *known == name).map(|(_, mirror)| mirror)
+    }
+
+    fn secrets(&self, kind: &str) -> Option<&Scoped<RawSecret>> {
+        self.secrets.as_ref().filter(|_| kind == accounts::SECRET_TYPE)
+    }
+
+    fn holding(&self, secret: &RawSecret) -> Option<&Mirror<RawSecret>> {
+        let scoped =
+            if hosts::is_managed(secret) { self.issued.as_ref() } else { self.secrets(&secret.kind) };
+        scoped?.of(&secret.name.namespace)
+    }
+}
+
+fn token_of(changes: u64) -> ChangeToken {
+    ChangeToken(changes.to_string())
+}
+
+fn path_of(secret: &ObjectName) -> String {
+    kinds::secrets().in_namespace(&secret.namespace).path_of(&secret.name)
+}
+
+/// JSON patch (RFC 6902) with a precondition: the API server answers 409 if the version is outdated.
+fn patch(version: &ResourceVersion, parts: Vec<(&'static str, Value)>) -> Zeroizing<String> {
+    let mut patch = vec![json!({ "op": "replace", "path": "/metadata/resourceVersion", "value": version.0 })];
+    // "add" replaces an existing member.
+    patch.extend(parts.into_iter().map(|(path, value)| json!({ "op": "add", "path": path, "value": value })));
+    Zeroizing::new(Value::Array(patch).to_string())
+}
+
+fn not_created(error: ApiError, name: &ObjectName) -> StoreError {
+    match error {
+        ApiError::Refused { code: 409, .. } => StoreError::AlreadyExists(name.clone()),
+        ApiError::Refused { code: 404, .. } => StoreError::NamespaceNotFound(name.namespace.to_string()),
+        // Only the message distinguishes this from a missing permission.
+        ApiError::Refused { code: 403, message, .. } if message.contains("is being terminated") => {
+            StoreError::NamespaceTerminating(name.namespace.to_string())
+        }
+        error => refused(error),
+    }
+}
+
+fn refused(error: ApiError) -> StoreError {
+    match error {
+        ApiError::Refused { code: 403, message, .. } => StoreError::Forbidden(message),
+        error => StoreError::Unavailable(error.to_string()),
+    }
+}
+
+fn not_listed(collection: &Collection) -> StoreError {
+    StoreError::Unavailable(format!("{} has not been listed yet", collection.path(&[])))
+}
+
+fn unreadable(secret: &ObjectName) -> StoreError {
+    StoreError::Malformed { object: format!("secrets {secret}"), reason: "not a valid Secret".to_owned() }
+}

@@ -1,0 +1,279 @@
+//! Certificates of the admission webhook.
+//!
+//! All replicas share a root in a Secret. Each replica issues its own server certificate for the names in the
+//! ValidatingWebhookConfiguration. The leader creates and renews the root and writes it to `caBundle`. A renewed root
+//! keeps its key and name, so certificates verify before `caBundle` is updated.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::admissionregistration::v1::{ValidatingWebhook, ValidatingWebhookConfiguration};
+use kube::Error;
+use kube::api::{Api, Patch, PatchParams};
+use portcullis_settings::Settings;
+use portcullis_tls::services::{ChainAndKey, Protocol, ServiceTls, ServiceTlsError};
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::authority::Authority;
+use super::roots::{self, RootCheck, RootError, RootOptions, SelfSignedRoot};
+use super::server_certificate::{ServerCertificate, ServerCertificateError};
+use super::store::any::AnyStore;
+use super::store::kubernetes::KubernetesStore;
+
+/// Field manager of `caBundle`, and organization of the root.
+const FIELD_MANAGER: &str = "portcullis-admission";
+const ROOT_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Intervals of checks, after success and after an error.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+#[derive(Debug, thiserror::Error)]
+enum IdentityError {
+    #[error("ValidatingWebhookConfiguration {0} does not exist")]
+    NoConfiguration(String),
+    #[error("ValidatingWebhookConfiguration {0} has no webhook with a `service` or `url`")]
+    NoName(String),
+    #[error("{0}")]
+    Root(#[from] RootError),
+    #[error("{0}")]
+    ServerCertificate(#[from] ServerCertificateError),
+    #[error("{0}")]
+    Api(#[from] Error),
+    #[error("the API server did not respond in time")]
+    Timeout,
+}
+
+/// Certificates of one replica.
+pub struct WebhookIdentity {
+    api: portcullis_kube::Api,
+    options: RootOptions,
+    settings: watch::Receiver<Arc<Settings>>,
+    leader: watch::Receiver<bool>,
+    root: Option<SelfSignedRoot>,
+    server_certificate: Option<ServerCertificate>,
+    /// To log each error once.
+    last_error: Option<String>,
+}
+
+impl WebhookIdentity {
+    pub fn new(
+        api: portcullis_kube::Api,
+        namespace: String,
+        settings: watch::Receiver<Arc<Settings>>,
+        leader: watch::Receiver<bool>,
+    ) -> Self {
+        let options = RootOptions {
+            storage_namespace: namespace,
+            secret: root_secret_name(&settings.borrow().election_id),
+            trust_domain: FIELD_MANAGER.to_owned(),
+            lifetime: ROOT_LIFE,
+            grace_percent: 50,
+            ..RootOptions::default()
+        };
+        Self { api, options, settings, leader, root: None, server_certificate: None, last_error: None }
+    }
+
+    /// Waits for the first certificate.
+    pub async fn first(&mut self) -> watch::Receiver<ServiceTls> {
+        loop {
+            let pause = self.reconcile().await;
+            if let Some(server_certificate) = &self.server_certificate {
+                return server_certificate.tls();
+            }
+            sleep(pause).await;
+        }
+    }
+
+    /// Updates the certificate and `caBundle` until the settings are dropped.
+    pub async fn keep(&mut self) {
+        let mut pause = RETRY_DELAY;
+        loop {
+            tokio::select! {
+                () = sleep(pause) => {}
+                Ok(()) = self.leader.changed() => {}
+                changed = self.settings.changed() => if changed.is_err() { return },
+            }
+            pause = self.reconcile().await;
+        }
+    }
+
+    async fn reconcile(&mut self) -> Duration {
+        match self.refresh(OffsetDateTime::now_utc()).await {
+            Ok(()) => {
+                self.last_error = None;
+                CHECK_INTERVAL
+            }
+            Err(error) => {
+                let message = error.to_string();
+                // The leader has not created the root yet.
+                let expected = matches!(error, IdentityError::Root(RootError::Missing(_)));
+                if !expected && self.last_error.as_ref() != Some(&message) {
+                    tracing::warn!("admission webhook: {message}");
+                    self.last_error = Some(message);
+                }
+                RETRY_DELAY
+            }
+        }
+    }
+
+    async fn refresh(&mut self, now: OffsetDateTime) -> Result<(), IdentityError> {
+        let name = self.settings.borrow_and_update().validating_webhook_configuration.clone();
+        let leads = *self.leader.borrow_and_update();
+        let configurations: Api<ValidatingWebhookConfiguration> = Api::all(self.api.client().clone());
+        let found = with_timeout(configurations.get_opt(&name)).await?;
+        let found = found.ok_or_else(|| IdentityError::NoConfiguration(name.clone()))?;
+        let webhooks = found.webhooks.unwrap_or_default();
+        let hosts = webhook_hosts(&webhooks);
+        if hosts.is_empty() {
+            return Err(IdentityError::NoName(name));
+        }
+        self.follow_root(leads, now).await?;
+        let Some(root) = &self.root else { return Ok(()) };
+        let authority = root.authority.clone();
+        match &mut self.server_certificate {
+            Some(server_certificate) => {
+                server_certificate.set_hosts(&hosts);
+                server_certificate.refresh(&authority, now)?;
+            }
+            None => {
+                self.server_certificate =
+                    Some(ServerCertificate::new(webhook_tls, &hosts, authority.clone(), now)?)
+            }
+        }
+        if leads && let Some(patch) = bundle_patch(&name, &webhooks, &authority.roots().to_pem()) {
+            let params = PatchParams::apply(FIELD_MANAGER).force();
+            with_timeout(configurations.patch(&name, &params, &Patch::Apply(patch))).await?;
+            tracing::info!(configuration = name, "updated the caBundle of the admission webhook");
+        }
+        Ok(())
+    }
+
+    /// The leader also creates and renews it.
+    async fn follow_root(&mut self, leads: bool, now: OffsetDateTime) -> Result<(), IdentityError> {
+        let store = AnyStore::Kubernetes(KubernetesStore::new(self.api.clone()));
+        self.root = Some(match self.root.take() {
+            None if leads => roots::load_or_create(&store, &self.options, now).await?,
+            None => roots::load(&store, &self.options, now).await?,
+            Some(root) => match roots::check(&store, &self.options, &root, leads, now).await {
+                Ok(RootCheck::Unchanged) => root,
+                Ok(RootCheck::Reloaded(root) | RootCheck::Renewed(root)) => *root,
+                Err(error) => return self.keep_root(root, error),
+            },
+        });
+        Ok(())
+    }
+
+    fn keep_root(&mut self, root: SelfSignedRoot, error: RootError) -> Result<(), IdentityError> {
+        self.root = Some(root);
+        Err(error.into())
+    }
+}
+
+/// One Secret per leader election, that is, per gateway in the namespace.
+fn root_secret_name(election_id: &str) -> String {
+    format!("{}-admission", election_id.strip_suffix("-leader").unwrap_or(election_id))
+}
+
+fn webhook_tls(
+    certificate: ChainAndKey,
+    _: &Authority,
+    _: OffsetDateTime,
+) -> Result<ServiceTls, ServiceTlsError> {
+    ServiceTls::new(certificate, Protocol::Http1)
+}
+
+async fn with_timeout<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, IdentityError> {
+    Ok(timeout(REQUEST_TIMEOUT, request).await.map_err(|_| IdentityError::Timeout)??)
+}
+
+/// Host names and IP addresses that API servers use for the webhook.
+fn webhook_hosts(webhooks: &[ValidatingWebhook]) -> Vec<String> {
+    let hosts = webhooks.iter().filter_map(|webhook| {
+        let config = &webhook.client_config;
+        match (&config.service, &config.url) {
+            (Some(service), _) => Some(format!("{}.{}.svc", service.name, service.namespace)),
+            (None, Some(url)) => {
+                let uri: http::Uri = url.parse().ok()?;
+                Some(uri.host()?.trim_matches(['[', ']']).to_owned())
+            }
+            (None, None) => None,
+        }
+    });
+    hosts.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Returns `None` if all webhooks have this bundle.
+fn bundle_patch(name: &str, webhooks: &[ValidatingWebhook], bundle: &str) -> Option<Value> {
+    let trusts = |webhook: &ValidatingWebhook| {
+        webhook.client_config.ca_bundle.as_ref().is_some_and(|known| known.0 == bundle.as_bytes())
+    };
+    if webhooks.iter().all(trusts) {
+        return None;
+    }
+    let bundle = ByteString(bundle.as_bytes().to_vec());
+    let webhooks: Vec<_> = webhooks
+        .iter()
+        .map(|webhook| json!({ "name": webhook.name, "clientConfig": { "caBundle": bundle } }))
+        .collect();
+    Some(json!({
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingWebhookConfiguration",
+        "metadata": { "name": name },
+        "webhooks": webhooks,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn webhooks(configs: Value) -> Vec<ValidatingWebhook> {
+        let configs = configs.as_array().unwrap().clone();
+        let webhook = |config: &Value| {
+            json!({
+                "name": "ingresses.portcullis.dev",
+                "admissionReviewVersions": ["v1"],
+                "sideEffects": "None",
+                "clientConfig": config,
+            })
+        };
+        configs.iter().map(|config| serde_json::from_value(webhook(config)).unwrap()).collect()
+    }
+
+    #[test]
+    fn each_leader_election_has_its_own_root() {
+        assert_eq!(root_secret_name(&Settings::default().election_id), "portcullis-admission");
+        assert_eq!(root_secret_name("edge-leader"), "edge-admission");
+        assert_eq!(root_secret_name("edge"), "edge-admission");
+    }
+
+    #[test]
+    fn certificates_cover_the_names_in_the_webhook_configuration() {
+        let configs = json!([
+            { "service": { "namespace": "edge", "name": "admission" } },
+            { "url": "https://127.0.0.1:8443/networking/v1/ingresses" },
+            { "url": "https://[::1]:8443/" },
+            { "url": "https://hook.example.com/" },
+        ]);
+        assert_eq!(
+            webhook_hosts(&webhooks(configs)),
+            ["127.0.0.1", "::1", "admission.edge.svc", "hook.example.com"]
+        );
+    }
+
+    #[test]
+    fn the_bundle_is_written_only_if_it_differs() {
+        let config = |bundle: &str| json!([{ "url": "https://a/", "caBundle": ByteString(bundle.as_bytes().to_vec()) }]);
+        assert!(bundle_patch("a", &webhooks(config("root")), "root").is_none());
+        let patch = bundle_patch("a", &webhooks(config("old")), "root").unwrap();
+        assert_eq!(patch["webhooks"][0]["name"], "ingresses.portcullis.dev");
+        let none = json!([{ "url": "https://a/" }]);
+        assert!(bundle_patch("a", &webhooks(none), "root").is_some());
+    }
+}

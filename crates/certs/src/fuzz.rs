@@ -1,0 +1,47 @@
+//! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
+
+use std::sync::OnceLock;
+
+use rustls_pki_types::CertificateDer;
+
+use crate::keys::{FileContents, KeyPair};
+use crate::ocsp::response;
+use crate::ocsp::testing::{Ca, UnsignedResponse};
+
+/// Only the signed response may be accepted; changes are possible in its unsigned parts. The input is parsed as a
+/// response, and as a list of edits to a valid one: two bytes for the position, one for the value.
+pub fn ocsp_response(bytes: &[u8]) {
+    const NOW: u64 = 1_800_000_000;
+    struct Good {
+        leaf: CertificateDer<'static>,
+        issuer: CertificateDer<'static>,
+        response: Vec<u8>,
+    }
+    static GOOD: OnceLock<Good> = OnceLock::new();
+    let good = GOOD.get_or_init(|| {
+        let ca = Ca::new("fuzz");
+        let leaf = ca.leaf().issue().der;
+        let response = UnsignedResponse::good(&leaf, &ca.der, NOW).sign(&ca.signer());
+        Good { leaf, issuer: ca.der, response }
+    });
+    let verify = |der: &[u8]| response::verify(der, &good.leaf, &good.issuer, NOW);
+    assert!(verify(bytes).is_err() || bytes == good.response, "invalid signature accepted");
+    let _ = response::unverified_window(bytes);
+    let mut edited = good.response.clone();
+    for edit in bytes.chunks_exact(3) {
+        let &[high, low, byte] = edit else { continue };
+        let place = usize::from(u16::from_be_bytes([high, low])) % edited.len();
+        edited[place] = byte;
+    }
+    if let Ok(staple) = verify(&edited) {
+        assert_eq!((staple.this_update, staple.next_update), (NOW, NOW + 3600));
+    }
+}
+
+/// Certificate and private key, separated by NUL.
+pub fn pem_pair(bytes: &[u8]) {
+    let mut parts = bytes.splitn(2, |byte| *byte == 0);
+    let (certificates, key) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let _ = KeyPair::parse(certificates, key);
+    let _ = FileContents::of(bytes);
+}

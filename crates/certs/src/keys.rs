@@ -1,0 +1,203 @@
+//! Certificate chains with their private keys, parsed from Secrets and PEM files when they arrive.
+//!
+//! A [`KeyPair`] can always be served: its key type and size are supported, and the key matches the leaf certificate.
+//! During the handshake [`KeyPair::certified`] is passed to rustls without a copy.
+
+mod chain;
+mod client_keys;
+mod contents;
+mod encoding;
+mod error;
+mod interned;
+mod pem;
+mod private;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::sync::Arc;
+
+use aws_lc_rs::digest;
+use portcullis_base::names::HostPattern;
+use rustls::sign::CertifiedKey;
+use serde::Serialize;
+use x509_parser::prelude::{FromDer, X509Certificate};
+use zeroize::Zeroizing;
+
+use chain::Chain;
+pub use chain::serial;
+pub use client_keys::ClientKeys;
+pub use contents::{FileContents, KeyId};
+pub use error::{GenerateError, KeyPairError, KeyPairWarning, Part, PemProblem};
+use private::{KeyDer, PrivateKey};
+
+/// Maximum size of `tls.crt` and of `tls.key`, in bytes.
+pub const MAX_PEM_BYTES: usize = 256 * 1024;
+/// Maximum number of certificates in a `tls.crt`.
+pub const MAX_CERTIFICATES: usize = 100;
+/// Maximum number of subject alternative names of a leaf.
+pub const MAX_NAMES: usize = 1000;
+
+/// A certificate chain, leaf first, with its private key. `Debug` prints no key.
+pub struct KeyPair {
+    /// Chain and key for rustls, without OCSP response.
+    pub certified: Arc<CertifiedKey>,
+    /// DNS names of the subject alternative names, or the common name if there are none. Malformed names are omitted.
+    pub names: Box<[HostPattern]>,
+    /// Serial number of the leaf in lower-case hex.
+    pub serial: Box<str>,
+    pub algorithm: Algorithm,
+    /// Validity of the leaf, in Unix seconds.
+    pub not_before: i64,
+    pub not_after: i64,
+    /// Period in which leaf and intermediates are valid, in Unix seconds.
+    pub accepted_from: i64,
+    pub accepted_until: i64,
+    /// OCSP responder of the leaf (RFC 5280, section 4.2.2.1): the first `http` or `https` URL, otherwise the first
+    /// of any scheme. Not validated.
+    pub ocsp_responder: Option<Box<str>>,
+    /// The leaf requires OCSP stapling (RFC 7633).
+    pub must_staple: bool,
+    /// SHA-256 of the leaf in DER.
+    pub fingerprint: [u8; 32],
+    /// SHA-256 of chain and public key. Pairs with equal digests are interchangeable.
+    pub digest: [u8; 32],
+    /// Problems that do not prevent the use of the pair.
+    pub warnings: Box<[KeyPairWarning]>,
+    /// DER subject of the leaf's issuer, if the chain does not contain it.
+    missing_issuer: Option<Box<[u8]>>,
+    /// Second copy of the private key, because rustls does not return the first.
+    key: KeyDer,
+}
+
+impl KeyPair {
+    /// Parses a chain and its private key in PEM (RFC 7468), such as `tls.crt` and `tls.key` of a Secret. Also
+    /// accepts DER and base64 without PEM headers. Both arguments may be the same text.
+    ///
+    /// The leaf is the certificate that matches the key. The others are sorted by issuer; duplicates and certificates
+    /// that are not part of the chain are removed.
+    pub fn parse(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
+        match Self::decode(certificates_pem, key_pem) {
+            Err(_) if contents::are_swapped(certificates_pem, key_pem) => Err(KeyPairError::Swapped),
+            result => result,
+        }
+    }
+
+    fn decode(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
+        let converted = encoding::to_pem(certificates_pem, Part::Certificate);
+        let certificates_pem = converted.as_ref().map_or(certificates_pem, |text| text.as_slice());
+        let converted = encoding::to_pem(key_pem, Part::Key);
+        let key_pem = converted.as_ref().map_or(key_pem, |text| text.as_slice());
+
+        let mut warnings = Vec::new();
+        let key = PrivateKey::read(key_pem, &mut warnings)?;
+        let chain = Chain::read(certificates_pem, &key.public, &mut warnings)?;
+        Ok(Self {
+            names: chain.names.into(),
+            serial: chain.serial.into(),
+            algorithm: key.algorithm,
+            not_before: chain.not_before,
+            not_after: chain.not_after,
+            accepted_from: chain.accepted.0,
+            accepted_until: chain.accepted.1,
+            missing_issuer: chain.missing_issuer,
+            ocsp_responder: chain.ocsp_responder.map(Into::into),
+            must_staple: chain.must_staple,
+            fingerprint: sha256(chain.certificates.iter().take(1).map(|leaf| leaf.as_ref())),
+            digest: sha256(chain.certificates.iter().map(|c| c.as_ref()).chain([key.public.as_slice()])),
+            warnings: warnings.into(),
+            certified: Arc::new(CertifiedKey::new(chain.certificates, key.signing)),
+            key: key.der,
+        })
+    }
+
+    /// Generates the self-signed default certificate: P-256, valid for 365 days. Dashboards for ingress-nginx look
+    /// for its common name.
+    pub fn generate_default() -> Result<Self, GenerateError> {
+        let mut params = rcgen::CertificateParams::new(["ingress.local".to_owned()])?;
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        params.distinguished_name.push(rcgen::DnType::OrganizationName, "Acme Co");
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, "Kubernetes Ingress Controller Fake Certificate");
+        params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+        params.not_before = time::OffsetDateTime::now_utc();
+        params.not_after = params.not_before + time::Duration::days(365);
+        let key = rcgen::KeyPair::generate()?;
+        let certificate = params.self_signed(&key)?;
+        let key_pem = Zeroizing::new(key.serialize_pem());
+        Ok(Self::parse(certificate.pem().as_bytes(), key_pem.as_bytes())?)
+    }
+
+    /// Whether leaf and intermediates are valid at `now`, in Unix seconds.
+    pub fn is_accepted_at(&self, now: i64) -> bool {
+        (self.accepted_from..=self.accepted_until).contains(&now)
+    }
+
+    /// Whether the chain lacks the leaf's issuer although `before` contained it. Most clients then cannot verify the
+    /// leaf.
+    pub fn lacks_issuer_of(&self, before: &Self) -> bool {
+        let Some(issuer) = &self.missing_issuer else { return false };
+        before.certified.cert.iter().skip(1).any(|der| {
+            X509Certificate::from_der(der).is_ok_and(|(_, known)| known.subject().as_raw() == &**issuer)
+        })
+    }
+
+    /// Whether the certificate is valid for `host`. A wildcard host requires the same wildcard name; rules without a
+    /// host are never covered.
+    pub fn covers(&self, host: &HostPattern) -> bool {
+        match host {
+            HostPattern::Exact(name) => self.names.iter().any(|own| own.matches(name.as_str())),
+            HostPattern::Wildcard(_) => self.names.contains(host),
+            HostPattern::Any => false,
+        }
+    }
+
+    /// Chain and private key in PEM for the next generation. The caller must wipe it.
+    pub fn to_pem(&self) -> String {
+        let certificates = self.certified.cert.iter().map(|der| ("CERTIFICATE", der.as_ref()));
+        let blocks = || certificates.clone().chain([(self.key.label, self.key.der.as_slice())]);
+        // Allocated in its final size, because growing would leave copies that are not wiped.
+        let length = blocks().map(|(label, der)| portcullis_base::pem::encoded_length(label, der)).sum();
+        let mut text = String::with_capacity(length);
+        blocks().for_each(|(label, der)| portcullis_base::pem::append(&mut text, label, der));
+        text
+    }
+
+    pub fn leaf(&self) -> &[u8] {
+        self.certified.cert.first().map_or(&[], |leaf| leaf.as_ref())
+    }
+
+    /// DER of the leaf's issuer, if the chain contains it.
+    pub fn issuer(&self) -> Option<&[u8]> {
+        self.certified.cert.get(1).map(|issuer| issuer.as_ref())
+    }
+}
+
+impl fmt::Debug for KeyPair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyPair")
+            .field("names", &self.names)
+            .field("serial", &self.serial)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Key type of a certificate, in order of preference. A host may have one certificate of each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub enum Algorithm {
+    EcdsaP256,
+    EcdsaP384,
+    EcdsaP521,
+    Ed25519,
+    Rsa,
+}
+
+/// Hashes all parts together. That is unambiguous, because DER contains its length.
+fn sha256<'a>(parts: impl Iterator<Item = &'a [u8]>) -> [u8; 32] {
+    let mut context = digest::Context::new(&digest::SHA256);
+    parts.for_each(|part| context.update(part));
+    let mut hash = [0; 32];
+    hash.copy_from_slice(context.finish().as_ref());
+    hash
+}

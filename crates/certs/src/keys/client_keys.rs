@@ -1,0 +1,72 @@
+//! Key types that a client supports, according to the signature schemes, cipher suites and curves of its ClientHello.
+//! [`HostCertificates::select`](crate::map::HostCertificates::select) chooses a certificate by them.
+
+use rustls::{NamedGroup, SignatureScheme};
+
+use super::Algorithm;
+
+/// A set of [`Algorithm`]s.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClientKeys(u8);
+
+impl ClientKeys {
+    pub const NONE: Self = Self(0);
+
+    /// The key types that can sign with one of `schemes`.
+    pub fn of_schemes(schemes: &[SignatureScheme]) -> Self {
+        schemes.iter().filter_map(|scheme| algorithm_of(*scheme)).fold(Self::NONE, Self::with)
+    }
+
+    /// Removes ECDSA keys on curves other than `groups`. This only applies to TLS 1.2 (RFC 8422, section 5.3). A client
+    /// that lists no groups accepts all curves.
+    #[must_use]
+    pub fn on_curves(self, groups: Option<&[NamedGroup]>) -> Self {
+        let Some(groups) = groups else { return self };
+        let curves = groups.iter().filter_map(|group| match group {
+            NamedGroup::secp256r1 => Some(Algorithm::EcdsaP256),
+            NamedGroup::secp384r1 => Some(Algorithm::EcdsaP384),
+            NamedGroup::secp521r1 => Some(Algorithm::EcdsaP521),
+            _ => None,
+        });
+        self.and(curves.chain([Algorithm::Ed25519, Algorithm::Rsa]).fold(Self::NONE, Self::with))
+    }
+
+    #[must_use]
+    pub const fn with(self, algorithm: Algorithm) -> Self {
+        Self(self.0 | 1 << algorithm as u8)
+    }
+
+    /// Intersection.
+    #[must_use]
+    pub const fn and(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    /// Union.
+    #[must_use]
+    pub const fn or(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    #[inline]
+    pub const fn accepts(self, algorithm: Algorithm) -> bool {
+        self.0 & (1 << algorithm as u8) != 0
+    }
+}
+
+/// In TLS 1.3 each ECDSA scheme has a fixed curve (RFC 8446, section 4.2.3); rustls also enforces that in TLS 1.2.
+fn algorithm_of(scheme: SignatureScheme) -> Option<Algorithm> {
+    Some(match scheme {
+        SignatureScheme::ECDSA_NISTP256_SHA256 => Algorithm::EcdsaP256,
+        SignatureScheme::ECDSA_NISTP384_SHA384 => Algorithm::EcdsaP384,
+        SignatureScheme::ECDSA_NISTP521_SHA512 => Algorithm::EcdsaP521,
+        SignatureScheme::ED25519 => Algorithm::Ed25519,
+        SignatureScheme::RSA_PSS_SHA256
+        | SignatureScheme::RSA_PSS_SHA384
+        | SignatureScheme::RSA_PSS_SHA512
+        | SignatureScheme::RSA_PKCS1_SHA256
+        | SignatureScheme::RSA_PKCS1_SHA384
+        | SignatureScheme::RSA_PKCS1_SHA512 => Algorithm::Rsa,
+        _ => return None,
+    })
+}

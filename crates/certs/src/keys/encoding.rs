@@ -1,0 +1,69 @@
+//! Conversion of other encodings to PEM: UTF-16, DER, base64 without BEGIN and END lines, and base64-encoded PEM, which
+//! results from pasting the output of `base64 tls.crt` into `stringData`.
+
+use base64::Engine;
+use memchr::memmem;
+use portcullis_base::text;
+use x509_parser::asn1_rs::{Any, FromDer, Tag};
+use zeroize::Zeroizing;
+
+use super::error::Part;
+use super::{MAX_PEM_BYTES, pem, private};
+
+const BEGIN: &[u8] = b"-----BEGIN";
+
+/// Converts `input` to PEM. `None` if it is PEM already or has an unknown encoding.
+pub(super) fn to_pem(input: &[u8], part: Part) -> Option<Zeroizing<Vec<u8>>> {
+    if input.len() > MAX_PEM_BYTES || is_pem(input) {
+        return None;
+    }
+    if let Some(text) = text::from_utf16(input) {
+        return is_pem(&text).then_some(text);
+    }
+    if let Some(label) = label_of(input, part) {
+        return Some(encode(label, input));
+    }
+    let decoded = decode(input)?;
+    if is_pem(&decoded) {
+        return Some(decoded);
+    }
+    label_of(&decoded, part).map(|label| encode(label, &decoded))
+}
+
+fn is_pem(input: &[u8]) -> bool {
+    memmem::find(input, BEGIN).is_some()
+}
+
+/// The PEM label for `der`, derived from the structure of its outermost SEQUENCE.
+fn label_of(der: &[u8], part: Part) -> Option<&'static str> {
+    let Ok(([], sequence)) = Any::from_der(der) else { return None };
+    if sequence.tag() != Tag::Sequence {
+        return None;
+    }
+    if part == Part::Certificate {
+        return Some("CERTIFICATE");
+    }
+    let elements = private::elements(sequence.data)?;
+    match elements.first_chunk()?.each_ref().map(|element: &Any<'_>| (element.tag(), element.data)) {
+        // PKCS #12 files have version 3 (RFC 7292, section 4).
+        [(Tag::Integer, [3]), (Tag::Sequence, _)] => Some("PKCS12 PRIVATE KEY"),
+        [(Tag::Integer, _), (Tag::Sequence, _)] => Some("PRIVATE KEY"),
+        [(Tag::Integer, _), (Tag::OctetString, _)] => Some("EC PRIVATE KEY"),
+        [(Tag::Integer, _), (Tag::Integer, _)] => Some("RSA PRIVATE KEY"),
+        [(Tag::Sequence, _), (Tag::OctetString, _)] => Some("ENCRYPTED PRIVATE KEY"),
+        _ => None,
+    }
+}
+
+fn decode(input: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let mut text = Zeroizing::new(Vec::with_capacity(input.len()));
+    text.extend(input.iter().filter(|byte| !byte.is_ascii_whitespace()));
+    let mut decoded = Zeroizing::new(vec![0; text.len().div_ceil(4) * 3]);
+    let length = pem::BASE64.decode_slice(&*text, &mut decoded).ok()?;
+    decoded.truncate(length);
+    Some(decoded)
+}
+
+fn encode(label: &str, der: &[u8]) -> Zeroizing<Vec<u8>> {
+    Zeroizing::new(portcullis_base::pem::encode(label, der).into_bytes())
+}

@@ -1,0 +1,163 @@
+//! Errors and warnings of key pairs. They never contain input bytes, so they can be logged and displayed.
+
+use std::fmt;
+
+use super::{MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES};
+
+/// Why a key pair was rejected. Line numbers start at 1.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyPairError {
+    #[error("{0} is longer than {limit} KiB", limit = MAX_PEM_BYTES / 1024)]
+    TooLarge(Part),
+    #[error("{part}, line {line}: {problem}")]
+    PemInvalid { part: Part, line: usize, problem: PemProblem },
+    #[error("no PEM block of type CERTIFICATE found")]
+    CertificateMissing,
+    #[error("more than {MAX_CERTIFICATES} certificates")]
+    TooManyCertificates,
+    #[error("the certificate in line {line} cannot be decoded")]
+    CertificateInvalid { line: usize },
+    #[error("the certificate has more than {MAX_NAMES} subject alternative names")]
+    TooManyNames,
+    #[error("no PEM block with a private key found")]
+    KeyMissing,
+    #[error("the certificate and the private key are swapped: exchange them")]
+    Swapped,
+    #[error("the private key in line {line} cannot be decoded")]
+    KeyInvalid { line: usize },
+    #[error("the private key in line {line} is encrypted: store it without a passphrase")]
+    KeyEncrypted { line: usize },
+    #[error(
+        "the private key in line {line} is {what}: use a PEM key for RSA, ECDSA (P-256, P-384, P-521) or Ed25519"
+    )]
+    KeyUnsupported { line: usize, what: &'static str },
+    #[error("the RSA key has {bits} bits: at least 2048 are required")]
+    WeakKey { bits: usize },
+    #[error("the RSA key has {bits} bits: at most 4096 are supported")]
+    KeyTooLarge { bits: usize },
+    #[error("the private key does not match any of the certificates")]
+    KeyMismatch,
+}
+
+impl KeyPairError {
+    /// CamelCase reason for diagnostics.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::TooLarge(_) => "TooLarge",
+            Self::PemInvalid { .. } => "PemInvalid",
+            Self::CertificateMissing => "CertificateMissing",
+            Self::TooManyCertificates => "TooManyCertificates",
+            Self::CertificateInvalid { .. } => "CertificateInvalid",
+            Self::TooManyNames => "TooManyNames",
+            Self::KeyMissing | Self::Swapped => "KeyMissing",
+            Self::KeyInvalid { .. } => "KeyInvalid",
+            Self::KeyEncrypted { .. } => "KeyEncrypted",
+            Self::KeyUnsupported { .. } => "KeyUnsupported",
+            Self::WeakKey { .. } => "WeakKey",
+            Self::KeyTooLarge { .. } => "KeyTooLarge",
+            Self::KeyMismatch => "KeyMismatch",
+        }
+    }
+
+    /// The input that contains the error.
+    pub fn part(&self) -> Part {
+        match self {
+            Self::TooLarge(part) | Self::PemInvalid { part, .. } => *part,
+            Self::CertificateMissing
+            | Self::TooManyCertificates
+            | Self::CertificateInvalid { .. }
+            | Self::TooManyNames => Part::Certificate,
+            Self::KeyMissing
+            | Self::Swapped
+            | Self::KeyInvalid { .. }
+            | Self::KeyEncrypted { .. }
+            | Self::KeyUnsupported { .. }
+            | Self::WeakKey { .. }
+            | Self::KeyTooLarge { .. }
+            | Self::KeyMismatch => Part::Key,
+        }
+    }
+}
+
+/// The inputs of a key pair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    Certificate,
+    Key,
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Certificate => "the certificate",
+            Self::Key => "the private key",
+        })
+    }
+}
+
+/// Syntax errors in PEM.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PemProblem {
+    BeginLine,
+    NotEnded,
+    OtherEnd,
+    Base64,
+}
+
+impl fmt::Display for PemProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::BeginLine => "a BEGIN line must end with five dashes and have nothing after them",
+            Self::NotEnded => "the PEM block that starts here has no END line",
+            Self::OtherEnd => "this END line does not match the BEGIN line before it",
+            Self::Base64 => "the PEM block that starts here is not valid base64",
+        })
+    }
+}
+
+/// Problems that do not prevent the use of a key pair. Line numbers start at 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyPairWarning {
+    #[error("line {line}: a private key among the certificates is ignored")]
+    KeyAmongCertificates { line: usize },
+    #[error("line {line}: only the first private key is used")]
+    SecondKey { line: usize },
+    #[error("line {line}: there is text before BEGIN in this line, so the PEM block is ignored")]
+    BeginWithin { part: Part, line: usize },
+    #[error("line {line}: this certificate is not part of the chain and is ignored")]
+    UnrelatedCertificate { line: usize },
+    #[error("{count} names of the certificate are not host names or one-label wildcards and are ignored")]
+    NamesIgnored { count: usize },
+}
+
+impl KeyPairWarning {
+    /// CamelCase reason for diagnostics.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::KeyAmongCertificates { .. } => "KeyAmongCertificates",
+            Self::SecondKey { .. } => "SecondKey",
+            Self::BeginWithin { .. } => "BeginWithin",
+            Self::UnrelatedCertificate { .. } => "UnrelatedCertificate",
+            Self::NamesIgnored { .. } => "NamesIgnored",
+        }
+    }
+
+    /// The input that the warning is about.
+    pub fn part(&self) -> Part {
+        match self {
+            Self::SecondKey { .. } => Part::Key,
+            Self::BeginWithin { part, .. } => *part,
+            Self::KeyAmongCertificates { .. }
+            | Self::UnrelatedCertificate { .. }
+            | Self::NamesIgnored { .. } => Part::Certificate,
+        }
+    }
+}
+
+/// Why the default certificate could not be generated.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot generate a self-signed certificate: {0}")]
+pub enum GenerateError {
+    Issue(#[from] rcgen::Error),
+    Parse(#[from] KeyPairError),
+}

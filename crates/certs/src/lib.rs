@@ -1,0 +1,29 @@
+#![doc = include_str!("../README.md")]
+#![deny(missing_docs)]
+
+mod resolver;
+
+pub use resolver::Resolver;
+pub use resolver::error::Error;
+pub use resolver::key_pair::KeyPair;
+pub use resolver::settings::OcspSettings;
+pub use resolver::status::OcspStatus;
+
+// The modules below are public for the other crates of Portcullis, and may change in any release.
+
+#[doc(hidden)]
+pub mod crypto;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod fuzz;
+#[doc(hidden)]
+pub mod keys;
+#[doc(hidden)]
+pub mod map;
+#[doc(hidden)]
+pub mod ocsp;
+#[doc(hidden)]
+pub mod stapler;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;

@@ -1,0 +1,212 @@
+//! Certificates by server name: the exact name first, then a wildcard, then the default certificate.
+//!
+//! A host has one certificate for each key algorithm; the signature schemes, cipher suites and curves of the client
+//! select one. The gateway and the resolver both select with [`find`], [`select`] and [`stapled`].
+
+use std::iter;
+use std::sync::Arc;
+
+use portcullis_base::counter::Counter;
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::names::{HostName, HostPattern, parent_of};
+use portcullis_base::shared_map::SharedMap;
+use rustls::sign::CertifiedKey;
+
+use crate::keys::{ClientKeys, KeyPair};
+use crate::ocsp::{OcspStatus, Stapled};
+
+/// By [`KeyPair::digest`]; only certificates in use that name an OCSP responder.
+pub type Staples = SharedMap<[u8; 32], Arc<Stapling>>;
+
+/// The entries for the exact name and for its wildcard, in that order. `sni` must be canonical.
+#[inline]
+pub fn find<'a, T>(
+    exact: &'a SharedMap<HostName, T>,
+    wildcard: &'a SharedMap<HostName, T>,
+    sni: &str,
+) -> impl Iterator<Item = &'a T> + Clone {
+    exact.get(sni).into_iter().chain(iter::once_with(move || wildcard.get(parent_of(sni)?)).flatten())
+}
+
+/// The first of `candidates` whose key the client supports.
+#[inline]
+pub fn select<'a, T>(
+    mut candidates: impl Iterator<Item = &'a T>,
+    pair: impl Fn(&T) -> &KeyPair,
+    client: ClientKeys,
+) -> Option<&'a T> {
+    candidates.find(|candidate| client.accepts(pair(candidate).algorithm))
+}
+
+/// `pair` with its staple, if it has one that is valid at `now`, in Unix seconds.
+#[inline]
+pub fn stapled<'a>(staples: &'a Staples, pair: &KeyPair, now: u64) -> Option<&'a Arc<CertifiedKey>> {
+    stapling(staples, pair)?.stapled.as_ref()?.certified(now)
+}
+
+#[inline]
+fn stapling<'a>(staples: &'a Staples, pair: &KeyPair) -> Option<&'a Arc<Stapling>> {
+    pair.ocsp_responder.as_ref()?;
+    staples.get(&pair.digest)
+}
+
+#[derive(Clone)]
+pub struct CertificateMap {
+    pub exact: SharedMap<HostName, Arc<HostCertificates>>,
+    /// By the name without `*.`.
+    pub wildcard: SharedMap<HostName, Arc<HostCertificates>>,
+    pub default: Arc<HostCertificates>,
+    pub staples: Staples,
+}
+
+/// A key pair and the Secret that it came from.
+#[derive(Debug)]
+pub struct Certificate {
+    pub pair: Arc<KeyPair>,
+    /// `None` for the generated default certificate.
+    pub secret: Option<ObjectName>,
+    /// Full handshakes with this certificate for its host. Its successor from the same Secret continues the count.
+    pub handshakes: Arc<Counter>,
+}
+
+/// OCSP status and staple of one certificate. The staple was verified for exactly this certificate.
+#[derive(Debug)]
+pub struct Stapling {
+    pub status: Arc<OcspStatus>,
+    pub stapled: Option<Stapled>,
+}
+
+impl CertificateMap {
+    /// `sni` must be canonical. `None` means the default certificate.
+    #[inline]
+    pub fn find(&self, sni: &str) -> Option<&Arc<HostCertificates>> {
+        find(&self.exact, &self.wildcard, sni).next()
+    }
+
+    /// `None` if the certificate names no responder.
+    pub fn stapling(&self, pair: &KeyPair) -> Option<&Arc<Stapling>> {
+        stapling(&self.staples, pair)
+    }
+
+    /// The entry for exactly this pattern. The catch-all never has one.
+    pub fn get(&self, pattern: &HostPattern) -> Option<&Arc<HostCertificates>> {
+        match pattern {
+            HostPattern::Exact(name) => self.exact.get(name),
+            HostPattern::Wildcard(parent) => self.wildcard.get(parent),
+            HostPattern::Any => None,
+        }
+    }
+
+    /// Replaces or removes the entry for this pattern.
+    pub fn set(&mut self, pattern: &HostPattern, certificates: Option<Arc<HostCertificates>>) {
+        let (map, name) = match pattern {
+            HostPattern::Exact(name) => (&mut self.exact, name),
+            HostPattern::Wildcard(parent) => (&mut self.wildcard, parent),
+            HostPattern::Any => return,
+        };
+        match certificates {
+            Some(certificates) => map.insert(name.clone(), certificates),
+            None => map.remove(name),
+        };
+    }
+
+    /// In no particular order.
+    pub fn patterns(&self) -> impl Iterator<Item = HostPattern> {
+        let exact = self.exact.keys().cloned().map(HostPattern::Exact);
+        exact.chain(self.wildcard.keys().cloned().map(HostPattern::Wildcard))
+    }
+}
+
+/// At least one certificate, at most one for each key algorithm.
+#[derive(Clone, Debug)]
+pub struct HostCertificates {
+    preferred: Binding,
+    others: Box<[Binding]>,
+    awaited: Box<[Awaited]>,
+}
+
+impl HostCertificates {
+    /// Keeps the first certificate of each algorithm.
+    pub fn new(first: Binding, others: impl IntoIterator<Item = Binding>) -> Self {
+        let algorithm = |binding: &Binding| binding.certificate.pair.algorithm;
+        let mut preferred = first;
+        let mut rest: Vec<Binding> = Vec::new();
+        for mut binding in others {
+            if [&preferred].into_iter().chain(&rest).any(|known| algorithm(known) == algorithm(&binding)) {
+                continue;
+            }
+            if algorithm(&binding) < algorithm(&preferred) {
+                std::mem::swap(&mut binding, &mut preferred);
+            }
+            rest.push(binding);
+        }
+        rest.sort_by_key(algorithm);
+        Self { preferred, others: rest.into(), awaited: Box::default() }
+    }
+
+    pub fn awaiting(self, awaited: Vec<Awaited>) -> Self {
+        Self { awaited: awaited.into(), ..self }
+    }
+
+    /// Certificates that replace others here after their first staple, or after a timeout.
+    pub fn awaited(&self) -> &[Awaited] {
+        &self.awaited
+    }
+
+    /// The first certificate whose key the client supports, ECDSA before RSA. If it supports none, the preferred one:
+    /// rustls then aborts the handshake with the right alert.
+    #[inline]
+    pub fn select(&self, client: ClientKeys) -> &Arc<Certificate> {
+        let selected = select(self.iter(), |binding| &binding.certificate.pair, client);
+        &selected.unwrap_or(&self.preferred).certificate
+    }
+
+    /// Compares certificates by pointer.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.others.len() == other.others.len()
+            && self.iter().zip(other.iter()).all(|(a, b)| a.is_same(b))
+            && self.awaited.len() == other.awaited.len()
+            && self.awaited.iter().zip(&other.awaited).all(|(a, b)| a.is_same(b))
+    }
+
+    /// In order of preference.
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = &Binding> {
+        std::iter::once(&self.preferred).chain(&self.others)
+    }
+}
+
+/// A certificate of a host, and why it is served there. `compile` needs the reason when objects change.
+#[derive(Clone, Debug)]
+pub struct Binding {
+    pub certificate: Arc<Certificate>,
+    /// The Ingress that refers to the Secret; `None` for the default certificate and for PEM files, which are served
+    /// for their own DNS names.
+    pub ingress: Option<ObjectName>,
+    /// When its Secret was deleted, in seconds since the Unix epoch.
+    pub missing_since: Option<i64>,
+}
+
+impl Binding {
+    /// Compares the certificate by pointer.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.certificate, &other.certificate)
+            && self.ingress == other.ingress
+            && self.missing_since == other.missing_since
+    }
+}
+
+/// A new certificate that waits for its first staple. Meanwhile, the previous one is served.
+#[derive(Clone, Debug)]
+pub struct Awaited {
+    pub certificate: Arc<Certificate>,
+    /// When the host started to wait, in seconds since the Unix epoch. A newer certificate keeps the time: otherwise
+    /// frequent rotations would postpone the change forever.
+    pub since: i64,
+}
+
+impl Awaited {
+    fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.certificate, &other.certificate) && self.since == other.since
+    }
+}

@@ -1,0 +1,38 @@
+//! Certificate chain and key with a stapled OCSP response. `compile` creates it once for each response, so that
+//! handshakes do not copy the chain.
+
+use std::fmt;
+use std::sync::Arc;
+
+use rustls::sign::CertifiedKey;
+
+use super::Staple;
+use crate::keys::KeyPair;
+
+pub struct Stapled {
+    certified: Arc<CertifiedKey>,
+    /// In Unix seconds; the response must not be sent from then on.
+    ends: u64,
+}
+
+impl Stapled {
+    /// `staple` must have been verified for the leaf of `pair`.
+    pub fn new(pair: &KeyPair, staple: &Staple) -> Self {
+        let plain = &pair.certified;
+        let mut certified = CertifiedKey::new(plain.cert.clone(), plain.key.clone());
+        certified.ocsp = Some(staple.der.to_vec());
+        Self { certified: Arc::new(certified), ends: staple.next_update }
+    }
+
+    /// `None` if the response has expired at `now`, in Unix seconds.
+    #[inline]
+    pub fn certified(&self, now: u64) -> Option<&Arc<CertifiedKey>> {
+        (now < self.ends).then_some(&self.certified)
+    }
+}
+
+impl fmt::Debug for Stapled {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stapled").field("ends", &self.ends).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,112 @@
+//! OCSP status of certificates, which `stapler` reports to the store, `compile` and the admin port. It contains
+//! a staple only if the response was verified for this leaf.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ResponseError, Staple};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OcspState {
+    /// OCSP stapling is disabled.
+    Disabled,
+    /// The certificate has no responder URL.
+    NoResponder,
+    /// The chain does not contain the issuer, which a request requires.
+    IssuerUnknown,
+    /// No response yet.
+    Pending,
+    /// A valid response is available. Later requests may have failed, see `last_error`.
+    Good,
+    /// The certificate is revoked.
+    Revoked,
+    /// The responder does not know the certificate.
+    Unknown,
+    /// No valid response, for the reason in `last_error`.
+    Error,
+}
+
+impl OcspState {
+    /// Name in the API and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Disabled => "disabled",
+            Self::NoResponder => "no_responder",
+            Self::IssuerUnknown => "issuer_unknown",
+            Self::Pending => "pending",
+            Self::Good => "good",
+            Self::Revoked => "revoked",
+            Self::Unknown => "unknown",
+            Self::Error => "error",
+        }
+    }
+
+    /// Whether a response may arrive without a change of the configuration.
+    pub fn may_become_good(self) -> bool {
+        !matches!(self, Self::Disabled | Self::NoResponder | Self::IssuerUnknown)
+    }
+}
+
+/// A verified status "revoked" or "unknown". It stays in effect, also across generations, until the responder returns
+/// "good" with a later thisUpdate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Withdrawal {
+    pub revoked: bool,
+    /// In Unix seconds.
+    pub this_update: u64,
+}
+
+impl Withdrawal {
+    /// `None` if the response was rejected for another reason.
+    pub fn of(refusal: &ResponseError) -> Option<Self> {
+        match *refusal {
+            ResponseError::Revoked { this_update } => Some(Self { revoked: true, this_update }),
+            ResponseError::Unknown { this_update } => Some(Self { revoked: false, this_update }),
+            _ => None,
+        }
+    }
+
+    pub fn state(self) -> OcspState {
+        if self.revoked { OcspState::Revoked } else { OcspState::Unknown }
+    }
+
+    /// Whether `staple` is not newer. Caches in front of a responder can return such responses.
+    pub fn outdates(self, staple: &Staple) -> bool {
+        staple.this_update <= self.this_update
+    }
+}
+
+/// OCSP status of one certificate. Times are in Unix seconds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OcspStatus {
+    /// SHA-256 of the leaf in DER.
+    pub fingerprint: [u8; 32],
+    pub state: OcspState,
+    /// Must not be sent from its [`Staple::next_update`] on.
+    pub staple: Option<Arc<Staple>>,
+    /// Set while older "good" responses must not be used.
+    pub withdrawal: Option<Withdrawal>,
+    pub this_update: Option<u64>,
+    pub next_update: Option<u64>,
+    pub next_fetch: Option<u64>,
+    /// Why the last request failed. Never contains text from the responder.
+    pub last_error: Option<Arc<str>>,
+}
+
+impl OcspStatus {
+    /// Status before the first request.
+    pub fn pending(fingerprint: [u8; 32]) -> Self {
+        Self {
+            fingerprint,
+            state: OcspState::Pending,
+            staple: None,
+            withdrawal: None,
+            this_update: None,
+            next_update: None,
+            next_fetch: None,
+            last_error: None,
+        }
+    }
+}

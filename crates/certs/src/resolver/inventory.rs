@@ -1,0 +1,299 @@
+//! Mutable state of a resolver: all certificates, their OCSP status, and the channel to the stapler.
+//!
+//! The cost of a change depends on the certificates that it touches, not on the number of others. Times are in Unix
+//! seconds.
+
+use std::cmp::Reverse;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::Hash;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use tokio::sync::mpsc;
+
+use super::key_pair::KeyPair;
+use super::status::OcspStatus;
+use super::table::{Candidates, Table};
+use crate::keys::Algorithm;
+use crate::map::Stapling;
+use crate::ocsp::{self, Stapled};
+use crate::stapler::{StapleRequest, Update};
+
+/// Unexpired certificates for one name and algorithm that handshakes choose from. The limit keeps changes and
+/// handshakes cheap if thousands of certificates share a name.
+const MAX_CANDIDATES: usize = 8;
+
+/// Certificates by sequence number, which grows with each insertion.
+type Inserted = BTreeMap<u64, KeyPair>;
+
+#[derive(Default)]
+pub struct Inventory {
+    sequence_numbers: HashMap<KeyPair, u64>,
+    last_sequence_number: u64,
+    by_name: HashMap<HostPattern, BTreeMap<Algorithm, Inserted>>,
+    /// Certificates that are renewals of each other.
+    by_lineage: HashMap<Lineage, Inserted>,
+    /// Certificates with a responder, by fingerprint.
+    leaves: HashMap<[u8; 32], Leaf>,
+    table: Table,
+    /// Names whose entries in `table` are outdated.
+    changed: Vec<HostPattern>,
+    last_task: u64,
+    /// The task that started last, and its channel.
+    task: Option<(u64, mpsc::UnboundedSender<Update>)>,
+}
+
+type Lineage = (Box<[HostPattern]>, Algorithm);
+
+fn lineage(pair: &KeyPair) -> Lineage {
+    (pair.inner().names.clone(), pair.inner().algorithm)
+}
+
+struct Leaf {
+    /// One for each use: a leaf can be the default and inserted, and can have several chains.
+    uses: Vec<KeyPair>,
+    status: Arc<ocsp::OcspStatus>,
+}
+
+impl Leaf {
+    /// Prefers a chain with the issuer, which a request requires.
+    fn request(&self) -> Option<&StapleRequest> {
+        self.uses.iter().filter_map(KeyPair::request).min_by_key(|request| request.issuer.is_none())
+    }
+
+    fn publish(&self, table: &mut Table) {
+        for pair in self.uses.iter().map(KeyPair::inner) {
+            let stapled = self.status.staple.as_ref().map(|staple| Stapled::new(pair, staple));
+            table.staples.insert(pair.digest, Arc::new(Stapling { status: self.status.clone(), stapled }));
+        }
+    }
+}
+
+// Every change adds before it removes, so that a leaf that stays keeps its staple.
+impl Inventory {
+    pub fn insert(&mut self, pair: KeyPair, now: i64) {
+        let predecessors = self.by_lineage.get(&lineage(&pair)).into_iter().flat_map(Inserted::values);
+        let mut replaced: Vec<_> = predecessors.filter(|other| **other != pair).cloned().collect();
+        if !pair.inner().is_accepted_at(now)
+            && let Some(valid) = replaced.iter().rposition(|other| other.inner().is_accepted_at(now))
+        {
+            replaced.remove(valid);
+        }
+        self.add(pair);
+        for pair in &replaced {
+            self.remove(pair);
+        }
+    }
+
+    pub fn remove(&mut self, pair: &KeyPair) -> bool {
+        let Some(number) = self.sequence_numbers.remove(pair) else { return false };
+        self.unindex(pair, number);
+        self.release(pair);
+        true
+    }
+
+    pub fn replace(&mut self, old: &KeyPair, new: KeyPair, now: i64) -> bool {
+        let (had, is_same) = (self.sequence_numbers.contains_key(old), *old == new);
+        self.insert(new, now);
+        if !is_same {
+            self.remove(old);
+        }
+        had
+    }
+
+    pub fn replace_all(&mut self, mut pairs: Vec<KeyPair>) {
+        let first = self.last_sequence_number + 1;
+        pairs.sort_by_key(|pair| pair.inner().accepted_from);
+        pairs.into_iter().for_each(|pair| self.add(pair));
+        let earlier = self.sequence_numbers.iter().filter(|(_, number)| **number < first);
+        for pair in earlier.map(|(pair, _)| pair.clone()).collect::<Vec<_>>() {
+            self.remove(&pair);
+        }
+    }
+
+    pub fn set_default(&mut self, mut pairs: Vec<KeyPair>) {
+        pairs.sort_by_key(|pair| (preference(pair), Reverse(pair.inner().accepted_from)));
+        pairs.iter().for_each(|pair| self.retain(pair));
+        let replaced = std::mem::replace(&mut self.table.default, pairs.into());
+        replaced.iter().for_each(|pair| self.release(pair));
+    }
+
+    pub fn pairs(&self) -> Vec<KeyPair> {
+        let ordered: BTreeMap<_, _> =
+            self.sequence_numbers.iter().map(|(pair, number)| (number, pair)).collect();
+        ordered.into_values().cloned().collect()
+    }
+
+    pub fn table(&mut self, now: i64) -> Table {
+        for name in HashSet::<HostPattern>::from_iter(std::mem::take(&mut self.changed)) {
+            let candidates = self.by_name.get(&name).map(|all| candidates(all, now));
+            let (names, name) = match name {
+                HostPattern::Exact(name) => (&mut self.table.exact, name),
+                HostPattern::Wildcard(parent) => (&mut self.table.wildcard, parent),
+                HostPattern::Any => continue,
+            };
+            match candidates {
+                Some(candidates) => names.insert(name, candidates),
+                None => names.remove(&name),
+            };
+        }
+        self.table.clone()
+    }
+
+    /// A pair that is present only gets a new sequence number.
+    fn add(&mut self, pair: KeyPair) {
+        self.last_sequence_number += 1;
+        let number = self.last_sequence_number;
+        // Keeps one copy of a pair that was parsed again.
+        let pair = match self.sequence_numbers.remove_entry(&pair) {
+            Some((known, before)) => {
+                self.unindex(&known, before);
+                known
+            }
+            None => {
+                self.retain(&pair);
+                pair
+            }
+        };
+        for name in &pair.inner().names {
+            let algorithms = self.by_name.entry(name.clone()).or_default();
+            algorithms.entry(pair.inner().algorithm).or_default().insert(number, pair.clone());
+            self.changed.push(name.clone());
+        }
+        self.by_lineage.entry(lineage(&pair)).or_default().insert(number, pair.clone());
+        self.sequence_numbers.insert(pair, number);
+    }
+
+    fn unindex(&mut self, pair: &KeyPair, number: u64) {
+        let keep_others = |inserted: &mut Inserted| {
+            inserted.remove(&number);
+            !inserted.is_empty()
+        };
+        for name in &pair.inner().names {
+            retain_entry(&mut self.by_name, name.clone(), |algorithms| {
+                algorithms.retain(|_, inserted| keep_others(inserted));
+                !algorithms.is_empty()
+            });
+            self.changed.push(name.clone());
+        }
+        retain_entry(&mut self.by_lineage, lineage(pair), keep_others);
+    }
+}
+
+// OCSP.
+impl Inventory {
+    /// Numbers the tasks in the order of their creation, because they may start in another.
+    pub fn next_task(&mut self) -> u64 {
+        self.last_task += 1;
+        self.last_task
+    }
+
+    /// Closes the channel of the previous task, which then exits. `None` if a later task has started.
+    pub fn connect(&mut self, task: u64) -> Option<mpsc::UnboundedReceiver<Update>> {
+        if self.task.as_ref().is_some_and(|(started, _)| *started > task) {
+            return None;
+        }
+        let (sender, receiver) = mpsc::unbounded_channel();
+        self.task = Some((task, sender));
+        let withdrawals = self.leaves.iter().filter_map(|(id, leaf)| Some((*id, leaf.status.withdrawal?)));
+        self.send(Update::Withdrawn(withdrawals.collect()));
+        self.leaves.values().filter_map(Leaf::request).for_each(|it| self.send(Update::Add(it.clone())));
+        Some(receiver)
+    }
+
+    pub fn report(&mut self, task: u64, status: Arc<ocsp::OcspStatus>) {
+        if self.task.as_ref().is_none_or(|(started, _)| *started != task) {
+            return;
+        }
+        let Some(leaf) = self.leaves.get_mut(&status.fingerprint) else { return };
+        // A new task does not know the staples of its predecessor. They stay until they expire or are withdrawn.
+        let held = leaf.status.staple.clone().filter(|_| status.withdrawal.is_none());
+        let staple = status.staple.clone().or(held);
+        leaf.status = Arc::new(ocsp::OcspStatus { staple, ..Arc::unwrap_or_clone(status) });
+        leaf.publish(&mut self.table);
+    }
+
+    pub fn ocsp_status(&self, pair: &KeyPair, now: u64) -> Option<OcspStatus> {
+        if !self.sequence_numbers.contains_key(pair) && !self.table.default.contains(pair) {
+            return None;
+        }
+        let Some(leaf) = self.leaves.get(&pair.inner().fingerprint) else {
+            return Some(OcspStatus::NoResponder);
+        };
+        let running = self.task.as_ref().is_some_and(|(_, sender)| !sender.is_closed());
+        let lacks_issuer = leaf.request().is_some_and(|request| request.issuer.is_none());
+        Some(match OcspStatus::of(&leaf.status, running, now) {
+            OcspStatus::Pending | OcspStatus::NotRunning if lacks_issuer => OcspStatus::IssuerMissing,
+            OcspStatus::IssuerMissing if !lacks_issuer && running => OcspStatus::Pending,
+            status => status,
+        })
+    }
+
+    fn retain(&mut self, pair: &KeyPair) {
+        let Some(request) = pair.request() else { return };
+        let leaf = self.leaves.entry(request.fingerprint).or_insert_with(|| Leaf {
+            uses: Vec::new(),
+            status: Arc::new(ocsp::OcspStatus::pending(request.fingerprint)),
+        });
+        let improves = leaf.request().is_none_or(|known| known.issuer.is_none() && request.issuer.is_some());
+        leaf.uses.push(pair.clone());
+        leaf.publish(&mut self.table);
+        if improves {
+            self.send(Update::Add(request.clone()));
+        }
+    }
+
+    fn release(&mut self, pair: &KeyPair) {
+        let fingerprint = pair.inner().fingerprint;
+        let Some(leaf) = self.leaves.get_mut(&fingerprint) else { return };
+        if let Some(position) = leaf.uses.iter().position(|used| used == pair) {
+            leaf.uses.remove(position);
+        }
+        if !leaf.uses.contains(pair) {
+            self.table.staples.remove(&pair.inner().digest);
+        }
+        if leaf.uses.is_empty() {
+            self.leaves.remove(&fingerprint);
+            self.send(Update::Remove(fingerprint));
+        }
+    }
+
+    /// Drops the update if no task runs: the next one starts from `leaves`.
+    fn send(&self, update: Update) {
+        if let Some((_, sender)) = &self.task {
+            let _ = sender.send(update);
+        }
+    }
+}
+
+fn candidates(algorithms: &BTreeMap<Algorithm, Inserted>, now: i64) -> Candidates {
+    let mut candidates = Vec::new();
+    for inserted in algorithms.values() {
+        let mut latest_first = inserted.iter().rev();
+        // Even if it is expired, because there may be no other.
+        candidates.extend(latest_first.next());
+        candidates
+            .extend(latest_first.filter(|(_, it)| it.inner().accepted_until >= now).take(MAX_CANDIDATES));
+    }
+    candidates.sort_by_key(|(number, pair)| (preference(pair), Reverse(**number)));
+    candidates.into_iter().map(|(_, pair)| pair.clone()).collect()
+}
+
+/// Lower is preferred. Curves are equal, so that a renewal can change the curve.
+fn preference(pair: &KeyPair) -> u8 {
+    match pair.inner().algorithm {
+        Algorithm::EcdsaP256 | Algorithm::EcdsaP384 | Algorithm::EcdsaP521 => 0,
+        Algorithm::Ed25519 => 1,
+        Algorithm::Rsa => 2,
+    }
+}
+
+/// Like `HashMap::retain`, for one key.
+fn retain_entry<K: Eq + Hash, V>(map: &mut HashMap<K, V>, key: K, keep: impl FnOnce(&mut V) -> bool) {
+    if let Entry::Occupied(mut entry) = map.entry(key)
+        && !keep(entry.get_mut())
+    {
+        entry.remove();
+    }
+}

@@ -1,0 +1,114 @@
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustls::pki_types::CertificateDer;
+
+use super::error::{Cause, Error};
+use crate::keys;
+use crate::stapler::StapleRequest;
+
+/// A certificate chain with its private key.
+///
+/// Clones are cheap. Pairs with the same chain are equal, also if they were parsed separately. `Debug` prints no key.
+#[derive(Clone)]
+pub struct KeyPair(Arc<Parsed>);
+
+struct Parsed {
+    pair: keys::KeyPair,
+    /// `None` without a responder. Created in advance because it costs a signature verification, which should not
+    /// delay other writers.
+    request: Option<StapleRequest>,
+}
+
+impl KeyPair {
+    /// Parses a certificate chain and its private key from PEM. Both arguments may be the same text.
+    ///
+    /// The leaf is the certificate that matches the key. The others may come in any order; those that are not part of
+    /// its chain are dropped. Stapling requires the issuer of the leaf in the chain.
+    ///
+    /// Keys are RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519, in PKCS #8, PKCS #1 or SEC1.
+    ///
+    /// # Errors
+    ///
+    /// An input is malformed or longer than 256 KiB, or the key is encrypted, unsupported or matches no certificate.
+    /// Dates and trust are not checked.
+    ///
+    /// ```
+    /// # use portcullis_certs::KeyPair;
+    /// # let issued = rcgen::generate_simple_self_signed(["*.example.com".to_owned()])?;
+    /// # let (chain_pem, key_pem) = (issued.cert.pem(), issued.signing_key.serialize_pem());
+    /// let pair = KeyPair::parse(&chain_pem, &key_pem)?;
+    /// assert!(pair.names().eq(["*.example.com"]));
+    ///
+    /// let error = KeyPair::parse(&key_pem, &chain_pem).unwrap_err();
+    /// assert_eq!(error.to_string(), "the certificate and the private key are swapped: exchange them");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn parse(chain: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Result<Self, Error> {
+        let pair = keys::KeyPair::parse(chain.as_ref(), key.as_ref());
+        let pair = pair.map_err(|error| Error(Cause::KeyPair(error)))?;
+        let request =
+            pair.ocsp_responder.as_ref().and_then(|_| StapleRequest::of(&pair.certified.cert, "".into()));
+        Ok(Self(Arc::new(Parsed { pair, request })))
+    }
+
+    /// The DNS names of the leaf in lower case, or its common name if it has no subject alternative names.
+    ///
+    /// IP addresses and malformed names are omitted. A certificate without names can only serve as the default.
+    pub fn names(&self) -> impl Iterator<Item = String> {
+        self.inner().names.iter().map(ToString::to_string)
+    }
+
+    /// The chain as it is sent to clients, leaf first.
+    pub fn chain(&self) -> &[CertificateDer<'static>] {
+        &self.inner().certified.cert
+    }
+
+    /// The start of the period in which the leaf and its intermediates are valid.
+    pub fn valid_from(&self) -> SystemTime {
+        system_time(self.inner().accepted_from.try_into().unwrap_or(0))
+    }
+
+    /// The end of the period in which the leaf and its intermediates are valid.
+    pub fn valid_until(&self) -> SystemTime {
+        system_time(self.inner().accepted_until.try_into().unwrap_or(0))
+    }
+
+    pub(super) fn inner(&self) -> &keys::KeyPair {
+        &self.0.pair
+    }
+
+    pub(super) fn request(&self) -> Option<&StapleRequest> {
+        self.0.request.as_ref()
+    }
+}
+
+/// Dates in certificates and OCSP responses end with the year 9999, which every platform can represent.
+pub(super) fn system_time(unix_seconds: u64) -> SystemTime {
+    UNIX_EPOCH.checked_add(Duration::from_secs(unix_seconds)).unwrap_or(UNIX_EPOCH)
+}
+
+impl PartialEq for KeyPair {
+    fn eq(&self, other: &Self) -> bool {
+        self.inner().digest == other.inner().digest
+    }
+}
+
+impl Eq for KeyPair {}
+
+impl Hash for KeyPair {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.inner().digest.hash(state);
+    }
+}
+
+impl fmt::Debug for KeyPair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyPair")
+            .field("names", &self.names().collect::<Vec<_>>())
+            .field("serial", &self.inner().serial)
+            .finish_non_exhaustive()
+    }
+}

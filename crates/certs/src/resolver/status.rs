@@ -1,0 +1,75 @@
+use std::fmt;
+use std::time::SystemTime;
+
+use super::key_pair::system_time;
+use crate::ocsp::{self, OcspState};
+
+/// Whether a certificate is stapled, and why not. Returned by [`Resolver::ocsp_status`](crate::Resolver::ocsp_status).
+///
+/// Only [`Good`](Self::Good) has a staple. In all other states the certificate is served without one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OcspStatus {
+    /// A verified response is stapled.
+    #[non_exhaustive]
+    Good {
+        /// When stapling ends unless the response is renewed.
+        expires: SystemTime,
+    },
+    /// The certificate has no responder URL, so it needs no staple.
+    NoResponder,
+    /// The chain lacks the issuer of the leaf, which a request requires.
+    IssuerMissing,
+    /// The task of [`Resolver::staple`](crate::Resolver::staple) is not running.
+    NotRunning,
+    /// The first response has not arrived yet.
+    Pending,
+    /// The certificate is revoked.
+    Revoked,
+    /// The responder does not know the certificate, which can happen shortly after issuance.
+    Unknown,
+    /// There is no valid response. The request is retried unless the responder URL is not allowed.
+    #[non_exhaustive]
+    Failed {
+        /// The cause, for a log. The wording may change.
+        reason: String,
+    },
+}
+
+impl OcspStatus {
+    /// `now` is in Unix seconds.
+    pub(super) fn of(reported: &ocsp::OcspStatus, running: bool, now: u64) -> Self {
+        if let Some(staple) = reported.staple.as_ref().filter(|staple| staple.is_fresh(now)) {
+            return Self::Good { expires: system_time(staple.next_update) };
+        }
+        match reported.state {
+            OcspState::NoResponder => Self::NoResponder,
+            OcspState::IssuerUnknown => Self::IssuerMissing,
+            OcspState::Revoked => Self::Revoked,
+            OcspState::Unknown => Self::Unknown,
+            OcspState::Disabled => Self::NotRunning,
+            _ if !running => Self::NotRunning,
+            OcspState::Pending => Self::Pending,
+            OcspState::Good | OcspState::Error => {
+                let reason = reported.last_error.as_deref().unwrap_or("the OCSP staple has expired");
+                // The stapler names the setting as the gateway spells it.
+                Self::Failed { reason: reason.replace("ocsp-allowed-cidrs", "OcspSettings::allowed_cidrs") }
+            }
+        }
+    }
+}
+
+impl fmt::Display for OcspStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Good { .. } => "an OCSP response is stapled",
+            Self::NoResponder => "the certificate has no OCSP responder URL",
+            Self::IssuerMissing => "the chain lacks the issuer of the certificate: add it",
+            Self::NotRunning => "the OCSP task is not running: spawn Resolver::staple",
+            Self::Pending => "waiting for the first OCSP response",
+            Self::Revoked => "the certificate is revoked: replace it",
+            Self::Unknown => "the OCSP responder does not know the certificate",
+            Self::Failed { reason } => reason,
+        })
+    }
+}

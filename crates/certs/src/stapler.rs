@@ -1,0 +1,120 @@
+//! Keeps a verified staple for each certificate with a responder.
+//!
+//! [`run`] is a single task. It receives the wanted certificates ([`Update`]) and sends their status
+//! ([`StapleEvent`]). Updates never block; pending events are
+//! merged for each certificate. [`Cache`] has a copy of the staples on disk.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::clock;
+use rustls_pki_types::CertificateDer;
+use tokio::sync::mpsc;
+
+use crate::ocsp::OcspStatus;
+use crate::ocsp::certificate::{OcspFacts, fingerprint};
+use crate::ocsp::status::Withdrawal;
+
+pub mod address;
+pub mod cache;
+mod entry;
+pub mod fetch;
+pub mod metrics;
+mod queue;
+pub mod settings;
+mod task;
+
+pub use cache::Cache;
+pub use fetch::{Fetch, HttpFetch};
+pub use metrics::OcspMetrics;
+pub use settings::OcspSettings;
+
+/// A certificate that needs a staple. Fingerprints must be unique.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StapleRequest {
+    /// SHA-256 of the leaf certificate in DER.
+    pub fingerprint: [u8; 32],
+    pub leaf: CertificateDer<'static>,
+    /// `None` if the chain does not contain it.
+    pub issuer: Option<CertificateDer<'static>>,
+    /// URL of the responder in the certificate, not validated.
+    pub url: Option<String>,
+    /// The request limits apply to this namespace.
+    pub namespace: Arc<str>,
+    /// Clients reject the certificate without a staple, so it is requested first.
+    pub must_staple: bool,
+}
+
+impl StapleRequest {
+    /// `chain` starts with the leaf. `None` if it is empty.
+    pub fn of(chain: &[CertificateDer<'static>], namespace: Arc<str>) -> Option<Self> {
+        let leaf = chain.first()?.clone();
+        let OcspFacts { url, must_staple, issuer } = OcspFacts::read(chain);
+        Some(Self { fingerprint: fingerprint(&leaf), leaf, issuer, url, namespace, must_staple })
+    }
+}
+
+#[derive(Clone, Debug)]
+pub enum Update {
+    /// Adds or replaces a certificate. If nothing changed, its status is sent again.
+    Add(StapleRequest),
+    /// Removes a certificate, which is confirmed with [`StapleEvent::Gone`].
+    Remove([u8; 32]),
+    Settings(OcspSettings),
+    /// Revoked and unknown certificates from the previous generation, by fingerprint. Must be sent first.
+    Withdrawn(HashMap<[u8; 32], Withdrawal>),
+}
+
+#[derive(Debug)]
+pub enum StapleEvent {
+    Status(Arc<OcspStatus>),
+    /// The certificate with this fingerprint is no longer tracked.
+    Gone([u8; 32]),
+}
+
+/// External dependencies, which tests replace.
+pub struct Environment {
+    /// Time since the Unix epoch.
+    pub now: Box<dyn Fn() -> Duration + Send + Sync>,
+    /// Random number in `0.0..1.0` for jitter.
+    pub chance: Box<dyn FnMut() -> f64 + Send + Sync>,
+    pub fetch: Arc<dyn Fetch>,
+    pub metrics: OcspMetrics,
+}
+
+impl Environment {
+    pub fn system(metrics: OcspMetrics) -> Self {
+        Self {
+            now: Box::new(clock::since_epoch),
+            chance: Box::new(random_fraction),
+            fetch: Arc::new(HttpFetch::new()),
+            metrics,
+        }
+    }
+}
+
+/// Runs until one of the channels is closed. `cache` is `None` without a state folder.
+///
+/// `updates` is unbounded so that the sender never waits; the number of its certificates limits the size.
+pub async fn run(
+    environment: Environment,
+    cache: Option<Cache>,
+    settings: OcspSettings,
+    updates: mpsc::UnboundedReceiver<Update>,
+    events: mpsc::Sender<StapleEvent>,
+) {
+    task::OcspTask::new(environment, cache, settings).run(updates, events).await;
+}
+
+/// Jitter must only differ between processes. Without entropy, there is none.
+fn random_fraction() -> f64 {
+    let mut bytes = [0; 4];
+    match aws_lc_rs::rand::fill(&mut bytes) {
+        Ok(()) => f64::from(u32::from_le_bytes(bytes)) / (f64::from(u32::MAX) + 1.0),
+        Err(_) => 0.5,
+    }
+}
+
+#[cfg(test)]
+mod tests;

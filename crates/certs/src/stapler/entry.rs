@@ -1,0 +1,264 @@
+//! OCSP state of one certificate, without I/O: time and random numbers are arguments.
+//!
+//! ```text
+//! Pending ──good──► Good ──failure──► Good until nextUpdate ──► Error
+//!    │                └──revoked/unknown, verified──► Revoked/Unknown, staple dropped at once
+//!    └──failure──► Error          each state returns to Good with a good response,
+//!                                  from Revoked/Unknown only with a newer one
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::names::responder::{ResponderHost, ResponderUrl};
+
+use super::StapleRequest;
+use super::address::is_permitted;
+use super::fetch::{FetchError, Order};
+use super::settings::OcspSettings;
+use crate::ocsp::request::Request;
+use crate::ocsp::response::{ResponseError, Staple, verify};
+use crate::ocsp::schedule::{refresh_delay, retry_delay};
+use crate::ocsp::status::{OcspState, OcspStatus, Withdrawal};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error(transparent)]
+    Refused(#[from] ResponseError),
+    #[error("the response is not newer than the one with which the staple was withdrawn")]
+    Outdated,
+}
+
+impl Failure {
+    /// Label `result` of the metrics.
+    pub fn label(&self) -> &'static str {
+        match self {
+            Self::Fetch(FetchError::Timeout) => "timeout",
+            Self::Fetch(FetchError::AddressRefused) => "address_refused",
+            Self::Fetch(_) => "unreachable",
+            Self::Refused(ResponseError::Revoked { .. }) => "revoked",
+            Self::Refused(ResponseError::Unknown { .. }) => "unknown",
+            Self::Refused(ResponseError::Unsuccessful(_)) => "unsuccessful",
+            Self::Refused(_) | Self::Outdated => "refused",
+        }
+    }
+}
+
+pub struct OcspEntry {
+    pub wanted: StapleRequest,
+    /// The request for the next attempt; `None` if there is no responder or it is not allowed.
+    pub order: Option<Order>,
+    pub staple: Option<Arc<Staple>>,
+    /// For display only, in seconds since the Unix epoch.
+    pub next_fetch: Option<u64>,
+    state: OcspState,
+    /// The newest response with the status `revoked` or `unknown`, unless there is a newer good one.
+    withdrawal: Option<Withdrawal>,
+    failures: u32,
+    last_error: Option<Arc<str>>,
+}
+
+impl OcspEntry {
+    pub fn new(wanted: StapleRequest, settings: &Arc<OcspSettings>) -> Self {
+        let mut entry = Self {
+            wanted,
+            order: None,
+            staple: None,
+            next_fetch: None,
+            state: OcspState::Pending,
+            withdrawal: None,
+            failures: 0,
+            last_error: None,
+        };
+        entry.plan(settings);
+        entry
+    }
+
+    /// Restores a withdrawal that was known before this entry existed.
+    pub fn recall(&mut self, withdrawal: Withdrawal) {
+        let is_newer = |known: Withdrawal| known.this_update < withdrawal.this_update;
+        if !self.withdrawal.is_none_or(is_newer)
+            || self.staple.as_ref().is_some_and(|staple| !withdrawal.outdates(staple))
+        {
+            return;
+        }
+        self.withdrawal = Some(withdrawal);
+        self.staple = None;
+        if self.order.is_some() {
+            self.state = withdrawal.state();
+        }
+    }
+
+    pub fn withdrawal(&self) -> Option<Withdrawal> {
+        self.withdrawal
+    }
+
+    /// Returns whether the state was reset because the responder changed.
+    pub fn reconfigure(&mut self, settings: &Arc<OcspSettings>) -> bool {
+        let fresh = Self::new(self.wanted.clone(), settings);
+        match (&mut self.order, fresh.order) {
+            (Some(old), Some(new)) if old.target == new.target => {
+                *old = new;
+                false
+            }
+            (_, order) => {
+                let withdrawal = self.withdrawal;
+                *self = Self { order, ..fresh };
+                withdrawal.into_iter().for_each(|withdrawal| self.recall(withdrawal));
+                true
+            }
+        }
+    }
+
+    /// Determines the responder, or the state if there is none.
+    fn plan(&mut self, settings: &Arc<OcspSettings>) {
+        let (Some(url), Some(issuer)) = (&self.wanted.url, &self.wanted.issuer) else {
+            self.state = match (&self.wanted.url, settings.enabled) {
+                (None, _) => OcspState::NoResponder,
+                (Some(_), true) => OcspState::IssuerUnknown,
+                (Some(_), false) => OcspState::Disabled,
+            };
+            return;
+        };
+        if !settings.enabled {
+            self.state = OcspState::Disabled;
+            return;
+        }
+        let planned = responder(url, settings).and_then(|(target, trusted)| {
+            let request = Request::new(&self.wanted.leaf, issuer).map_err(|error| error.to_string())?;
+            let (issuer, settings) = (issuer.clone(), settings.clone());
+            Ok(Order { target, trusted, request, post: false, issuer, settings })
+        });
+        match planned {
+            Ok(order) => self.order = Some(order),
+            Err(reason) => {
+                self.state = OcspState::Error;
+                self.last_error = Some(reason.into());
+            }
+        }
+    }
+
+    /// Alternates between GET and POST after failures, because some responders support only one of them.
+    pub fn next_order(&self) -> Option<Order> {
+        let order = self.order.as_ref()?;
+        Some(Order { post: self.failures % 2 == 1, ..order.clone() })
+    }
+
+    /// Verifies a response. `now` is in seconds since the Unix epoch.
+    pub fn verify(&self, body: &[u8], now: u64) -> Result<Staple, Failure> {
+        let issuer = self.wanted.issuer.as_ref().ok_or(FetchError::Internal)?;
+        let staple = verify(body, &self.wanted.leaf, issuer, now)?;
+        // Caches and attackers can replay responses from before the withdrawal.
+        if self.withdrawal.is_some_and(|withdrawal| withdrawal.outdates(&staple)) {
+            Err(Failure::Outdated)
+        } else {
+            Ok(staple)
+        }
+    }
+
+    /// Uses a staple from the on-disk cache, which must be newer than any withdrawal. Returns the delay until the next
+    /// request.
+    pub fn restored(&mut self, staple: Staple, now: Duration, chance: f64) -> Duration {
+        self.answered(Ok(staple), now, chance)
+    }
+
+    /// Processes the result of an attempt. `now` is the time since the Unix epoch. Returns the delay until the next
+    /// attempt.
+    pub fn answered(&mut self, result: Result<Staple, Failure>, now: Duration, chance: f64) -> Duration {
+        let delay = match result {
+            Ok(staple) => self.renewed(staple, now, chance),
+            Err(failure) => self.failed(&failure, now, chance),
+        };
+        self.next_fetch = Some((now + delay).as_secs());
+        delay
+    }
+
+    fn renewed(&mut self, staple: Staple, now: Duration, chance: f64) -> Duration {
+        // Caches of responders can return older responses: the newer staple stays.
+        let held = self.staple.take().filter(|held| held.is_fresh(now.as_secs()));
+        let staple = match held {
+            Some(held) if held.this_update > staple.this_update => held,
+            _ => Arc::new(staple),
+        };
+        let delay = refresh_delay(&staple, now, chance);
+        self.staple = Some(staple);
+        self.state = OcspState::Good;
+        self.withdrawal = None;
+        self.failures = 0;
+        self.last_error = None;
+        delay
+    }
+
+    fn failed(&mut self, failure: &Failure, now: Duration, chance: f64) -> Duration {
+        self.expire(now.as_secs());
+        self.failures = self.failures.saturating_add(1);
+        self.last_error = Some(failure.to_string().into());
+        let withdrawal = match failure {
+            Failure::Refused(refusal) => Withdrawal::of(refusal),
+            _ => None,
+        };
+        match withdrawal {
+            Some(withdrawal) => {
+                let newest = self.withdrawal.filter(|known| known.this_update > withdrawal.this_update);
+                self.withdrawal = newest.or(Some(withdrawal));
+                self.staple = None;
+                self.state = withdrawal.state();
+                if withdrawal.revoked {
+                    // A retry is not urgent, but a certificate hold can be released.
+                    return retry_delay(u32::MAX, chance);
+                }
+            }
+            // A failed request does not change the status.
+            _ if matches!(self.state, OcspState::Good | OcspState::Revoked | OcspState::Unknown) => {}
+            _ => self.state = OcspState::Error,
+        }
+        retry_delay(self.failures, chance)
+    }
+
+    /// Drops the staple if it is expired at `now` (seconds since the Unix epoch). Returns whether it was.
+    pub fn expire(&mut self, now: u64) -> bool {
+        if self.staple.as_ref().is_none_or(|staple| staple.is_fresh(now)) {
+            return false;
+        }
+        self.staple = None;
+        self.state = OcspState::Error;
+        self.last_error.get_or_insert_with(|| "the OCSP staple has expired".into());
+        true
+    }
+
+    /// Whether the last attempt failed and a retry is scheduled.
+    pub fn is_failing(&self) -> bool {
+        self.failures > 0
+    }
+
+    pub fn status(&self) -> OcspStatus {
+        OcspStatus {
+            fingerprint: self.wanted.fingerprint,
+            state: self.state,
+            staple: self.staple.clone(),
+            withdrawal: self.withdrawal,
+            this_update: self.staple.as_ref().map(|staple| staple.this_update),
+            next_update: self.staple.as_ref().map(|staple| staple.next_update),
+            next_fetch: self.next_fetch,
+            last_error: self.last_error.clone(),
+        }
+    }
+}
+
+/// The responder for `url`, and whether it comes from the settings and is therefore trusted.
+fn responder(url: &str, settings: &OcspSettings) -> Result<(ResponderUrl, bool), String> {
+    if let Some(target) = settings.overrides.get(url) {
+        return Ok((target.clone(), true));
+    }
+    let target =
+        ResponderUrl::parse(url).map_err(|error| format!("the responder URL is not allowed: {error}"))?;
+    // An address in the URL can be checked now, also if a proxy would connect to it.
+    if let ResponderHost::Address(address) = target.host
+        && !is_permitted(address, &settings.allowed_cidrs)
+    {
+        return Err(format!("the responder URL is not allowed: {}", FetchError::AddressRefused));
+    }
+    Ok((target, false))
+}

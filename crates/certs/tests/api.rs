@@ -1,0 +1,112 @@
+//! Uses every documented item, and no other. A change that breaks this file breaks users: only add to it.
+
+use std::fmt::{Debug, Display};
+use std::hash::Hash;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use portcullis_certs::{Error, KeyPair, OcspSettings, OcspStatus, Resolver};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::pki_types::CertificateDer;
+use rustls::server::ResolvesServerCert;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+const _: fn() = || {
+    fn value<T: Clone + Debug + Send + Sync + 'static>() {}
+    fn resolver<T: ResolvesServerCert + 'static>() {}
+    fn key<T: Eq + Hash>() {}
+    fn status<T: Eq + Display>() {}
+    fn error<T: std::error::Error>() {}
+    let _ = (value::<KeyPair>, value::<OcspSettings>, value::<OcspStatus>, value::<Error>);
+    let _ = (resolver::<Resolver>, key::<KeyPair>, status::<OcspStatus>, error::<Error>);
+
+    let _ = |status: OcspStatus| -> (Option<SystemTime>, Option<String>) {
+        match status {
+            OcspStatus::Good { expires, .. } => (Some(expires), None),
+            OcspStatus::Failed { reason, .. } => (None, Some(reason)),
+            OcspStatus::NoResponder | OcspStatus::IssuerMissing | OcspStatus::NotRunning => (None, None),
+            OcspStatus::Pending | OcspStatus::Revoked | OcspStatus::Unknown => (None, None),
+            _ => (None, None),
+        }
+    };
+};
+
+fn pem(name: &str) -> (String, String) {
+    let issued = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+    (issued.cert.pem(), issued.signing_key.serialize_pem())
+}
+
+fn pair(name: &str) -> KeyPair {
+    let (chain, key) = pem(name);
+    KeyPair::parse(chain.as_bytes(), key.into_bytes()).unwrap()
+}
+
+/// Succeeds if the server presents `trusted` for `name`.
+async fn handshake(config: ServerConfig, name: &'static str, trusted: &KeyPair) -> std::io::Result<()> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.chain().to_vec());
+    let client = ClientConfig::builder_with_provider(config.crypto_provider().clone());
+    let client = client.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+    let (near, far) = tokio::io::duplex(65_536);
+    let connect = TlsConnector::from(Arc::new(client.with_no_client_auth()));
+    let accept = TlsAcceptor::from(Arc::new(config)).accept(far);
+    tokio::try_join!(connect.connect(name.try_into().unwrap(), near), accept).map(drop)
+}
+
+/// One test, because `ServerConfig::builder` installs the default provider of the process.
+#[tokio::test]
+async fn a_server_works_without_and_with_a_default_provider() -> Result<(), Box<dyn std::error::Error>> {
+    let (default_pair, (chain_pem, key_pem)) = (pair("default.test"), pem("a.test"));
+    let resolver = Resolver::new(default_pair.clone());
+    tokio::spawn(resolver.staple(OcspSettings::default()));
+    let builder = ServerConfig::builder_with_provider(aws_lc_rs::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
+    handshake(builder.with_cert_resolver(resolver.clone()), "default.test", &default_pair).await?;
+    assert!(CryptoProvider::get_default().is_none());
+
+    let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(resolver.clone());
+    resolver.insert(KeyPair::parse(&chain_pem, &key_pem)?);
+    Ok(handshake(config, "a.test", &KeyPair::parse(chain_pem, key_pem)?).await?)
+}
+
+#[test]
+fn certificates_are_changed_and_listed() {
+    let resolver: Arc<Resolver> = Resolver::without_default();
+    let (a, b, c) = (pair("a.test"), pair("b.test"), pair("c.test"));
+    resolver.replace_all(vec![a.clone(), b.clone()]);
+    assert!(resolver.replace(&a, c.clone()));
+    assert!(resolver.remove(&b));
+    assert_eq!(resolver.key_pairs(), vec![c]);
+    assert_eq!(resolver.ocsp_status(&a), None);
+    resolver.set_default(Some(a.clone()));
+    assert_eq!(resolver.ocsp_status(&a), Some(OcspStatus::NoResponder));
+}
+
+#[test]
+fn a_key_pair_describes_its_certificate() {
+    let pair = pair("*.A.test");
+    assert_eq!(pair.names().collect::<Vec<String>>(), ["*.a.test"]);
+    let chain: &[CertificateDer<'static>] = pair.chain();
+    assert_eq!(chain.len(), 1);
+    assert!((pair.valid_from()..pair.valid_until()).contains(&SystemTime::now()));
+}
+
+#[test]
+fn no_part_of_a_file_that_ends_with_the_key_is_accepted() {
+    let (chain, key) = pem("a.test");
+    let file = chain + key.trim_end();
+    assert!(KeyPair::parse(&file, &file).is_ok());
+    for length in 0..file.len() {
+        assert!(KeyPair::parse(&file[..length], &file[..length]).is_err(), "{length}");
+    }
+}
+
+#[test]
+fn errors_say_what_is_wrong() {
+    let error: Error = KeyPair::parse(pem("a.test").0, pem("a.test").1).unwrap_err();
+    assert!(error.to_string().contains("does not match"), "{error}");
+    let settings = OcspSettings::default().timeout(Duration::from_secs(1));
+    let error: Error = settings.allowed_cidrs(["10.0.0.0/8", "intranet"]).unwrap_err();
+    assert!(error.to_string().contains("\"intranet\" is not a network"), "{error}");
+}

@@ -1,0 +1,304 @@
+//! Selection of the certificate for each host: from `spec.tls` of its route sets, otherwise from PEM files.
+//!
+//! Pure functions; for unchanged input they return the previous `Arc`. A host never loses a working certificate
+//! because of a new problem, such as an invalid, expired or missing Secret or a younger Ingress. Only deleting the
+//! Secret removes it, after a grace period.
+
+mod claims;
+mod entries;
+#[cfg(test)]
+mod tests;
+mod validity;
+mod waits;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, HostCertificates};
+use portcullis_store::Store;
+use portcullis_store::objects::Kind;
+use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
+
+use claims::{Claim, Claimant, Resolver};
+pub use entries::TlsEntries;
+pub use waits::StapleWaits;
+
+#[derive(Debug)]
+pub struct HostOutcome {
+    /// `None` if the host has no certificate of its own. Clients then get that of a wildcard, or the default one.
+    pub certificates: Option<Arc<HostCertificates>>,
+    pub diagnostics: Vec<Diagnostic>,
+    /// When the result can change without a new event, in seconds since the Unix epoch.
+    pub recheck_at: Option<i64>,
+}
+
+#[derive(Debug)]
+pub struct DefaultOutcome {
+    pub certificates: Arc<HostCertificates>,
+    pub diagnostics: Vec<Diagnostic>,
+    pub recheck_at: Option<i64>,
+}
+
+/// Selects the certificates of `host`. The catch-all host always uses the default certificate.
+///
+/// `sets` are the relevant route sets, the oldest first. The oldest one with a valid certificate wins; if there is
+/// none, the oldest one with an expired or not yet valid certificate. PEM files are used only if no Ingress provides a
+/// certificate. `grace` is how many seconds the certificate of a deleted Secret stays in use, `waits` how long a new
+/// certificate waits for its first staple. `previous` is the last result, which is used as a fallback.
+pub fn compile_host_certificates(
+    store: &Store,
+    host: &HostPattern,
+    (sets, entries): (&[&Arc<RouteSet>], &mut TlsEntries),
+    previous: Option<&Arc<HostCertificates>>,
+    grace: i64,
+    waits: StapleWaits,
+    now: i64,
+) -> HostOutcome {
+    if *host == HostPattern::Any {
+        return HostOutcome { certificates: None, diagnostics: Vec::new(), recheck_at: None };
+    }
+    let mut outcome_after = |previous| {
+        let resolver = Resolver::new(store, Some(host), previous, Some(grace), waits, now);
+        outcome_of(store, host, sets, entries, resolver)
+    };
+    let outcome = outcome_after(previous);
+    let lost = previous.is_some_and(|previous| previous.iter().any(|before| !has_secret(&outcome, before)));
+    // Compile again without the certificate that was replaced, so that diagnostics do not depend on it.
+    if lost { outcome_after(outcome.certificates.as_ref()) } else { outcome }
+}
+
+fn has_secret(outcome: &HostOutcome, binding: &Binding) -> bool {
+    let mut left = outcome.certificates.iter().flat_map(|certificates| certificates.iter());
+    left.any(|left| left.certificate.secret == binding.certificate.secret)
+}
+
+fn outcome_of(
+    store: &Store,
+    host: &HostPattern,
+    sets: &[&Arc<RouteSet>],
+    entries: &mut TlsEntries,
+    mut resolver: Resolver<'_>,
+) -> HostOutcome {
+    let now = resolver.now;
+    let offers: Vec<_> = sets.iter().map(|set| offer_of(set, host, entries, &mut resolver)).collect();
+
+    let bindings = match winner(&offers, now) {
+        Some(winner) => {
+            report_conflicts(&offers, winner, host, &mut resolver.diagnostics);
+            report_duplicates(winner, host, now, &mut resolver.diagnostics);
+            if winner.wants_default {
+                // A PEM file for exactly this host takes precedence over the default certificate.
+                pem_pairs(store, host, &mut resolver)
+            } else {
+                winner.bindings.clone()
+            }
+        }
+        None => {
+            let bindings = pem_pairs(store, host, &mut resolver);
+            if bindings.is_empty() {
+                report_unmatched(&offers, host, &mut resolver.diagnostics);
+            }
+            bindings
+        }
+    };
+    let mut bindings = bindings.into_iter();
+    let certificates = bindings.next().map(|first| resolver.settle(first, bindings));
+    HostOutcome { certificates, diagnostics: resolver.diagnostics, recheck_at: resolver.recheck_at }
+}
+
+/// Selects the default certificate: that of the Secret `default`, otherwise `generated`. A certificate from the Secret
+/// stays in use until there is a better one.
+pub fn compile_default_certificate(
+    store: &Store,
+    default: Option<&ObjectName>,
+    generated: &Arc<KeyPair>,
+    previous: Option<&Arc<HostCertificates>>,
+    waits: StapleWaits,
+    now: i64,
+) -> DefaultOutcome {
+    let mut resolver = Resolver::new(store, None, previous, None, waits, now);
+    let claim = default.map(|secret| Claim { claimant: Claimant::Default, secret: Some(secret.clone()) });
+    let mut bindings = claim.map(|claim| resolver.resolve(&claim)).unwrap_or_default().into_iter();
+    let first = bindings.next().unwrap_or_else(|| resolver.generated(generated));
+    let certificates = resolver.settle(first, bindings);
+    DefaultOutcome { certificates, diagnostics: resolver.diagnostics, recheck_at: resolver.recheck_at }
+}
+
+/// Certificates of one route set for the host.
+struct Offer<'a> {
+    set: &'a Arc<RouteSet>,
+    bindings: Vec<Binding>,
+    /// The entry for the host has no `secretName`: it requests the default certificate.
+    wants_default: bool,
+    /// No entry has this host, and no certificate covers it.
+    unmatched: bool,
+}
+
+impl Offer<'_> {
+    fn is_valid(&self, now: i64) -> bool {
+        self.wants_default || self.bindings.iter().any(|b| claims::is_valid(&b.certificate.pair, now))
+    }
+}
+
+/// Entries with exactly this host take precedence. Without a certificate from them, all entries whose certificate
+/// covers the host are used.
+fn offer_of<'a>(
+    set: &'a Arc<RouteSet>,
+    host: &HostPattern,
+    entries: &mut TlsEntries,
+    resolver: &mut Resolver<'_>,
+) -> Offer<'a> {
+    let textual: Vec<_> = set.tls.naming(host).filter_map(|entry| claim_of(set, entry)).collect();
+    let wants_default = textual.is_empty() && set.tls.naming(host).next().is_some();
+
+    let mut bindings: Vec<_> = textual.iter().flat_map(|claim| resolver.resolve(claim)).collect();
+    let mut unmatched = textual.is_empty() && !wants_default;
+    if bindings.is_empty() && !wants_default {
+        let fitting = |entry: &TlsBinding| {
+            claim_of(set, entry).filter(|claim| resolver.fits(claim, entry.implies(host)))
+        };
+        let candidates = entries.candidates(resolver.store, set, host, resolver.previous);
+        let fitting: Vec<_> =
+            candidates.into_iter().filter(|entry| !entry.names(host)).filter_map(fitting).collect();
+        unmatched &= fitting.is_empty();
+        bindings = fitting.iter().flat_map(|claim| resolver.resolve(claim)).collect();
+    }
+    Offer { set, bindings, wants_default, unmatched }
+}
+
+/// For an entry with a `secretName`, valid or not.
+fn claim_of<'a>(set: &'a Arc<RouteSet>, entry: &TlsBinding) -> Option<Claim<'a>> {
+    let claimant = Claimant::Routes { set, entry: entry.index };
+    (entry.secret != TlsSecret::Default).then(|| Claim { claimant, secret: entry.secret.name().cloned() })
+}
+
+fn winner<'o, 'a>(offers: &'o [Offer<'a>], now: i64) -> Option<&'o Offer<'a>> {
+    let valid = offers.iter().find(|offer| offer.is_valid(now));
+    valid.or_else(|| offers.iter().find(|offer| !offer.bindings.is_empty()))
+}
+
+/// Reports Ingresses whose certificates are not used because of another Ingress.
+fn report_conflicts(
+    offers: &[Offer<'_>],
+    winner: &Offer<'_>,
+    host: &HostPattern,
+    diagnostics: &mut Vec<Diagnostic>,
+) {
+    let digests =
+        |offer: &Offer<'_>| offer.bindings.iter().map(|b| b.certificate.pair.digest).collect::<Vec<_>>();
+    let served = digests(winner);
+    for loser in offers {
+        let loses_default = loser.wants_default && !winner.wants_default;
+        if loses_default || !digests(loser).iter().all(|digest| served.contains(digest)) {
+            let by = winner.set.name();
+            let served = if winner.wants_default {
+                format!("the default certificate because of Ingress {by}")
+            } else {
+                format!("the certificate of Ingress {by}")
+            };
+            let requested = if loses_default { "the default certificate" } else { "the one in secretName" };
+            diagnostics.push(Diagnostic::new(
+                Severity::Warning,
+                loser.set.object(),
+                "spec.tls",
+                "HostConflict",
+                format!("{host} uses {served}, not {requested}"),
+            ));
+        }
+    }
+}
+
+/// Reports entries of the winning Ingress that are not used: only the first certificate for each key algorithm is.
+fn report_duplicates(winner: &Offer<'_>, host: &HostPattern, now: i64, diagnostics: &mut Vec<Diagnostic>) {
+    let is_valid = |binding: &&Binding| claims::is_valid(&binding.certificate.pair, now);
+    let any_valid = winner.bindings.iter().any(|binding| is_valid(&binding));
+    let usable: Vec<_> = winner.bindings.iter().filter(|binding| !any_valid || is_valid(binding)).collect();
+    for (first, loser) in duplicates(&usable).collect::<BTreeSet<_>>() {
+        let is_meant = |entry: &&TlsBinding| entry.secret.name() == Some(loser);
+        // Entries without this host are for other hosts of their certificate.
+        let Some(entry) = winner.set.tls.naming(host).find(is_meant) else { continue };
+        diagnostics.push(Diagnostic::new(
+            Severity::Warning,
+            winner.set.object(),
+            format!("spec.tls[{}].secretName", entry.index),
+            "HostConflict",
+            format!("{host} uses the certificate of Secret {first}, which comes first and has the same key algorithm"),
+        ));
+    }
+}
+
+/// Secrets that are not used, each after the one that is used instead because it has the same key algorithm.
+fn duplicates<'b>(bindings: &'b [&Binding]) -> impl Iterator<Item = (&'b ObjectName, &'b ObjectName)> {
+    bindings.iter().enumerate().filter_map(|(position, loser)| {
+        let pair = &loser.certificate.pair;
+        let mut before = bindings.iter().take(position).map(|binding| &binding.certificate);
+        let first = before.find(|first| first.pair.algorithm == pair.algorithm)?;
+        let differs = first.pair.digest != pair.digest;
+        first.secret.as_ref().zip(loser.certificate.secret.as_ref()).filter(|_| differs)
+    })
+}
+
+fn report_unmatched(offers: &[Offer<'_>], host: &HostPattern, diagnostics: &mut Vec<Diagnostic>) {
+    for offer in offers.iter().filter(|offer| offer.unmatched) {
+        diagnostics.push(Diagnostic::new(
+            Severity::Warning,
+            offer.set.object(),
+            "spec.tls",
+            "HostMismatch",
+            format!("no entry has the host {host} and no certificate covers it, so it uses the default certificate"),
+        ));
+    }
+}
+
+/// PEM files with this host among their DNS names: valid ones first, then sorted by name.
+fn pem_pairs(store: &Store, host: &HostPattern, resolver: &mut Resolver<'_>) -> Vec<Binding> {
+    let present = store.pem_pairs_of(host).map(|secret| secret.metadata.name.clone());
+    // Deleted and unreadable files are no longer in the index.
+    let before = resolver.previous_pem_pairs();
+    let secrets: BTreeSet<_> = present.chain(before).collect();
+
+    let (mut bindings, mut overwritten) = (Vec::new(), Vec::new());
+    for secret in secrets {
+        let claim = Claim { claimant: Claimant::PemPair, secret: Some(secret) };
+        if resolver.fits(&claim, true) {
+            bindings.extend(resolver.resolve(&claim));
+        } else {
+            overwritten.push(claim);
+        }
+    }
+    if bindings.is_empty() && !overwritten.is_empty() && depends_on_own_pair(store, host) {
+        bindings.extend(overwritten.iter().flat_map(|claim| resolver.keep_overwritten(claim)));
+    }
+    bindings.sort_by_key(|b| (!resolver.is_valid(b), b.missing_since.is_some()));
+    for (winner, loser) in duplicates(&bindings.iter().collect::<Vec<_>>()) {
+        resolver.diagnostics.push(Diagnostic::new(
+            Severity::Warning,
+            ObjectRef::new(Kind::Secret, loser),
+            "",
+            "HostConflict",
+            format!("{host} uses the certificate of {winner}, not this one"),
+        ));
+    }
+    bindings
+}
+
+/// Whether a host with routes would get the default certificate without a PEM file for exactly `pattern`.
+fn depends_on_own_pair(store: &Store, pattern: &HostPattern) -> bool {
+    let has_routes = |host: &HostPattern| !store.routes_for(host).is_empty();
+    let has_pair = |host: &HostPattern| store.pem_pairs_of(host).next().is_some();
+    match pattern {
+        HostPattern::Exact(_) => {
+            let wildcard = pattern.wildcard();
+            (has_routes(pattern) || wildcard.as_ref().is_some_and(has_routes))
+                && !wildcard.as_ref().is_some_and(has_pair)
+        }
+        HostPattern::Wildcard(_) | HostPattern::Any => {
+            let is_covered = |host: &&HostPattern| host.wildcard().as_ref() == Some(pattern);
+            has_routes(pattern) || store.hosts().iter().filter(is_covered).any(|host| !has_pair(host))
+        }
+    }
+}

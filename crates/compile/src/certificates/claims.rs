@@ -1,0 +1,416 @@
+//! Resolution of claims. A claim is a reference to a Secret as the certificate of a host.
+//!
+//! The result is the certificate of the Secret, or the previous one if the Secret is missing, invalid, does not cover
+//! the host or has a worse certificate. Each problem is reported.
+
+use std::fmt;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Awaited, Binding, Certificate, HostCertificates};
+use portcullis_store::Store;
+use portcullis_store::objects::{Kind, Secret, SecretOrigin};
+use portcullis_store::routes::RouteSet;
+
+use super::StapleWaits;
+use super::validity::{date, limiting_certificate, validity_at};
+
+/// Origin of the reference.
+#[derive(Clone, Copy)]
+pub(super) enum Claimant<'a> {
+    /// `spec.tls[entry]`.
+    Routes { set: &'a Arc<RouteSet>, entry: usize },
+    /// A PEM file, through its own DNS names.
+    PemPair,
+    /// The setting `default-ssl-certificate`.
+    Default,
+}
+
+pub(super) struct Claim<'a> {
+    pub claimant: Claimant<'a>,
+    /// `None` if the name is invalid.
+    pub secret: Option<ObjectName>,
+}
+
+impl Claim<'_> {
+    fn ingress(&self) -> Option<&ObjectName> {
+        match self.claimant {
+            Claimant::Routes { set, .. } => Some(set.name()),
+            Claimant::PemPair | Claimant::Default => None,
+        }
+    }
+
+    /// Whether the claimant no longer refers to `secret`.
+    fn has_dropped(&self, secret: &ObjectName) -> bool {
+        match self.claimant {
+            Claimant::Routes { set, .. } => !set.has_certificate_in(secret),
+            Claimant::PemPair => false,
+            Claimant::Default => Some(secret) != self.secret.as_ref(),
+        }
+    }
+}
+
+/// For messages.
+impl fmt::Display for Claim<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.secret {
+            Some(secret) => write!(f, "Secret {secret}"),
+            None => f.write_str("Secret with this name"),
+        }
+    }
+}
+
+/// Why the certificate of a Secret cannot be used for the host.
+struct Refusal {
+    cause: Cause,
+    reason: &'static str,
+    message: String,
+}
+
+#[derive(PartialEq, Eq)]
+enum Cause {
+    Missing,
+    Unusable,
+    /// The certificate is valid, but for other hosts.
+    OtherHost,
+}
+
+/// Resolves all claims for one host, or for the default certificate, and collects diagnostics.
+pub(super) struct Resolver<'a> {
+    pub store: &'a Store,
+    /// `None` for the default certificate.
+    host: Option<&'a HostPattern>,
+    pub previous: Option<&'a Arc<HostCertificates>>,
+    /// How many seconds the certificate of a deleted Secret stays in use; `None` is unlimited.
+    grace: Option<i64>,
+    waits: StapleWaits,
+    pub now: i64,
+    awaited: Vec<Awaited>,
+    pub diagnostics: Vec<Diagnostic>,
+    pub recheck_at: Option<i64>,
+}
+
+impl<'a> Resolver<'a> {
+    pub fn new(
+        store: &'a Store,
+        host: Option<&'a HostPattern>,
+        previous: Option<&'a Arc<HostCertificates>>,
+        grace: Option<i64>,
+        waits: StapleWaits,
+        now: i64,
+    ) -> Self {
+        let (awaited, diagnostics) = (Vec::new(), Vec::new());
+        Self { store, host, previous, grace, waits, now, awaited, diagnostics, recheck_at: None }
+    }
+
+    /// Whether a claim without this host applies to it: the certificate covers the host, or was used for it before. If
+    /// the claim is `meant` for the host, an invalid Secret counts too.
+    pub fn fits(&self, claim: &Claim<'_>, meant: bool) -> bool {
+        let served_before = || match &claim.secret {
+            Some(secret) => self.served(secret).next().is_some(),
+            None => !self.last_good(claim).is_empty(),
+        };
+        match (self.look_up(claim).map_err(|refusal| refusal.cause), claim.claimant) {
+            (Ok(_), _) => true,
+            // The DNS names of a PEM file changed on purpose.
+            (Err(Cause::OtherHost), Claimant::PemPair) => false,
+            (Err(Cause::OtherHost), _) => served_before(),
+            (Err(Cause::Missing | Cause::Unusable), _) => meant || served_before(),
+        }
+    }
+
+    /// At most one certificate, unless several previous ones are the fallback.
+    pub fn resolve(&mut self, claim: &Claim<'_>) -> Vec<Binding> {
+        let pair = match self.look_up(claim) {
+            Ok(pair) => pair,
+            Err(refusal) => return self.keep_despite(claim, &refusal),
+        };
+        let fresh = self.bind(claim, pair);
+        let is_early = self.now < pair.accepted_from;
+        if is_early {
+            self.recheck(pair.accepted_from);
+        }
+        let mut kept = self.last_good(claim);
+        kept.retain(|binding| self.is_valid(binding));
+        let (severity, reason, why) = if is_early {
+            let what = limiting_certificate(pair.accepted_from > pair.not_before);
+            let why = format!("{what} of {claim} is not valid before {}", date(pair.accepted_from));
+            (Severity::Warning, "CandidateNotYetValid", why)
+        } else if !is_valid(pair, self.now) {
+            let what = limiting_certificate(pair.accepted_until < pair.not_after);
+            let why = format!("{what} of {claim} expired on {}", date(pair.accepted_until));
+            (Severity::Error, "CandidateExpired", why)
+        } else if kept.iter().any(|binding| pair.lacks_issuer_of(&binding.certificate.pair)) {
+            let why = format!(
+                "the chain of {claim} lacks the intermediate certificate that issued its first certificate"
+            );
+            (Severity::Error, "IntermediateMissing", why)
+        } else {
+            return self.hold_back(claim, &fresh).unwrap_or_else(|| vec![fresh]);
+        };
+        if kept.is_empty() {
+            return vec![fresh];
+        }
+        self.report(claim, severity, reason, format!("{why}: the previous certificate stays in use"));
+        kept
+    }
+
+    /// The previous certificate of a PEM file that no longer covers the host, until it expires.
+    pub fn keep_overwritten(&mut self, claim: &Claim<'_>) -> Vec<Binding> {
+        let Err(refusal) = self.look_up(claim) else { return Vec::new() };
+        let mut kept = self.keep_despite(claim, &refusal);
+        kept.retain(|binding| self.is_valid(binding));
+        if !kept.is_empty() {
+            let message = format!(
+                "{}; the previous certificate stays in use until the gateway stops: add a file for this host",
+                refusal.message
+            );
+            self.report(claim, Severity::Warning, refusal.reason, message);
+        }
+        kept
+    }
+
+    /// The previous certificates, while `fresh` waits for its first staple; `None` if it does not wait.
+    fn hold_back(&mut self, claim: &Claim<'_>, fresh: &Binding) -> Option<Vec<Binding>> {
+        let pair = &fresh.certificate.pair;
+        let known = self.store.staple(&pair.fingerprint);
+        let wait = self.waits.wait_of(pair, known.map(|status| &**status))?;
+        if self.bindings().any(|binding| Arc::ptr_eq(&binding.certificate, &fresh.certificate)) {
+            return None;
+        }
+        let mut kept = self.last_good(claim);
+        kept.retain(|binding| self.is_valid(binding));
+        let waiting =
+            self.awaited_before().find(|awaited| awaited.certificate.secret == fresh.certificate.secret);
+        let since = waiting.map_or(self.now, |awaited| awaited.since);
+        let until = since.saturating_add(wait);
+        if kept.is_empty() || self.now >= until {
+            return None;
+        }
+        self.recheck(until);
+        self.awaited.push(Awaited { certificate: fresh.certificate.clone(), since });
+        if pair.must_staple {
+            let until = date(until);
+            let message = format!(
+                "the certificate of {claim} requires an OCSP staple (must-staple) and waits for it: the previous \
+                 certificate stays in use until {until} at the latest"
+            );
+            self.report(claim, Severity::Info, "AwaitingStaple", message);
+        }
+        Some(kept)
+    }
+
+    /// Combines certificates for a host. Invalid ones are used only if there is no valid one. Returns the previous
+    /// `Arc` if nothing changed.
+    pub fn settle(
+        &mut self,
+        first: Binding,
+        others: impl IntoIterator<Item = Binding>,
+    ) -> Arc<HostCertificates> {
+        let mut bindings: Vec<_> = std::iter::once(first.clone()).chain(others).collect();
+        bindings.iter().for_each(|binding| self.watch_validity(&binding.certificate));
+        if bindings.iter().any(|binding| self.is_valid(binding)) {
+            bindings.retain(|binding| self.is_valid(binding));
+        }
+        let mut bindings = bindings.into_iter();
+        let settled = HostCertificates::new(bindings.next().unwrap_or(first), bindings);
+        let settled = settled.awaiting(std::mem::take(&mut self.awaited));
+        match self.previous {
+            Some(previous) if previous.is_same(&settled) => previous.clone(),
+            _ => Arc::new(settled),
+        }
+    }
+
+    /// The generated default certificate.
+    pub fn generated(&self, pair: &Arc<KeyPair>) -> Binding {
+        let known = self
+            .bindings()
+            .find(|b| b.certificate.secret.is_none() && Arc::ptr_eq(&b.certificate.pair, pair));
+        let new = || Arc::new(Certificate { pair: pair.clone(), secret: None, handshakes: Arc::default() });
+        let certificate = known.map_or_else(new, |known| known.certificate.clone());
+        Binding { certificate, ingress: None, missing_since: None }
+    }
+
+    /// PEM files whose certificates the host uses now.
+    pub fn previous_pem_pairs(&self) -> impl Iterator<Item = ObjectName> {
+        let unnamed = self.bindings().filter(|binding| binding.ingress.is_none());
+        unnamed.filter_map(|binding| binding.certificate.secret.clone())
+    }
+
+    pub fn is_valid(&self, binding: &Binding) -> bool {
+        is_valid(&binding.certificate.pair, self.now)
+    }
+
+    fn look_up(&self, claim: &Claim<'_>) -> Result<&'a Arc<KeyPair>, Refusal> {
+        let secret = claim.secret.as_ref().and_then(|name| self.store.secret(name));
+        // By now, a Secret from a manifest may have this name, but it is not used for its DNS names.
+        let is_meant = |secret: &&Arc<Secret>| {
+            !matches!(claim.claimant, Claimant::PemPair) || secret.origin == SecretOrigin::PemPair
+        };
+        let secret = secret.filter(is_meant);
+        let (cause, reason, message) = match secret.map(|secret| &secret.pair) {
+            Some(Some(Ok(pair))) => match self.host {
+                Some(host) if !is_for(claim, pair, host) => {
+                    let names = names_of(pair);
+                    let message = format!("the certificate of {claim} does not cover {host}: {names}");
+                    (Cause::OtherHost, "HostMismatch", message)
+                }
+                _ => return Ok(pair),
+            },
+            Some(Some(Err(error))) => {
+                (Cause::Unusable, error.reason(), format!("{claim} is invalid: {error}"))
+            }
+            Some(None) => {
+                let message = format!("{claim} has no certificate: tls.crt and tls.key are missing");
+                (Cause::Unusable, "KeyPairMissing", message)
+            }
+            None => {
+                let what = if matches!(claim.claimant, Claimant::PemPair) { "PEM pair of " } else { "" };
+                (Cause::Missing, "SecretNotFound", format!("the {what}{claim} does not exist"))
+            }
+        };
+        Err(Refusal { cause, reason, message })
+    }
+
+    /// Reuses the `Arc` if the Secret still has the same certificate, for example after a change of labels.
+    fn bind(&self, claim: &Claim<'_>, pair: &Arc<KeyPair>) -> Binding {
+        let served = self.bindings().map(|binding| &binding.certificate);
+        let awaited = self.awaited_before().map(|awaited| &awaited.certificate);
+        let of_the_secret = served.chain(awaited).filter(|known| known.secret == claim.secret);
+        let mut before = None;
+        let known =
+            of_the_secret.inspect(|known| before = Some(*known)).find(|it| it.pair.digest == pair.digest);
+        let certificate = known.cloned().unwrap_or_else(|| {
+            let handshakes = before.map(|before| before.handshakes.clone()).unwrap_or_default();
+            Arc::new(Certificate { pair: pair.clone(), secret: claim.secret.clone(), handshakes })
+        });
+        Binding { certificate, ingress: claim.ingress().cloned(), missing_since: None }
+    }
+
+    fn keep_despite(&mut self, claim: &Claim<'_>, refusal: &Refusal) -> Vec<Binding> {
+        let mut kept = self.last_good(claim);
+        if refusal.cause == Cause::Missing {
+            kept.retain_mut(|binding| self.is_within_grace(claim, binding));
+        } else if let (Claimant::PemPair, Some(grace)) = (claim.claimant, self.grace) {
+            // An unreadable file is in no index, so there is no event when it is deleted.
+            self.recheck(self.now.saturating_add(grace));
+        }
+        let until = kept.iter().find_map(|binding| Some(binding.missing_since?.saturating_add(self.grace?)));
+        let rest = match (kept.is_empty(), until) {
+            (true, _) => "it is not used".to_owned(),
+            (false, None) => "the previous certificate stays in use".to_owned(),
+            (false, Some(until)) => format!("its certificate stays in use until {}", date(until)),
+        };
+        let severity = match (claim.claimant, until) {
+            (Claimant::Routes { .. } | Claimant::Default, _) => Severity::Error,
+            // Deleting a file is no problem, and problems of existing files are reported for the Secret itself.
+            (Claimant::PemPair, Some(_)) => Severity::Info,
+            (Claimant::PemPair, None) => return kept,
+        };
+        self.report(claim, severity, refusal.reason, format!("{}; {rest}", refusal.message));
+        kept
+    }
+
+    /// Records when the Secret was deleted and returns whether its certificate may still be used. A certificate that
+    /// the claimant used before it switched to this Secret stays until this Secret is valid.
+    fn is_within_grace(&mut self, claim: &Claim<'_>, binding: &mut Binding) -> bool {
+        let own = claim.secret.as_ref().filter(|secret| binding.certificate.secret.as_ref() == Some(secret));
+        let (Some(secret), Some(grace)) = (own, self.grace) else { return true };
+        let served = self.served(secret).find(|b| Arc::ptr_eq(&b.certificate, &binding.certificate));
+        let since = served.and_then(|served| served.missing_since).unwrap_or(self.now);
+        let end = since.saturating_add(grace);
+        binding.missing_since = Some(since);
+        if self.now < end {
+            self.recheck(end);
+        }
+        self.now < end
+    }
+
+    /// Fallback certificates: the previous one of the same Secret, otherwise those of Secrets that the claimant
+    /// referred to before.
+    fn last_good(&self, claim: &Claim<'_>) -> Vec<Binding> {
+        let mut good: Vec<_> = claim.secret.iter().flat_map(|secret| self.served(secret)).collect();
+        if good.is_empty() {
+            let dropped = |b: &&Binding| {
+                b.ingress.as_ref() == claim.ingress()
+                    && b.certificate.secret.as_ref().is_some_and(|secret| claim.has_dropped(secret))
+            };
+            good = self.bindings().filter(dropped).collect();
+        }
+        let rebind = |binding: &Binding| Binding {
+            certificate: binding.certificate.clone(),
+            ingress: claim.ingress().cloned(),
+            missing_since: None,
+        };
+        good.into_iter().map(rebind).collect()
+    }
+
+    /// Current certificates of the host from this Secret.
+    fn served(&self, secret: &ObjectName) -> impl Iterator<Item = &'a Binding> {
+        self.bindings().filter(move |binding| binding.certificate.secret.as_ref() == Some(secret))
+    }
+
+    fn bindings(&self) -> impl Iterator<Item = &'a Binding> + use<'a> {
+        self.previous.into_iter().flat_map(|previous| previous.iter())
+    }
+
+    /// Certificates that were waiting for a staple.
+    fn awaited_before(&self) -> impl Iterator<Item = &'a Awaited> + use<'a> {
+        self.previous.into_iter().flat_map(|previous| previous.awaited())
+    }
+
+    /// Reports an expired or expiring certificate, and schedules the next check.
+    fn watch_validity(&mut self, certificate: &Certificate) {
+        let Some(secret) = &certificate.secret else { return };
+        let validity = validity_at(&certificate.pair, self.now);
+        if let Some(change) = validity.next_change {
+            self.recheck(change);
+        }
+        if let Some((severity, reason, what)) = validity.diagnostic {
+            let object = ObjectRef::new(Kind::Secret, secret);
+            let field = self.store.certificate_field(secret);
+            self.diagnostics.push(Diagnostic::new(severity, object, field, reason, what));
+        }
+    }
+
+    fn report(&mut self, claim: &Claim<'_>, severity: Severity, reason: &'static str, message: String) {
+        let (object, field) = match (claim.claimant, &claim.secret) {
+            (Claimant::Routes { set, entry }, _) => (set.object(), format!("spec.tls[{entry}].secretName")),
+            (Claimant::PemPair | Claimant::Default, Some(secret)) => {
+                (ObjectRef::new(Kind::Secret, secret), String::new())
+            }
+            // PEM files and settings always have a valid name here.
+            (Claimant::PemPair | Claimant::Default, None) => return,
+        };
+        self.diagnostics.push(Diagnostic::new(severity, object, field, reason, message));
+    }
+
+    fn recheck(&mut self, at: i64) {
+        self.recheck_at = Some(self.recheck_at.map_or(at, |known| known.min(at)));
+    }
+}
+
+/// The DNS names of a PEM file are compared literally: a wildcard certificate is used for the wildcard host only.
+fn is_for(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
+    match claim.claimant {
+        Claimant::PemPair => pair.names.contains(host),
+        Claimant::Routes { .. } | Claimant::Default => pair.covers(host),
+    }
+}
+
+pub(super) fn is_valid(pair: &KeyPair, now: i64) -> bool {
+    pair.is_accepted_at(now)
+}
+
+/// A few names are enough for a message.
+fn names_of(pair: &KeyPair) -> String {
+    let shown: Vec<_> = pair.names.iter().take(5).map(HostPattern::to_string).collect();
+    match (pair.names.len(), shown.len()) {
+        (0, _) => "it has no DNS names".to_owned(),
+        (all, few) if all > few => format!("it covers {} and {} more", shown.join(", "), all - few),
+        _ => format!("it covers {}", shown.join(", ")),
+    }
+}

@@ -1,0 +1,96 @@
+//! The entries of `spec.tls` that may apply to a host without naming it. A search of all entries for each host would
+//! take quadratic time.
+
+use std::sync::Arc;
+
+use ahash::{HashMap, HashSet};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::HostCertificates;
+use portcullis_store::Store;
+use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
+
+/// Up to this many entries, all are tried.
+const MAX_SEARCHED: usize = 8;
+/// Limit for the Secrets that are tried because they cover a name.
+const MAX_COVERING: usize = 8;
+/// Limit for the unusable Secrets that are reported for a name.
+const MAX_UNUSABLE: usize = 2;
+
+/// Indexes for one compile, by Ingress.
+#[derive(Default)]
+pub struct TlsEntries(HashMap<ObjectName, Index>);
+
+/// Positions in `spec.tls`.
+#[derive(Default)]
+struct Index {
+    /// By the names of the certificate.
+    covering: HashMap<HostPattern, Vec<usize>>,
+    /// Entries without a usable certificate, by their wildcards. `Any` has those without hosts.
+    unusable: HashMap<HostPattern, Vec<usize>>,
+    /// The first entry of each Secret. `None` stands for invalid names.
+    by_secret: HashMap<Option<ObjectName>, usize>,
+}
+
+impl TlsEntries {
+    /// In the order of `spec.tls`. `previous` are the current certificates of `host`.
+    pub(super) fn candidates<'a>(
+        &mut self,
+        store: &Store,
+        set: &'a RouteSet,
+        host: &HostPattern,
+        previous: Option<&Arc<HostCertificates>>,
+    ) -> Vec<&'a TlsBinding> {
+        if set.tls.len() <= MAX_SEARCHED {
+            return set.tls.iter().collect();
+        }
+        let index = self.0.entry(set.name().clone()).or_insert_with(|| Index::new(store, set));
+        let wildcard = host.wildcard();
+        let covering = wildcard.iter().chain([host]).filter_map(|name| index.covering.get(name));
+        let unusable = wildcard.iter().chain([&HostPattern::Any]).filter_map(|name| index.unusable.get(name));
+        let served = previous.into_iter().flat_map(|all| all.iter()).map(|it| &it.certificate.secret);
+        let served = served.chain([&None]).filter_map(|secret| index.by_secret.get(secret));
+        let mut positions: Vec<_> = covering.chain(unusable).flatten().chain(served).collect();
+        positions.sort_unstable();
+        positions.dedup();
+        positions.into_iter().filter_map(|position| set.tls.get(*position)).collect()
+    }
+}
+
+impl Index {
+    fn new(store: &Store, set: &RouteSet) -> Self {
+        let (mut index, mut indexed) = (Self::default(), HashSet::default());
+        let named = set.tls.iter().enumerate().filter(|(_, entry)| entry.secret != TlsSecret::Default);
+        for (position, entry) in named {
+            let name = entry.secret.name();
+            index.by_secret.entry(name.cloned()).or_insert(position);
+            match name.and_then(|name| store.secret(name)?.pair.as_ref()?.as_ref().ok()) {
+                Some(pair) if indexed.insert(pair.digest) => {
+                    add(&mut index.covering, pair.names.iter(), position, MAX_COVERING);
+                }
+                Some(_) => {}
+                None => {
+                    let wildcards =
+                        entry.hosts.iter().filter(|host| matches!(host, HostPattern::Wildcard(_)));
+                    let names = wildcards.chain(entry.hosts.is_empty().then_some(&HostPattern::Any));
+                    add(&mut index.unusable, names, position, MAX_UNUSABLE);
+                }
+            }
+        }
+        index
+    }
+}
+
+fn add<'a>(
+    by_name: &mut HashMap<HostPattern, Vec<usize>>,
+    names: impl Iterator<Item = &'a HostPattern>,
+    position: usize,
+    limit: usize,
+) {
+    for name in names {
+        let positions = by_name.entry(name.clone()).or_default();
+        if positions.len() < limit {
+            positions.push(position);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Diagnostics about the validity period of certificates.
+
+use portcullis_base::diagnostics::Severity;
+use portcullis_certs::keys::KeyPair;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// Certificates that expire within this time are reported, in seconds.
+const EXPIRES_SOON: i64 = 10 * 24 * 3600;
+
+pub(super) struct Validity {
+    pub diagnostic: Option<(Severity, &'static str, String)>,
+    /// When the diagnostic changes, in seconds since the Unix epoch.
+    pub next_change: Option<i64>,
+}
+
+pub(super) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
+    let (from, to) = (pair.accepted_from, pair.accepted_until);
+    let soon = to.saturating_sub(EXPIRES_SOON);
+    let (starts, ends) =
+        (limiting_certificate(from > pair.not_before), limiting_certificate(to < pair.not_after));
+    let (next_change, diagnostic) = if now > to {
+        let what = format!("{ends} expired on {}", date(to));
+        (None, Some((Severity::Error, "CertificateExpired", what)))
+    } else if now < from {
+        let what = format!("{starts} is not valid before {}", date(from));
+        (Some(from), Some((Severity::Warning, "CertificateNotYetValid", what)))
+    } else if now >= soon {
+        let what = format!("{ends} expires on {}", date(to));
+        (Some(to.saturating_add(1)), Some((Severity::Warning, "CertificateExpiring", what)))
+    } else {
+        (Some(soon), None)
+    };
+    Validity { diagnostic, next_change }
+}
+
+/// The certificate of the chain that limits the validity: the leaf or an intermediate.
+pub(super) fn limiting_certificate(is_intermediate: bool) -> &'static str {
+    if is_intermediate { "an intermediate certificate" } else { "the certificate" }
+}
+
+pub(super) fn date(seconds: i64) -> String {
+    let date = OffsetDateTime::from_unix_timestamp(seconds).ok().and_then(|date| date.format(&Rfc3339).ok());
+    date.unwrap_or_else(|| format!("second {seconds} of the Unix epoch"))
+}

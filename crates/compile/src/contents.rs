@@ -1,0 +1,191 @@
+//! The data of other objects that routes refer to, such as the users of a Secret. One function each adds it to the
+//! policy of a route, or returns the problem.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_settings::Settings;
+use portcullis_settings::snippets::header_rules::ResponseRule;
+use portcullis_snapshot::external_auth::ExternalAuth;
+use portcullis_snapshot::mirror::{Mirror, Mirrors};
+use portcullis_snapshot::route_policy::RoutePolicy;
+use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::{Effects, PassedService};
+use portcullis_store::{Store, annotations};
+
+use super::auth::{self, AUTH_SECRET};
+use super::external_auth::{self, Author};
+use super::external_names::guarded_endpoint;
+use super::{backend_tls, header_fields};
+
+type Content = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
+type Outcome = Result<(), Problem>;
+
+const CONTENTS: &[Content] =
+    &[snippet_annotations, passed_services, users, login, backend_certificates, response_fields, mirror];
+
+struct Problem {
+    severity: Severity,
+    annotation: &'static str,
+    reason: &'static str,
+    message: String,
+    /// Serving the routes without the data could expose them.
+    closes: bool,
+}
+
+impl Problem {
+    fn new(annotation: &'static str, reason: &'static str, message: String) -> Self {
+        Self { severity: Severity::Error, annotation, reason, message, closes: false }
+    }
+
+    fn closing(annotation: &'static str, reason: &'static str, error: &dyn Display) -> Self {
+        let message = format!("{error}. Requests get 503 until this is corrected.");
+        Self { closes: true, ..Self::new(annotation, reason, message) }
+    }
+}
+
+fn snippet_annotations(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+    match effects.snippet_annotation.filter(|_| !settings.allow_snippet_annotations) {
+        Some(annotation) => {
+            let problem = "The setting allow-snippet-annotations forbids snippets: remove the annotation";
+            Err(Problem::closing(annotation, "SnippetRefused", &problem))
+        }
+        None => Ok(()),
+    }
+}
+
+/// A snippet reaches the Services that `auth-url` can. Because it also returns their responses, it reaches those of
+/// other namespaces only where an ExternalName Service could.
+fn passed_services(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+    for PassedService { annotation, backend, is_foreign } in &effects.passed {
+        let service = &backend.service;
+        let refuse = |why: &dyn Display| {
+            let problem = format!("Service {service} is not allowed in proxy_pass: {why}");
+            Problem::closing(annotation, "ExternalNameRefused", &problem)
+        };
+        guarded_endpoint(&format!("{}.{}.svc", service.name, service.namespace), 1, settings)
+            .map_err(|it| refuse(&it))?;
+        let is_listed = settings.subrequest_namespaces.iter().any(|it| **it == *service.namespace);
+        if *is_foreign && !settings.allow_external_name && !is_listed {
+            return Err(refuse(&"allow-external-name is off, so add its namespace to subrequest-namespaces"));
+        }
+    }
+    Ok(())
+}
+
+fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    let Some(password) = &effects.password else { return Ok(()) };
+    let auth =
+        auth::resolve(password, store).map_err(|it| Problem::closing(AUTH_SECRET, it.reason(), &it))?;
+    let unusable = auth.users.unusable;
+    policy.auth = Some(auth);
+    if unusable == 0 {
+        return Ok(());
+    }
+    let message = format!(
+        "{unusable} users of the Secret are ignored: docs/annotations.md lists the supported password hashes."
+    );
+    Err(Problem { severity: Severity::Warning, ..Problem::new(AUTH_SECRET, "UnusableUsers", message) })
+}
+
+fn login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    let Some(login) = &effects.login else { return Ok(()) };
+    let auth = external_auth::resolve(login, store, Author::Tenant(settings));
+    policy.external_auth = Some(auth.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
+    Ok(())
+}
+
+fn backend_certificates(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    // A `proxy_pass` can use TLS although the backend of the route does not.
+    let applies = backend_tls::applies(&effects.backend) || !effects.passed.is_empty();
+    let Some(stated) = effects.backend.tls.as_ref().filter(|_| applies) else { return Ok(()) };
+    let tls = backend_tls::resolve(stated, store);
+    policy.backend_tls = Some(tls.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
+    Ok(())
+}
+
+fn response_fields(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    let Some(config_map) = &effects.policy.response_fields else { return Ok(()) };
+    let fields = header_fields::resolve(config_map, &[], store).map_err(|error| {
+        Problem::new("custom-headers", error.reason(), format!("{error}. Responses do not get its fields."))
+    })?;
+    for (name, value) in fields {
+        Arc::make_mut(policy.headers.get_or_insert_default()).response.push(ResponseRule::Set(name, value));
+    }
+    Ok(())
+}
+
+fn mirror(effects: &Effects, _: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    let Some(stated) = &effects.mirror else { return Ok(()) };
+    let server = external_auth::server(&stated.server, Author::Tenant(settings)).map_err(|error| {
+        let message = format!("The server is not allowed: {error}. It gets no requests.");
+        Problem::new("mirror-target", "ExternalNameRefused", message)
+    })?;
+    let mirror = Mirror {
+        url: stated.url.clone().with_query(),
+        server,
+        host: stated.host.clone(),
+        gets_body: stated.gets_body,
+    };
+    policy.mirror = Some(Mirrors::new(Some(mirror.into())));
+    Ok(())
+}
+
+/// Adds all contents to `policy`. If an annotation closes the routes, adds none and returns its name.
+pub(super) fn resolve(
+    effects: &Effects,
+    store: &Store,
+    settings: &Settings,
+    policy: &mut RoutePolicy,
+) -> Result<(), &'static str> {
+    let mut resolved = policy.clone();
+    for content in CONTENTS {
+        if let Err(Problem { closes: true, annotation, .. }) =
+            content(effects, store, settings, &mut resolved)
+        {
+            return Err(annotation);
+        }
+    }
+    *policy = resolved;
+    Ok(())
+}
+
+/// Resolves the external authentication of all routes.
+pub(super) fn global_auth(
+    store: &Store,
+    settings: &Settings,
+) -> Option<Result<Arc<ExternalAuth>, (String, String)>> {
+    let login = match annotations::global_login(settings) {
+        Ok(login) => login?,
+        Err((setting, expects)) => return Some(Err((setting, format!("It must be {expects}")))),
+    };
+    let resolved = external_auth::resolve(&login, store, Author::Operator);
+    Some(resolved.map_err(|error| ("global-auth-url".to_owned(), error.to_string())))
+}
+
+/// Reports problems with the settings for all routes, and with the objects that they refer to.
+pub(super) fn diagnose_defaults(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
+    let auth = global_auth(store, settings).and_then(Result::err).map(|(field, problem)| Diagnostic {
+        severity: Severity::Error,
+        file: None,
+        object: None,
+        field,
+        reason: "InvalidSetting",
+        message: format!("{problem}. Requests are refused (503) rather than served without it."),
+    });
+    header_fields::diagnose(store, settings).into_iter().chain(auth).collect()
+}
+
+/// Reports problems with the objects that a route set refers to.
+pub(super) fn diagnose(set: &RouteSet, store: &Store, settings: &Settings) -> Vec<Diagnostic> {
+    let mut unused = RoutePolicy::new(settings);
+    let secured = backend_tls::has_tls_backend(set, settings).then(|| backend_tls::with_tls(&set.effects));
+    let effects = secured.as_ref().unwrap_or(&set.effects);
+    let problems = CONTENTS.iter().filter_map(|content| content(effects, store, settings, &mut unused).err());
+    let report = |Problem { severity, annotation, reason, message, .. }| {
+        let field = annotations::field_of(annotation, &set.own_annotations, &settings.annotations_prefix);
+        Diagnostic::new(severity, set.object(), field, reason, message)
+    };
+    problems.map(report).collect()
+}

@@ -1,0 +1,104 @@
+//! Values that are derived from shared ones, computed once in a compile. A copy or comparison for each route would
+//! cost the number of routes times the size of their annotations.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_settings::snippets::Snippet;
+use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::split::WeightedShare;
+
+/// Compares by address, and keeps the address in use.
+pub(crate) struct Identity(Arc<dyn Any>);
+
+impl Identity {
+    pub fn of<T: Any>(value: &Arc<T>) -> Self {
+        Self(value.clone())
+    }
+}
+
+impl PartialEq for Identity {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Identity {}
+
+impl Hash for Identity {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        Arc::as_ptr(&self.0).cast::<()>().hash(state);
+    }
+}
+
+/// A change of a policy, with all its inputs.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) enum Change {
+    RedirectToHttps,
+    /// The snippet of a guest, and that of the host.
+    GuestSnippet(Identity, Option<Identity>),
+    /// The options of the host, and the effects of the route.
+    BackendTls(Identity, Identity),
+    HeaderFilter(Identity),
+    Cors(Identity),
+    Attempts(Identity),
+    NoGlobalAuth,
+    NoLogin,
+    DefaultBackend,
+    Affinity(Option<Identity>),
+    CookieOfRoot,
+    SessionShare(WeightedShare),
+}
+
+#[derive(Default)]
+pub(crate) struct Derived {
+    policies: RefCell<HashMap<(Identity, Change), Arc<RoutePolicy>>>,
+    snippets: RefCell<HashMap<Vec<Identity>, Arc<Snippet>>>,
+    equal: RefCell<HashMap<[Identity; 2], bool>>,
+}
+
+impl Derived {
+    /// `apply` must depend only on the policy and on `change`.
+    pub fn change(
+        &self,
+        policy: &mut Arc<RoutePolicy>,
+        change: Change,
+        apply: impl FnOnce(&mut RoutePolicy),
+    ) {
+        let mut known = self.policies.borrow_mut();
+        let changed = known.entry((Identity::of(policy), change)).or_insert_with(|| {
+            let mut changed = RoutePolicy::clone(policy);
+            apply(&mut changed);
+            changed.into()
+        });
+        *policy = changed.clone();
+    }
+
+    /// One snippet that runs all `snippets` in order.
+    pub fn joined(&self, snippets: impl Iterator<Item = Arc<Snippet>>) -> Option<Arc<Snippet>> {
+        let snippets: Vec<_> = snippets.collect();
+        let (first, rest) = snippets.split_first()?;
+        if rest.is_empty() {
+            return Some(first.clone());
+        }
+        let mut known = self.snippets.borrow_mut();
+        let joined = known.entry(snippets.iter().map(Identity::of).collect()).or_insert_with(|| {
+            let mut all = Snippet::clone(first);
+            rest.iter().for_each(|next| all.extend(next));
+            all.into()
+        });
+        Some(joined.clone())
+    }
+
+    pub fn equal<T: Any + PartialEq>(&self, one: &Arc<T>, other: &Arc<T>) -> bool {
+        Arc::ptr_eq(one, other)
+            || *self.equal.borrow_mut().entry([one, other].map(Identity::of)).or_insert_with(|| one == other)
+    }
+
+    pub fn equal_if_set<T: Any + PartialEq>(&self, one: Option<&Arc<T>>, other: Option<&Arc<T>>) -> bool {
+        one.zip(other).map_or(one.is_none() == other.is_none(), |(one, other)| self.equal(one, other))
+    }
+}

@@ -1,0 +1,135 @@
+//! Gateway API: compiles Gateways and their routes into sites, and into the status of the objects.
+//!
+//! Each step processes only what changed, and adds what that affects to the work of the next steps:
+//!
+//! 1. [`parents`]: addresses, listeners and certificates of Gateways and ListenerSets.
+//! 2. [`attach`]: the listeners and hosts of each route.
+//! 3. [`hosts`]: the owner of each host, and its rules in order of precedence.
+//! 4. [`sites`]: the listeners of each port in the snapshot.
+//! 5. [`status`]: conditions and diagnostics.
+
+mod addresses;
+pub mod assessments;
+mod attach;
+mod backend_tls;
+mod backends;
+mod certificates;
+mod cession;
+mod conditions;
+mod conflicts;
+mod fan_out;
+pub mod features;
+mod hosts;
+mod last_good;
+mod listeners;
+mod parents;
+mod protocol;
+mod redirects;
+mod rules;
+pub mod services;
+mod sharing;
+mod sites;
+mod state;
+mod status;
+mod weights;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_store::{Changes, Store};
+
+use super::classes::Classes;
+use super::report::Subject;
+use super::staples::StapleChanges;
+use super::{Compiled, Scope};
+use state::Dirty;
+pub(super) use state::GatewayState;
+
+impl Compiled {
+    /// Must be called after clusters and the hosts of Ingresses are compiled. Returns the hosts that it compiled.
+    pub(super) fn compile_gateways(
+        &mut self,
+        store: &Store,
+        classes: &Classes<'_>,
+        changes: &Changes,
+        scope: &Scope,
+        staples: &mut StapleChanges,
+        now: i64,
+    ) -> BTreeSet<HostPattern> {
+        let mut dirty = self.changed_by(changes, scope, now);
+        // TCP and UDP services compete with listeners for ports.
+        let checks_listeners = scope.gateways || scope.streams || changes.gateways;
+        self.gateways.track_challenges(&self.snapshot.hosts, &scope.hosts, &mut dirty);
+        if !checks_listeners && dirty == Dirty::default() {
+            return dirty.hosts;
+        }
+        let before = self.gateways.parents.clone();
+        if checks_listeners {
+            self.check_listeners(store, scope.gateways, &mut dirty);
+            self.update_class_status(store);
+        } else {
+            self.check_listener_certificates(store, &dirty);
+        }
+        dirty.parents.iter().for_each(|key| self.gateways.track_last_good(key));
+        let added = self.gateways.attach_routes(store, &mut dirty);
+        self.compile_gateway_hosts(store, classes, added, &mut dirty, now);
+        self.update_sites(store, &before, staples, &mut dirty);
+        self.update_status(store, &before, &dirty);
+        dirty.hosts
+    }
+
+    fn changed_by(&self, changes: &Changes, scope: &Scope, now: i64) -> Dirty {
+        let mut dirty = Dirty::default();
+        for key in &changes.gateway_objects {
+            match key.0 {
+                Kind::Gateway | Kind::ListenerSet => _ = dirty.parents.insert(key.clone()),
+                Kind::BackendTlsPolicy => _ = dirty.tls_policies.insert(key.1.clone()),
+                // Its labels decide whether listeners serve the challenges of its Ingresses.
+                Kind::Namespace => dirty.hosts.extend(self.gateways.challenged.iter().cloned()),
+                _ => _ = dirty.routes.insert(key.clone()),
+            }
+        }
+        let due = self.rechecks.due(now).filter_map(|subject| match subject {
+            Subject::GatewayHost(host) => Some(host),
+            _ => None,
+        });
+        let shared = scope.hosts.iter().filter(|host| self.gateways.hosts.contains_key(host));
+        dirty.hosts.extend(shared.chain(due).cloned());
+        dirty
+    }
+
+    /// Listeners of different objects can conflict, so all are checked together. Routes are compiled again only if the
+    /// result for their parent differs, or if the defaults of `all_routes` changed.
+    fn check_listeners(&mut self, store: &Store, all_routes: bool, dirty: &mut Dirty) {
+        let inherited = std::mem::take(&mut self.gateways.inherited);
+        let mut checked = parents::check_all(store, &self.snapshot, &self.gateways.parents, &inherited);
+        let (before, mut changed) = (self.gateways.parents.clone(), Vec::new());
+        let known = &mut self.gateways.parents;
+        let removed = known.keys().filter(|key| !checked.contains_key(key));
+        for key in removed.chain(checked.keys()).cloned().collect::<Vec<_>>() {
+            let (old, new) = (known.get(&key).map(Arc::as_ref), checked.remove(&key));
+            if all_routes || !old.zip(new.as_ref()).is_some_and(|(old, new)| old.routes_like(new)) {
+                dirty.routes.extend(store.gateways().routes_using(&key));
+                changed.push(key.clone());
+            }
+            if old != new.as_ref() {
+                state::set(known, &key, new);
+                dirty.parents.insert(key);
+            }
+        }
+        self.gateways.track_cessions(&before, &changed, dirty);
+    }
+
+    fn check_listener_certificates(&mut self, store: &Store, dirty: &Dirty) {
+        for key in &dirty.parents {
+            let Some(parent) = self.gateways.parents.get_mut(key) else { continue };
+            let previous = parent.clone();
+            let served = certificates::LastServed::new(previous.certificates());
+            for listener in &mut Arc::make_mut(parent).listeners {
+                listener.check_certificates(store, &served);
+            }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Assessments of objects of the Gateway API, for their status and for diagnostics.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_store::routes::gateway::{ObjectKey, ParentRef};
+
+use super::services::GatewayService;
+
+pub const ACCEPTED: &str = "Accepted";
+pub const PROGRAMMED: &str = "Programmed";
+pub const RESOLVED_REFS: &str = "ResolvedRefs";
+/// Objects of several namespaces claim a host.
+pub const HOST_CONFLICT: &str = "portcullis.dev/HostConflict";
+
+pub(super) const PENDING: &str = "Pending";
+pub(super) const REF_NOT_PERMITTED: &str = "RefNotPermitted";
+
+pub(super) type ConditionResult = Result<(), GatewayProblem>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Condition {
+    /// `type`.
+    pub name: &'static str,
+    pub holds: bool,
+    pub reason: &'static str,
+    pub message: String,
+}
+
+impl Condition {
+    /// A condition that holds, with its name as the reason.
+    pub fn holds(name: &'static str) -> Self {
+        Self { name, holds: true, reason: name, message: String::new() }
+    }
+
+    /// A condition that holds, with an explanation.
+    pub fn notice(name: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
+        Self { name, holds: true, reason, message: message.into() }
+    }
+
+    pub fn fails(name: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
+        Self { name, holds: false, reason, message: message.into() }
+    }
+}
+
+/// `Accepted`, `Programmed` and so on, by the outcome of a check.
+pub(super) fn condition(name: &'static str, outcome: &ConditionResult) -> Condition {
+    match outcome {
+        Ok(()) => Condition::holds(name),
+        Err(problem) => Condition::fails(name, problem.reason, problem.message.clone()),
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct GatewayProblem {
+    pub reason: &'static str,
+    pub message: String,
+}
+
+impl GatewayProblem {
+    /// For the description of fields that are not understood.
+    pub fn not_understood(fields: &str, consequence: &str) -> Self {
+        let message =
+            format!("{fields}. That could restrict access, so {consequence}: correct or remove the field.");
+        Self::new("UnsupportedValue", message)
+    }
+
+    pub fn new(reason: &'static str, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Assessments {
+    pub classes: OrdMap<ObjectName, Arc<ClassAssessment>>,
+    pub gateways: OrdMap<ObjectName, Arc<GatewayAssessment>>,
+    pub sets: OrdMap<ObjectName, Arc<SetAssessment>>,
+    pub tls_policies: OrdMap<ObjectName, Arc<PolicyAssessment>>,
+    pub routes: OrdMap<ObjectKey, Arc<RouteAssessment>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClassAssessment {
+    pub features: &'static [&'static str],
+    pub generation: i64,
+    pub conditions: Vec<Condition>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct GatewayAssessment {
+    pub generation: i64,
+    /// `false` until it is known whether its ports could be opened.
+    pub is_final: bool,
+    pub conditions: Vec<Condition>,
+    /// `None` for the addresses of `service`, or else those of Ingresses.
+    pub addresses: Option<Vec<IpAddr>>,
+    pub service: Option<GatewayService>,
+    pub listeners: Vec<ListenerAssessment>,
+    /// Number of accepted ListenerSets.
+    pub sets: usize,
+}
+
+/// Assessment of a ListenerSet.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SetAssessment {
+    pub generation: i64,
+    pub is_final: bool,
+    pub conditions: Vec<Condition>,
+    pub listeners: Vec<ListenerAssessment>,
+}
+
+/// Assessment of a BackendTLSPolicy.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PolicyAssessment {
+    pub generation: i64,
+    /// Gateways that forward requests to its Services.
+    pub gateways: BTreeSet<ObjectName>,
+    pub conditions: Vec<Condition>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ListenerAssessment {
+    pub name: String,
+    pub kinds: Vec<Kind>,
+    pub attached: usize,
+    pub conditions: Vec<Condition>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RouteAssessment {
+    pub generation: i64,
+    /// Only parents that this gateway serves.
+    pub parents: Box<[ParentAssessment]>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ParentAssessment {
+    /// Index in `spec.parentRefs`.
+    pub index: usize,
+    pub parent: Arc<ParentRef>,
+    pub conditions: Vec<Condition>,
+}

@@ -1,0 +1,133 @@
+//! Conflicts of listeners on the same port of the same address.
+
+use std::collections::{BTreeMap, HashMap};
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::host_tree::HostTree;
+
+use super::assessments::GatewayProblem;
+use super::listeners::CheckedListener;
+use super::protocol::Protocol;
+
+/// Rejects conflicting listeners and marks overlapping ones. In a conflict between objects, the first listener is
+/// served; within one object, none is.
+pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
+    let mut by_site = BTreeMap::<_, Vec<usize>>::new();
+    for (index, checked) in listeners.iter().enumerate().filter(|(_, checked)| checked.accepted.is_ok()) {
+        for site in &checked.sites {
+            by_site.entry((checked.protocol.map(Protocol::transport), *site)).or_default().push(index);
+        }
+    }
+    let (mut conflicts, mut overlaps) = (BTreeMap::new(), Vec::new());
+    for indexes in by_site.values() {
+        let on_site: Vec<_> = indexes.iter().filter_map(|at| Some((*at, &**listeners.get(*at)?))).collect();
+        let mut served = Rivals::default();
+        for siblings in on_site.chunk_by(|(_, a), (_, b)| a.id.parent == b.id.parent) {
+            let mut own = Rivals::default();
+            for (index, checked) in siblings {
+                match served.conflict(*index, checked) {
+                    Some(conflict) => _ = conflicts.entry(*index).or_insert(conflict),
+                    None => own.add(*index, checked),
+                }
+            }
+            for (index, checked) in own.listeners.clone() {
+                match own.conflict(index, checked) {
+                    Some(conflict) => _ = conflicts.entry(index).or_insert(conflict),
+                    None => served.add(index, checked),
+                }
+            }
+        }
+        overlaps.extend(served.overlapping());
+    }
+    for index in overlaps {
+        if let Some(checked) = listeners.get_mut(index) {
+            checked.overlaps = true;
+        }
+    }
+    for (index, (rival, problem)) in conflicts {
+        let Some(checked) = listeners.get_mut(index) else { continue };
+        checked.accepted = Err(problem);
+        checked.sites.clear();
+        let id = checked.id.clone();
+        if let Some(rival) =
+            listeners.get_mut(rival).filter(|it| it.id.parent.1.namespace != id.parent.1.namespace)
+        {
+            rival.contested_by.get_or_insert(id);
+        }
+    }
+}
+
+type Indexed<'a> = (usize, &'a CheckedListener);
+
+/// Listeners with which others may conflict.
+#[derive(Default)]
+struct Rivals<'a> {
+    listeners: Vec<Indexed<'a>>,
+    /// The first listener of each protocol.
+    protocols: Vec<(Option<Protocol>, Indexed<'a>)>,
+    /// The first two listeners of each host.
+    hosts: HashMap<&'a HostPattern, (Indexed<'a>, Option<Indexed<'a>>)>,
+}
+
+impl<'a> Rivals<'a> {
+    fn add(&mut self, index: usize, checked: &'a CheckedListener) {
+        let listener = (index, checked);
+        self.listeners.push(listener);
+        let protocol = shared_protocol(checked);
+        if self.protocols.iter().all(|(known, _)| *known != protocol) {
+            self.protocols.push((protocol, listener));
+        }
+        let of_host = self.hosts.entry(&checked.spec.host).or_insert((listener, None));
+        if of_host.0.0 != index {
+            of_host.1.get_or_insert(listener);
+        }
+    }
+
+    /// HTTPS listeners whose hostname covers that of another one, or is covered by it.
+    fn overlapping(&self) -> Vec<usize> {
+        let https = self.listeners.iter().filter(|(_, it)| it.protocol == Some(Protocol::Https));
+        let hosts: HostTree<_> = https.clone().map(|(index, it)| (it.spec.host.clone(), *index)).collect();
+        let covering =
+            https.map(|(_, it)| hosts.covering(Some(&it.spec.host.to_string())).copied().collect::<Vec<_>>());
+        covering.filter(|indexes| indexes.len() > 1).flatten().collect()
+    }
+
+    /// Also returns the index of the rival.
+    fn conflict(&self, index: usize, checked: &CheckedListener) -> Option<(usize, GatewayProblem)> {
+        let name = |rival: &CheckedListener| {
+            format!("Listener {} of {} {}", rival.id.name, rival.id.parent.0, rival.id.parent.1)
+        };
+        let port = checked.spec.port;
+        let protocol = shared_protocol(checked);
+        if let Some((_, (at, rival))) = self.protocols.iter().find(|(other, _)| *other != protocol) {
+            let advice = advice(checked, rival, "port");
+            let message = format!("{} has another protocol on port {port}. {advice}", name(rival));
+            return Some((*at, GatewayProblem::new("ProtocolConflict", message)));
+        }
+        let is_named = !matches!(checked.protocol, Some(Protocol::Tcp | Protocol::Udp));
+        let (first, second) = self.hosts.get(&checked.spec.host)?;
+        let (at, rival) = Some(first).filter(|(other, _)| *other != index).or(second.as_ref())?;
+        let advice = advice(checked, rival, if is_named { "hostname" } else { "port" });
+        let message = format!("{} has the same hostname on port {port}. {advice}", name(rival));
+        Some((*at, GatewayProblem::new("HostnameConflict", message)))
+    }
+}
+
+/// `field` is the one in which the listeners would have to differ.
+fn advice(checked: &CheckedListener, rival: &CheckedListener, field: &str) -> String {
+    let (own, other) = (&checked.id.parent, &rival.id.parent);
+    if own == other || own.0 != Kind::Gateway || other.0 != Kind::Gateway {
+        return format!("Use another {field}, or attach the routes to that listener.");
+    }
+    format!(
+        "Both Gateways have the same address. For an internal and an external Gateway, give each its own: set \
+         gateway-addresses to service, or use a second installation with its own GatewayClass. Otherwise use another \
+         {field}."
+    )
+}
+
+/// Listeners with TLS can share a port, because the server name selects one.
+fn shared_protocol(checked: &CheckedListener) -> Option<Protocol> {
+    checked.protocol.map(|protocol| if protocol.is_tls() { Protocol::Https } else { protocol })
+}

@@ -1,0 +1,177 @@
+//! Checks of a single listener: protocol, route kinds, port, certificates and client certificate validation.
+
+use std::fmt;
+use std::sync::Arc;
+
+use portcullis_base::names::kind::Kind;
+
+use portcullis_settings::Settings;
+use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
+use portcullis_snapshot::gateways::SiteKey;
+use portcullis_store::Store;
+use portcullis_store::objects::gateway::{AllowedNamespaces, ClientValidation, ListenerSpec};
+use portcullis_store::routes::gateway::{GROUP, ObjectKey};
+use portcullis_tls::policy::TlsPolicy;
+
+use super::addresses::Placement;
+use super::assessments::{ConditionResult, GatewayProblem, PENDING};
+use super::certificates::{Certificates, LastServed, authorities};
+use super::protocol::{Protocol, protocol};
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ListenerId {
+    pub parent: ObjectKey,
+    pub name: String,
+}
+
+impl fmt::Display for ListenerId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}/{}", self.parent.0, self.parent.1, self.name)
+    }
+}
+
+#[derive(Clone, PartialEq)]
+pub(super) struct CheckedListener {
+    pub id: Arc<ListenerId>,
+    pub spec: Arc<ListenerSpec>,
+    pub protocol: Option<Protocol>,
+    /// Empty if the listener is not served.
+    pub sites: Vec<SiteKey>,
+    pub accepted: ConditionResult,
+    /// Kinds of routes that it accepts.
+    pub kinds: Vec<Kind>,
+    pub certificates: Certificates,
+    pub clients: Option<Arc<Clients>>,
+    /// Fields that are not understood and could restrict access. The listener keeps its hostname, and serves nothing.
+    pub closed_by: Option<GatewayProblem>,
+    /// A younger listener of another namespace that conflicts with this one.
+    pub contested_by: Option<Arc<ListenerId>>,
+    /// Its hostname overlaps with that of another HTTPS listener on the port.
+    pub overlaps: bool,
+    /// The outcome of opening its ports; `None` until it is known.
+    pub opened: Option<ConditionResult>,
+}
+
+/// Client certificate validation of a port.
+pub(super) struct Clients {
+    pub auth: Arc<ClientAuth>,
+    pub accepted: ConditionResult,
+    pub resolved: ConditionResult,
+}
+
+impl CheckedListener {
+    pub fn new(
+        store: &Store,
+        settings: &Settings,
+        parent: &ObjectKey,
+        spec: &Arc<ListenerSpec>,
+        placement: Option<&Placement>,
+    ) -> Self {
+        let protocol = protocol(spec);
+        let sites = protocol.clone().and_then(|protocol| {
+            placement
+                .map_or(Ok(Vec::new()), |placement| placement.sites(spec.port, protocol, store, settings))
+        });
+        let protocol = protocol.ok();
+        let is_listed = |kind: &Kind| {
+            spec.kinds.is_empty()
+                || spec.kinds.iter().any(|(group, name)| group == GROUP && name == kind.as_str())
+        };
+        Self {
+            id: Arc::new(ListenerId { parent: parent.clone(), name: spec.name.clone() }),
+            spec: spec.clone(),
+            protocol,
+            accepted: sites.clone().map(drop),
+            sites: sites.unwrap_or_default(),
+            kinds: protocol.into_iter().flat_map(Protocol::route_kinds).filter(is_listed).collect(),
+            certificates: Certificates::NONE,
+            clients: None,
+            closed_by: None,
+            contested_by: None,
+            overlaps: false,
+            opened: None,
+        }
+    }
+
+    pub fn check_certificates(&mut self, store: &Store, previous: &LastServed<'_>) {
+        const REASON: &str = "InvalidCertificateRef";
+        if !self.terminates_tls() || self.spec.uses_default_certificate() {
+            return;
+        }
+        let secrets = self.spec.certificates();
+        self.certificates = Certificates::resolve(store, &self.id.parent, secrets, REASON, previous);
+        if secrets.is_empty() {
+            self.certificates.resolved =
+                Err(GatewayProblem::new(REASON, "The listener needs tls.certificateRefs."));
+        }
+    }
+
+    /// Returns the value for `opened`.
+    pub fn check_ports(&self, store: &Store) -> Option<ConditionResult> {
+        if self.sites.is_empty() && self.accepted.is_ok() {
+            return Some(Err(GatewayProblem::new(PENDING, "The Gateway has no address with this port yet.")));
+        }
+        for site in &self.sites {
+            if let (SiteKey::Own(address), Some(protocol)) = (site, self.protocol)
+                && let Err(reason) = store.gateways().listening(&(protocol.transport(), *address))?
+            {
+                return Some(Err(GatewayProblem::new(
+                    "Invalid",
+                    format!("{address} cannot be opened: {reason}."),
+                )));
+            }
+        }
+        Some(Ok(()))
+    }
+
+    pub fn terminates_tls(&self) -> bool {
+        matches!(self.protocol, Some(Protocol::Https | Protocol::TlsTerminate))
+    }
+
+    /// Whether Ingresses are served on the same port.
+    pub fn is_shared(&self) -> bool {
+        self.sites.iter().any(|site| !matches!(site, SiteKey::Own(_)))
+    }
+
+    pub fn allows_namespace(&self, store: &Store, namespace: &str) -> bool {
+        is_allowed(&self.spec.namespaces, &self.id.parent.1.namespace, store, namespace)
+    }
+}
+
+/// Whether objects in `namespace` are allowed; `own` is the namespace of the object with the rule.
+pub(super) fn is_allowed(allowed: &AllowedNamespaces, own: &str, store: &Store, namespace: &str) -> bool {
+    match allowed {
+        AllowedNamespaces::All => true,
+        AllowedNamespaces::Same => own == namespace,
+        AllowedNamespaces::Selected(selector) => {
+            store.namespace(namespace).is_some_and(|namespace| selector.selects(&namespace.labels()))
+        }
+        AllowedNamespaces::None => false,
+    }
+}
+
+impl Clients {
+    pub fn new(store: &Store, tls: &TlsPolicy, gateway: &ObjectKey, validation: &ClientValidation) -> Self {
+        let (authorities, resolved) =
+            authorities(store, gateway, &validation.authorities, "InvalidCACertificateKind");
+        let check = authorities.clone().ok().and_then(|authorities| {
+            Some(ClientCheck {
+                verify: if validation.is_optional { VerifyClient::Unenforced } else { VerifyClient::On },
+                depth: usize::MAX,
+                subject: None,
+                pass_certificate: false,
+                error_page: None,
+                policy: Some(tls.with_client_validation(&authorities, !validation.is_optional).ok()?),
+                authorities,
+            })
+        });
+        let auth = check.map_or(ClientAuth::Refused, ClientAuth::Checked).into();
+        Self { auth, accepted: authorities.map(drop), resolved }
+    }
+}
+
+impl PartialEq for Clients {
+    fn eq(&self, other: &Self) -> bool {
+        self.auth.is_same(&other.auth) && self.resolved == other.resolved
+    }
+}

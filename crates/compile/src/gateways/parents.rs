@@ -1,0 +1,237 @@
+//! Parents of routes: the Gateways of this controller and their ListenerSets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::HostCertificates;
+use portcullis_snapshot::Snapshot;
+use portcullis_store::Store;
+use portcullis_store::objects::gateway::ListenerSpec;
+use portcullis_store::objects::{Gateway, GatewayClass, Metadata};
+use portcullis_store::routes::Owner;
+use portcullis_store::routes::gateway::ObjectKey;
+
+use super::addresses::{AddressPool, Placement};
+use super::assessments::{ConditionResult, GatewayProblem};
+use super::certificates::{Certificates, LastServed};
+use super::conflicts;
+use super::listeners::{CheckedListener, Clients, is_allowed};
+use super::protocol::Protocol;
+
+pub(super) type Parents = OrdMap<ObjectKey, Arc<Parent>>;
+
+#[derive(Clone, PartialEq)]
+pub(super) struct Parent {
+    pub object: Owner,
+    pub generation: i64,
+    /// The parent itself, or the Gateway of a ListenerSet.
+    pub gateway: Arc<CheckedGateway>,
+    /// Regardless of the listeners.
+    pub accepted: ConditionResult,
+    pub listeners: Vec<CheckedListener>,
+    /// Positions in `listeners`, by name.
+    positions: Arc<BTreeMap<String, usize>>,
+}
+
+#[derive(PartialEq)]
+pub(super) struct CheckedGateway {
+    pub spec: Arc<Gateway>,
+    pub placement: Result<Placement, GatewayProblem>,
+    /// Presented to backends with a BackendTLSPolicy.
+    pub client_certificate: Certificates,
+}
+
+impl Parent {
+    pub fn gateway_name(&self) -> &ObjectName {
+        &self.gateway.spec.metadata.name
+    }
+
+    pub fn position_of(&self, listener: &str) -> Option<usize> {
+        self.positions.get(listener).copied()
+    }
+
+    /// Those of its listeners.
+    pub fn certificates(&self) -> impl Iterator<Item = &Arc<HostCertificates>> {
+        self.listeners.iter().flat_map(|listener| &listener.certificates.served)
+    }
+
+    /// The time from which its listeners can have been served.
+    pub fn since(&self) -> i64 {
+        self.object.age_order().0.max(self.gateway.spec.metadata.age_order().0)
+    }
+
+    /// Whether a route compiles to the same result with both.
+    pub fn routes_like(&self, other: &Self) -> bool {
+        fn relevant(listener: &CheckedListener) -> impl PartialEq {
+            (&listener.spec, &listener.sites, &listener.clients, &listener.closed_by)
+        }
+        self.gateway_name() == other.gateway_name()
+            && self.since() == other.since()
+            && self.gateway.client_certificate == other.gateway.client_certificate
+            && self.listeners.iter().map(relevant).eq(other.listeners.iter().map(relevant))
+    }
+}
+
+pub(super) fn check_class(class: &GatewayClass) -> ConditionResult {
+    if let Some(fields) = &class.not_understood {
+        let fields = format!("In the GatewayClass, {fields}");
+        return Err(GatewayProblem::not_understood(&fields, "its Gateways are not served"));
+    }
+    without_parameters(class.has_parameters, "spec.parametersRef of the GatewayClass")
+}
+
+fn without_parameters(has_parameters: bool, field: &str) -> ConditionResult {
+    if has_parameters {
+        return Err(GatewayProblem::new(
+            "InvalidParameters",
+            format!(
+                "{field} is not supported: remove it. Configure the pods with settings or Helm values, and the load \
+                 balancer of a Gateway with spec.infrastructure.annotations and gateway-addresses: service."
+            ),
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn check_all(
+    store: &Store,
+    snapshot: &Snapshot,
+    previous: &Parents,
+    inherited: &[Arc<HostCertificates>],
+) -> BTreeMap<ObjectKey, Parent> {
+    let classes =
+        store.gateways().classes().filter(|class| class.controller == snapshot.settings.gateway_controller);
+    let classes: BTreeMap<_, _> = classes.map(|class| (&*class.metadata.name.name, class)).collect();
+    let gateways = store.gateways().gateways().into_iter();
+    let gateways: Vec<_> = gateways.filter_map(|it| Some((it, *classes.get(&*it.class)?))).collect();
+    let checker = Checker { store, snapshot, previous, inherited };
+    // Without a cluster there is no status to remember the addresses.
+    let assigned = gateways.iter().map(|(gateway, _)| {
+        let last = checker.previous_gateway(gateway).and_then(|it| it.placement.as_ref().ok()?.addresses());
+        (gateway.metadata.name.clone(), last.unwrap_or_else(|| gateway.assigned.clone()))
+    });
+    let mut addresses = AddressPool::new(&snapshot.settings, assigned.collect());
+    let checked = gateways.iter().flat_map(|(gateway, class)| checker.check(gateway, class, &mut addresses));
+    let mut parents: Vec<_> = checked.collect();
+    // A ListenerSet of an old Gateway must not take a hostname from a Gateway that is older than the set.
+    parents.sort_by_key(|(_, parent)| parent.since());
+
+    let mut listeners: Vec<_> = parents.iter_mut().flat_map(|(_, parent)| &mut parent.listeners).collect();
+    conflicts::resolve(&mut listeners);
+    for listener in listeners {
+        listener.opened = listener.check_ports(store);
+        // After the conflicts: a listener that is closed or has no valid CA keeps its hostname.
+        if let (Ok(()), Some(problem)) = (&listener.accepted, &listener.closed_by) {
+            listener.accepted = Err(problem.clone());
+        }
+        if let (Ok(()), Some(clients)) = (&listener.accepted, &listener.clients) {
+            listener.accepted = clients.accepted.clone();
+        }
+    }
+    parents.into_iter().collect()
+}
+
+struct Checker<'a> {
+    store: &'a Store,
+    snapshot: &'a Snapshot,
+    previous: &'a Parents,
+    inherited: &'a [Arc<HostCertificates>],
+}
+
+impl Checker<'_> {
+    fn previous_gateway(&self, gateway: &Gateway) -> Option<&CheckedGateway> {
+        Some(&self.previous.get(&(Kind::Gateway, gateway.metadata.name.clone()))?.gateway)
+    }
+
+    /// Returns the Gateway, followed by its ListenerSets in order of precedence.
+    fn check(
+        &self,
+        spec: &Arc<Gateway>,
+        class: &GatewayClass,
+        addresses: &mut AddressPool<'_>,
+    ) -> Vec<(ObjectKey, Parent)> {
+        let (store, name) = (self.store, &spec.metadata.name);
+        let key = (Kind::Gateway, name.clone());
+        let accepted = check_class(class)
+            .and(without_parameters(spec.has_parameters, "spec.infrastructure.parametersRef"))
+            .and(AddressPool::check_types(spec));
+        let previous = self
+            .previous_gateway(spec)
+            .into_iter()
+            .flat_map(|it| &it.client_certificate.served)
+            .chain(self.inherited);
+        let secret = spec.client_certificate.as_slice();
+        let gateway = Arc::new(CheckedGateway {
+            spec: spec.clone(),
+            placement: accepted.clone().and_then(|()| addresses.place(spec)),
+            client_certificate: Certificates::resolve(
+                store,
+                &key,
+                secret,
+                "InvalidClientCertificateRef",
+                &LastServed::new(previous),
+            ),
+        });
+        let mut clients = BTreeMap::new();
+        let mut parent =
+            |kind, metadata: &Metadata, generation, accepted, listeners: &[Arc<ListenerSpec>]| {
+                let key = (kind, metadata.name.clone());
+                let positions = Arc::new(listeners.iter().map(|it| it.name.clone()).zip(0..).collect());
+                let served = self.previous.get(&key).into_iter().flat_map(|parent| parent.certificates());
+                let served = LastServed::new(served.chain(self.inherited));
+                let listeners = listeners
+                    .iter()
+                    .map(|it| self.listener(&key, it, &gateway, &served, &mut clients))
+                    .collect();
+                let object = Owner { kind, name: key.1.clone(), created: metadata.created };
+                (key, Parent { object, generation, gateway: gateway.clone(), accepted, listeners, positions })
+            };
+        let mut parents =
+            vec![parent(Kind::Gateway, &spec.metadata, spec.generation, accepted.clone(), &spec.listeners)];
+        for set in store.gateways().sets_of(name) {
+            let accepted = if is_allowed(&spec.sets, &name.namespace, store, &set.metadata.name.namespace) {
+                accepted
+                    .clone()
+                    .map_err(|_| GatewayProblem::new("ParentNotAccepted", "The Gateway is not accepted."))
+            } else {
+                Err(GatewayProblem::new(
+                    "NotAllowed",
+                    "spec.allowedListeners of the Gateway excludes this namespace.",
+                ))
+            };
+            let listeners = if accepted.is_ok() { &set.listeners[..] } else { &[] };
+            parents.push(parent(Kind::ListenerSet, &set.metadata, set.generation, accepted, listeners));
+        }
+        parents
+    }
+
+    /// `clients` is a cache by port.
+    fn listener(
+        &self,
+        parent: &ObjectKey,
+        spec: &Arc<ListenerSpec>,
+        gateway: &CheckedGateway,
+        served: &LastServed<'_>,
+        clients: &mut BTreeMap<u16, Arc<Clients>>,
+    ) -> CheckedListener {
+        let Self { store, snapshot, .. } = self;
+        let placement = gateway.placement.as_ref().ok();
+        let mut listener = CheckedListener::new(store, &snapshot.settings, parent, spec, placement);
+        let of_gateway =
+            gateway.spec.not_understood.as_ref().map(|fields| format!("In the Gateway, {fields}"));
+        let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
+        listener.closed_by = fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
+        listener.check_certificates(store, served);
+        if let (Some(Protocol::Https), Some(validation)) =
+            (listener.protocol, gateway.spec.frontend.of_port(spec.port))
+        {
+            let owner = (Kind::Gateway, gateway.spec.metadata.name.clone());
+            let new = || Clients::new(store, &snapshot.tls, &owner, validation).into();
+            listener.clients = Some(clients.entry(spec.port).or_insert_with(new).clone());
+        }
+        listener
+    }
+}

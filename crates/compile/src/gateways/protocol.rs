@@ -1,0 +1,58 @@
+//! Protocols of listeners.
+
+use portcullis_base::names::kind::{Kind, Traffic};
+use portcullis_base::names::object::PortProtocol;
+use portcullis_store::objects::gateway::ListenerSpec;
+
+use super::assessments::GatewayProblem;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Http,
+    Https,
+    Tcp,
+    TlsPassthrough,
+    TlsTerminate,
+    Udp,
+}
+
+impl Protocol {
+    pub fn is_tls(self) -> bool {
+        matches!(self, Self::Https | Self::TlsPassthrough | Self::TlsTerminate)
+    }
+
+    pub fn transport(self) -> PortProtocol {
+        if self == Self::Udp { PortProtocol::Udp } else { PortProtocol::Tcp }
+    }
+
+    /// In reverse order, so that the status of a listener names HTTPRoute before GRPCRoute.
+    pub fn route_kinds(self) -> impl Iterator<Item = Kind> {
+        let traffic = match self {
+            Self::Http | Self::Https => Traffic::Http,
+            Self::TlsPassthrough | Self::TlsTerminate => Traffic::Tls,
+            Self::Tcp => Traffic::Tcp,
+            Self::Udp => Traffic::Udp,
+        };
+        Kind::routes().rev().filter(move |kind| kind.traffic() == Some(traffic))
+    }
+}
+
+pub(super) fn protocol(listener: &ListenerSpec) -> Result<Protocol, GatewayProblem> {
+    let is_passthrough = listener.tls.as_ref().is_some_and(|tls| tls.is_passthrough);
+    match (&*listener.protocol, is_passthrough) {
+        ("HTTP", _) => Ok(Protocol::Http),
+        ("HTTPS", false) => Ok(Protocol::Https),
+        ("TLS", true) => Ok(Protocol::TlsPassthrough),
+        ("HTTPS", true) => Err(GatewayProblem::new(
+            "UnsupportedValue",
+            "HTTPS listeners cannot have the TLS mode Passthrough: use TLS.",
+        )),
+        ("TLS", false) => Ok(Protocol::TlsTerminate),
+        ("TCP", _) => Ok(Protocol::Tcp),
+        ("UDP", _) => Ok(Protocol::Udp),
+        (other, _) => {
+            let message = format!("The protocol {other} is not supported: use HTTP, HTTPS, TLS, TCP or UDP.");
+            Err(GatewayProblem::new("UnsupportedProtocol", message))
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! LoadBalancer Services of Gateways (`gateway-addresses: service`).
+//!
+//! The leader creates them beside `publish-service` and assigns their target ports. All replicas read the ports from
+//! there.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
+use portcullis_base::names::object::{ObjectName, PortProtocol, ServicePortRef};
+use portcullis_store::Store;
+use portcullis_store::objects::Gateway;
+
+/// The desired state of a Service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GatewayService {
+    pub name: ObjectName,
+    pub gateway: Arc<Gateway>,
+    pub ports: BTreeSet<(PortProtocol, u16)>,
+}
+
+/// A DNS label. The digest is long enough that a tenant cannot choose the name of another Gateway's Service.
+pub(super) fn name_of(published: &ObjectName, gateway: &ObjectName) -> ObjectName {
+    let digest = HEXLOWER.encode(digest(&SHA256, format!("{published} {gateway}").as_bytes()).as_ref());
+    let readable = format!("{}-{}", gateway.namespace, gateway.name).replace('.', "-");
+    ObjectName::new(published.namespace.clone(), format!("gateway-{readable:.34}-{digest:.20}"))
+}
+
+/// `None` until the Service has the port.
+pub(super) fn target_port(store: &Store, service: &ObjectName, port: (PortProtocol, u16)) -> Option<u16> {
+    match store.service(service)?.ports.iter().find(|it| (it.protocol, it.port) == port)?.target {
+        Some(ServicePortRef::Number(target)) => Some(target),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_base::names::object::is_label;
+
+    use super::*;
+
+    #[test]
+    fn names_are_distinct_labels() {
+        let name = |namespace: &str, name: &str| {
+            name_of(&ObjectName::new("edge", "portcullis"), &ObjectName::new(namespace, name))
+        };
+        assert!(is_label(&name("1", &"a.b".repeat(84)).name));
+        assert_ne!(name("a-b", "c"), name("a", "b-c"));
+    }
+}

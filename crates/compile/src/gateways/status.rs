@@ -1,0 +1,214 @@
+//! Updates the assessments and diagnostics of changed objects.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_store::Store;
+use portcullis_store::annotations::{OWN_PREFIX, field_of};
+use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey};
+
+use super::assessments::{
+    ACCEPTED, Assessments, ClassAssessment, Condition, ListenerAssessment, PENDING, PolicyAssessment,
+    RouteAssessment, condition,
+};
+use super::backend_tls;
+use super::parents::{Parents, check_class};
+use super::state::{self, Dirty};
+use crate::ownership::{CONTESTED, NOT_OWNED};
+use crate::report::Subject;
+use crate::{Compiled, contents};
+
+impl Compiled {
+    pub(super) fn update_class_status(&mut self, store: &Store) {
+        let controller = &self.snapshot.settings.gateway_controller;
+        let classes =
+            store.gateways().classes().filter(|class| class.controller == *controller).map(|class| {
+                let conditions = vec![condition(ACCEPTED, &check_class(class))];
+                (
+                    class.metadata.name.clone(),
+                    Arc::new(ClassAssessment {
+                        features: super::features::SUPPORTED,
+                        generation: class.generation,
+                        conditions,
+                    }),
+                )
+            });
+        self.assessments().classes = classes.collect();
+    }
+
+    pub(super) fn update_status(&mut self, store: &Store, before: &Parents, dirty: &Dirty) {
+        let mut gateways = BTreeSet::new();
+        for key in &dirty.parents {
+            let [old, new] =
+                [before, &self.gateways.parents].map(|all| Some(all.get(key)?.gateway_name().clone()));
+            if key.0 == Kind::ListenerSet {
+                self.update_set_status(key, old.as_ref(), new.as_ref());
+            }
+            gateways.extend(old.into_iter().chain(new));
+        }
+        gateways.iter().for_each(|name| self.update_gateway_status(store, name));
+        dirty.routes.iter().for_each(|key| self.update_route_status(store, key));
+        dirty.tls_policies.iter().for_each(|name| self.update_policy_status(store, name));
+    }
+
+    fn assessments(&mut self) -> &mut Assessments {
+        Arc::make_mut(&mut self.gateways.assessments)
+    }
+
+    /// `old` and `new` are the Gateways of the set.
+    fn update_set_status(&mut self, key: &ObjectKey, old: Option<&ObjectName>, new: Option<&ObjectName>) {
+        let (state, name) = (&mut self.gateways, &key.1);
+        let assessment = state.parents.get(key).map(|parent| state.set_assessment(parent));
+        if let Some(sets) = old.and_then(|gateway| state.accepted_sets.get_mut(gateway)) {
+            sets.remove(name);
+        }
+        if let Some((gateway, assessment)) = new.zip(assessment.as_ref())
+            && assessment.conditions.iter().all(|it| it.holds)
+        {
+            state.accepted_sets.entry(gateway.clone()).or_default().insert(name.clone());
+        }
+        let object = ObjectRef::new(Kind::ListenerSet, name);
+        let diagnostics = assessment.as_ref().map(|it| about_parent(&object, &it.conditions, &it.listeners));
+        self.report.set(Subject::Object(object), diagnostics.unwrap_or_default());
+        if differs(&self.gateways.assessments.sets, name, assessment.as_ref()) {
+            state::set(&mut self.assessments().sets, name, assessment);
+        }
+    }
+
+    fn update_gateway_status(&mut self, store: &Store, name: &ObjectName) {
+        let state = &mut self.gateways;
+        let assessment =
+            state.parents.get(&(Kind::Gateway, name.clone())).map(|it| state.gateway_assessment(store, it));
+        if assessment.is_none() {
+            state.accepted_sets.remove(name);
+        }
+        let object = ObjectRef::new(Kind::Gateway, name);
+        let diagnostics = assessment.as_ref().map(|it| about_parent(&object, &it.conditions, &it.listeners));
+        self.report.set(Subject::Object(object), diagnostics.unwrap_or_default());
+        if differs(&self.gateways.assessments.gateways, name, assessment.as_ref()) {
+            state::set(&mut self.assessments().gateways, name, assessment);
+        }
+    }
+
+    fn update_route_status(&mut self, store: &Store, key: &ObjectKey) {
+        let (route, object) = (store.gateways().route(key), ObjectRef::new(key.0, &key.1));
+        let assessment = route.map(|route| self.gateways.route_assessment(store, route));
+        let mut diagnostics = Vec::new();
+        if let Some((route, assessment)) =
+            route.zip(assessment.as_ref()).filter(|(_, it)| !it.parents.is_empty())
+        {
+            diagnostics.extend(about_route(&object, assessment));
+            diagnostics.extend(self.about_annotations(store, route));
+            diagnostics.extend(store.refusal(key));
+        }
+        self.report.set(Subject::Object(object), diagnostics);
+        if differs(&self.gateways.assessments.routes, key, assessment.as_ref()) {
+            state::set(&mut self.assessments().routes, key, assessment);
+        }
+    }
+
+    fn about_annotations(&self, store: &Store, route: &GatewayRoute) -> Vec<Diagnostic> {
+        let Some(set) = &route.annotated else { return Vec::new() };
+        let attachments = self.gateways.routes.get(&route.key()).into_iter().flat_map(|all| all.iter());
+        let mut listeners = attachments.filter_map(|it| state::find(&self.gateways.parents, &it.listener));
+        let unenforced = if route.is_http() {
+            let conflicts =
+                route.requires_client_certificates() && listeners.any(|(_, it)| it.clients.is_some());
+            conflicts.then_some((
+                "auth-tls-secret",
+                "The Gateway validates client certificates too, so requests get 503",
+            ))
+        } else {
+            route
+                .http_restriction()
+                .map(|name| (name, "The annotation requires HTTP, so connections are closed"))
+        };
+        let unenforced = unenforced.map(|(name, problem)| {
+            let (field, message) =
+                (field_of(name, &[], OWN_PREFIX), format!("{problem}: remove the annotation."));
+            Diagnostic::new(Severity::Error, set.object(), field, "UnsupportedAnnotation", message)
+        });
+        let contents = contents::diagnose(set, store, &self.snapshot.settings);
+        set.diagnostics.iter().cloned().chain(contents).chain(unenforced).collect()
+    }
+
+    fn update_policy_status(&mut self, store: &Store, name: &ObjectName) {
+        let (objects, state) = (store.gateways(), &self.gateways);
+        let assessment = objects.tls_policy(name).map(|policy| {
+            let services: BTreeSet<_> =
+                policy.services().map(|it| (Kind::Service, it.object.name.clone())).collect();
+            let routes = services
+                .iter()
+                .flat_map(|service| objects.routes_using(service))
+                .collect::<BTreeSet<_>>()
+                .into_iter();
+            let attachments = routes.filter_map(|key| state.routes.get(&key)).flat_map(|all| all.iter());
+            let parents = attachments.filter_map(|it| state.parents.get(&it.listener.parent));
+            let gateways = parents.map(|parent| parent.gateway_name().clone()).collect();
+            PolicyAssessment {
+                generation: policy.generation,
+                gateways,
+                conditions: backend_tls::conditions(store, policy),
+            }
+        });
+        let object = ObjectRef::new(Kind::BackendTlsPolicy, name);
+        let diagnostic =
+            assessment.as_ref().and_then(|it| first_problem(&object, "spec.validation", &it.conditions));
+        self.report.set(Subject::Object(object), diagnostic.into_iter().collect());
+        if differs(&self.gateways.assessments.tls_policies, name, assessment.as_ref()) {
+            state::set(&mut self.assessments().tls_policies, name, assessment);
+        }
+    }
+}
+
+/// Unchanged assessments keep their `Arc`, so that the status writer does not wake up.
+fn differs<K: Ord, V: PartialEq>(assessments: &OrdMap<K, Arc<V>>, key: &K, new: Option<&V>) -> bool {
+    assessments.get(key).map(Arc::as_ref) != new
+}
+
+/// The first problem is the cause of the others, such as that of `Programmed`.
+fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> Option<Diagnostic> {
+    // The decoder reports unsupported values in rules, with their field, and hosts report their conflicts.
+    let is_reported = |it: &Condition| it.message.starts_with("Dropped Rule") || it.reason == NOT_OWNED;
+    let first = conditions.iter().find(|it| !it.holds && !is_reported(it))?;
+    let severity = if first.reason == PENDING { Severity::Info } else { Severity::Error };
+    Some(Diagnostic::new(severity, object.clone(), field, first.reason, first.message.clone()))
+}
+
+fn about_parent(
+    object: &ObjectRef,
+    conditions: &[Condition],
+    listeners: &[ListenerAssessment],
+) -> Vec<Diagnostic> {
+    let listeners = listeners.iter().enumerate();
+    let listeners = listeners.filter_map(|(index, listener)| {
+        let field = format!("spec.listeners[{index}]");
+        first_problem(object, &field, &listener.conditions).or_else(|| {
+            let message = &listener.conditions.iter().find(|it| it.reason == CONTESTED)?.message;
+            Some(Diagnostic::new(Severity::Warning, object.clone(), field, CONTESTED, message))
+        })
+    });
+    listeners.chain(first_problem(object, "spec", conditions)).collect()
+}
+
+fn about_route(object: &ObjectRef, assessment: &RouteAssessment) -> impl Iterator<Item = Diagnostic> {
+    assessment.parents.iter().flat_map(|parent| {
+        let kept =
+            parent.conditions.first().filter(|accepted| accepted.holds && !accepted.message.is_empty());
+        let kept = kept.map(|it| {
+            Diagnostic::new(
+                Severity::Warning,
+                object.clone(),
+                "spec.hostnames",
+                "HostOfIngress",
+                it.message.clone(),
+            )
+        });
+        let field = format!("spec.parentRefs[{}]", parent.index);
+        first_problem(object, &field, &parent.conditions).into_iter().chain(kept)
+    })
+}

@@ -1,0 +1,242 @@
+//! The routes of one host, merged from all route sets with rules for it.
+//!
+//! The oldest set keeps a path, so the result does not depend on the order of arrival. Sets of other namespaces than
+//! the owner of the host are limited to their own paths: see [`super::ownership`]. Unchanged parts keep their `Arc`,
+//! and a route keeps its counters when its policy or backend changes.
+
+mod canaries;
+mod claims;
+mod nginx;
+pub(super) mod passthrough;
+mod paths;
+pub(super) mod policies;
+pub(super) mod routes;
+mod syntax;
+
+use std::sync::Arc;
+
+use portcullis_base::crash_marks::{Blame, mark};
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_base::work;
+use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::ClusterMap;
+use portcullis_snapshot::hosts::Host;
+use portcullis_snapshot::paths::{PathMap, PathMatch};
+use portcullis_snapshot::redirects::{Location, Redirect};
+use portcullis_store::routes::RouteSet;
+use portcullis_store::{Store, annotations};
+use portcullis_tls::policy::TlsPolicy;
+
+use super::classes::Classes;
+use super::client_auth::ClientAuths;
+use super::host_wide::HostWide;
+use super::ownership::CONTESTED;
+use super::residents::Residents;
+use claims::{Claimed, PathClaim, PathClaims, guests};
+use paths::Patterns;
+use policies::{PolicyDefaults, RoutePolicies};
+use routes::SharedByRoutes;
+use syntax::Syntax;
+
+/// Compiles the hosts of one store. Shared parts are compiled once.
+pub(super) struct Hosts<'a> {
+    store: &'a Store,
+    classes: &'a Classes<'a>,
+    settings: &'a Settings,
+    policies: RoutePolicies<'a>,
+    patterns: Patterns,
+    tls: Arc<TlsPolicy>,
+    now: i64,
+}
+
+pub(super) struct CompiledHost {
+    /// `None` if no object has rules for it.
+    pub host: Option<Arc<Host>>,
+    pub found: Vec<Diagnostic>,
+    /// When to compile it again although nothing changed, in seconds since the Unix epoch.
+    pub recheck_at: Option<i64>,
+}
+
+impl<'a> Hosts<'a> {
+    /// `tls` is the TLS policy of hosts without client certificates, `now` in seconds since the Unix epoch.
+    pub fn new(
+        store: &'a Store,
+        classes: &'a Classes<'a>,
+        settings: &'a Settings,
+        defaults: Arc<PolicyDefaults>,
+        tls: Arc<TlsPolicy>,
+        now: i64,
+    ) -> Self {
+        let policies = RoutePolicies::new(store, settings, defaults);
+        Self { store, classes, settings, policies, patterns: Patterns::default(), tls, now }
+    }
+
+    pub fn compile_host(
+        &mut self,
+        pattern: &HostPattern,
+        clusters: &ClusterMap,
+        previous: Option<&Arc<Host>>,
+    ) -> CompiledHost {
+        let residents = Residents::of(self.store, self.classes, self.settings, pattern);
+        let largest = residents.sets.iter().max_by_key(|set| residents.rules_of(set).len());
+        let blame =
+            if residents.sets.len() + residents.canaries.len() == 1 { Blame::Full } else { Blame::Partial };
+        let _mark = largest.map(|set| mark(set.owner.kind, set.name(), blame));
+        let mut compiled = self.merge(&residents, clusters, previous);
+        if residents.origin.is_some() {
+            // Diagnostics about the routes of an alias belong to the host itself.
+            let with_rules =
+                residents.sets.iter().chain(&residents.canaries).filter(|it| it.has_host(pattern));
+            let with_rules: Vec<_> = with_rules.map(|set| Some(set.object())).collect();
+            let is_new = |it: &Diagnostic| it.reason == CONTESTED && !with_rules.is_empty();
+            compiled.found.retain(|it| with_rules.contains(&it.object) || is_new(it));
+        }
+        compiled.found.extend(residents.diagnose(self.store, self.classes, self.settings));
+        compiled
+    }
+
+    /// The default backend for requests that match no rule.
+    pub fn compile_unmatched(&self, clusters: &ClusterMap) -> Option<Arc<Host>> {
+        let service = self.settings.default_backend_service.as_ref()?;
+        let route = routes::of_default_backend(service, self.policies.plain().clone(), clusters);
+        let routes = PathMap::new([(PathMatch::Prefix, route.path.clone(), Arc::new(route))]);
+        Some(Arc::new(Host {
+            pattern: HostPattern::Any,
+            routes,
+            unmatched: None,
+            has_tls: false,
+            tls: None,
+            client_auth: None,
+            passthrough: None,
+            snippet: self.settings.server_snippet.snippet(),
+            location_route: None,
+            tenure: None,
+        }))
+    }
+
+    fn merge(
+        &mut self,
+        residents: &Residents<'a, '_>,
+        clusters: &ClusterMap,
+        previous: Option<&Arc<Host>>,
+    ) -> CompiledHost {
+        let (pattern, mut found) = (residents.host, Vec::new());
+        previous.into_iter().for_each(|host| self.patterns.keep(host));
+        let syntax = Syntax::of(residents, &mut found);
+        let mut claims = self.claims(residents, &syntax, &mut found);
+        let redirecting = self.redirect_www(residents, &mut claims, &mut found);
+        self.redirect_as_nginx(&mut claims);
+        self.redirect_root(residents, &mut claims, &mut found);
+        let canaries = self.canaries(residents, &syntax, &claims, &mut found);
+
+        // A host without paths still exists: its requests get 404, not the routes of a wildcard.
+        let is_declared = *pattern != HostPattern::Any && !residents.sets.is_empty();
+        let Some(ownership) = residents.ownership().filter(|_| is_declared || !claims.is_empty()) else {
+            return CompiledHost { host: None, found, recheck_at: None };
+        };
+        let context =
+            ClientAuths { store: self.store, settings: self.settings, tls: &self.tls, now: self.now };
+        let auth = previous.and_then(|previous| previous.client_auth.as_ref());
+        let mut options =
+            HostWide::compile(context, &self.policies.derived, ownership, &residents.sets, auth, &mut found);
+        self.close_passthrough_of_guests(residents, &mut options, &mut found);
+        let has_tls = self.has_tls(residents, redirecting, &mut found);
+        let reservations = self.reservations(residents, &claims, &mut found);
+        let tls_backends = passthrough::tls_backends(residents, self.settings);
+        let shared = SharedByRoutes { host: pattern, options: &options, tls_backends, clusters };
+        let unmatched =
+            self.covering_set(residents, &claims).map(|set| self.unmatched(set, &shared, previous));
+        let routes = self.routes(claims, &canaries, &shared, previous);
+        let location_route =
+            options.location_route(pattern, &routes, self.store, |it| self.policies.with_refusal(it));
+        let HostWide { tls, client_auth, snippet, recheck_at, .. } = options;
+        let routes = routes.reserving(&reservations);
+        let mut host = Host {
+            pattern: pattern.clone(),
+            routes,
+            unmatched,
+            has_tls,
+            tls,
+            client_auth,
+            passthrough: None,
+            snippet,
+            location_route,
+            tenure: None,
+        };
+        host.passthrough = self.passthrough(&host, residents, &mut found);
+        CompiledHost {
+            host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
+            found,
+            recheck_at,
+        }
+    }
+
+    /// Whether the owner has `spec.tls`, which redirects the host to HTTPS.
+    fn has_tls(
+        &self,
+        residents: &Residents<'a, '_>,
+        redirecting: Option<&'a Arc<RouteSet>>,
+        found: &mut Vec<Diagnostic>,
+    ) -> bool {
+        // Rules without a host have no certificate of their own, so there is no HTTPS to redirect to.
+        if *residents.host == HostPattern::Any {
+            return false;
+        }
+        let mut own = residents.own().chain(redirecting.filter(|_| residents.own().next().is_none()));
+        let has_tls = own.any(|set| !set.tls.is_empty());
+        for guest in residents.guests().filter(|set| !has_tls && !set.tls.is_empty()) {
+            let consequence = "redirects only the paths of its own namespace to HTTPS. For the whole host, add \
+                               spec.tls to an Ingress of the owner";
+            found.extend(residents.report(guest, "spec.tls".into(), Severity::Warning, consequence));
+        }
+        has_tls
+    }
+
+    /// Applies `app-root` of the set that serves `/`. With the controller class of ingress-nginx, the oldest one of the
+    /// owner applies in any case.
+    fn redirect_root(
+        &self,
+        residents: &Residents<'a, '_>,
+        claims: &mut PathClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let mut stating = residents.sets.iter().copied().filter(|set| set.host_effects.app_root.is_some());
+        if stating.clone().next().is_none() {
+            return;
+        }
+        let served = self.serving(residents, claims);
+        let Some(root) = work::bounded(|| served.find("/").map(|claim| claim.set)) else { return };
+        let may_redirect = |set: &&Arc<RouteSet>| {
+            !residents.is_guest(set) || root.is_none_or(|root| root.owner.is_beside(&set.owner))
+        };
+        for guest in stating.clone().filter(|set| self.is_nginx() && !may_redirect(set)) {
+            let field = annotations::field_in(guest, "app-root", self.settings);
+            found.extend(residents.report(guest, field, Severity::Warning, "has no effect there: remove it"));
+        }
+        let set = if self.is_nginx() { stating.find(may_redirect) } else { root };
+        if let Some((set, redirect)) = set.and_then(|set| Some((set, set.host_effects.app_root.clone()?))) {
+            claims.insert(
+                (PathMatch::Exact, "/".into()),
+                PathClaim { set, claimed: Claimed::Redirect(redirect) },
+            );
+        }
+    }
+
+    /// Redirects requests that no rule of the host matches to the host with or without `www.`, if a set requests it
+    /// (`from-to-www-redirect`). Returns that set.
+    fn redirect_www(
+        &self,
+        residents: &Residents<'a, '_>,
+        claims: &mut PathClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) -> Option<&'a Arc<RouteSet>> {
+        let (HostPattern::Exact(name), None) = (residents.host, residents.origin) else { return None };
+        let set = *residents.redirecting.first()?;
+        let location = Location::of_host(name.with_or_without_www()?.as_str());
+        let redirect = Redirect { status: Redirect::status(self.settings.http_redirect_code), location };
+        let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.into()) };
+        guests::claim_rest(residents, claims, claim, found);
+        Some(set)
+    }
+}

@@ -1,0 +1,76 @@
+//! Canary rules of a host and the routes that they belong to.
+
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::canary::CanaryRules;
+use portcullis_store::routes::{Role, RouteSet, Rule};
+
+use super::claims::PathClaims;
+use super::paths::Key;
+use super::syntax::Syntax;
+use super::{Hosts, paths};
+use crate::residents::Residents;
+
+pub(super) struct CanaryRule<'a> {
+    set: &'a Arc<RouteSet>,
+    pub rules: &'a Arc<CanaryRules>,
+    pub rule: &'a Rule,
+}
+
+pub(super) type Canaries<'a> = HashMap<Key, CanaryRule<'a>>;
+
+impl<'a> Hosts<'a> {
+    /// Assigns canaries to the paths in `claims`. Only the oldest one for a path is used.
+    pub(super) fn canaries(
+        &mut self,
+        residents: &Residents<'a, '_>,
+        syntax: &Syntax<'_>,
+        claims: &PathClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) -> Canaries<'a> {
+        let (mut canaries, is_nginx) = (Canaries::default(), self.is_nginx());
+        let host = residents.host;
+        for &set in &residents.canaries {
+            let Role::Canary(rules) = &set.role else { continue };
+            for rule in residents.rules_of(set).iter().chain(&set.default) {
+                let patterns = syntax.has_patterns(set).then_some(&mut self.patterns);
+                let Ok(key) = paths::key(set, rule, patterns, is_nginx, found) else { continue };
+                let canary = CanaryRule { set, rules, rule };
+                match conflict(&canary, claims, &key) {
+                    Some((reason, why)) => found.push(canary.refused(&key, host, reason, &why)),
+                    None => match canaries.entry(key) {
+                        Entry::Vacant(entry) => _ = entry.insert(canary),
+                        Entry::Occupied(entry) => {
+                            let first = entry.get().set.name();
+                            let why = format!("the canary of {first} is used, and there can be only one.");
+                            found.push(canary.refused(entry.key(), host, "CanaryConflict", &why));
+                        }
+                    },
+                }
+            }
+        }
+        canaries
+    }
+}
+
+/// Why a canary cannot be used for a path.
+fn conflict(canary: &CanaryRule<'_>, claims: &PathClaims<'_>, key: &Key) -> Option<(&'static str, String)> {
+    let Some(main) = claims.get(key).map(|claim| claim.set.name()) else {
+        let why = "no other Ingress has this path with the same type.";
+        return Some(("CanaryWithoutMain", why.into()));
+    };
+    // Anyone could otherwise divert requests from the owner of a path.
+    (main.namespace != canary.set.name().namespace)
+        .then(|| ("CanaryOfOtherNamespace", format!("the path belongs to {main} in another namespace.")))
+}
+
+impl CanaryRule<'_> {
+    fn refused(&self, (_, path): &Key, host: &HostPattern, reason: &'static str, why: &str) -> Diagnostic {
+        let message = format!("The canary for path {} of host {host} is not used: {why}", quoted(path));
+        Diagnostic::new(Severity::Warning, self.set.object(), self.rule.field.of_path(), reason, message)
+    }
+}

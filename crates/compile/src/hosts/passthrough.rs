@@ -1,0 +1,150 @@
+//! TLS passthrough to the backend of `/` (`ssl-passthrough`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction};
+use portcullis_snapshot::paths::{PathMap, PathMatch};
+use portcullis_store::annotations;
+use portcullis_store::routes::{RouteSet, RuleAction, ServiceBackend};
+
+use super::Hosts;
+use crate::backend_tls::has_tls_backend;
+use crate::host_wide::HostWide;
+use crate::ownership::CLOSES;
+use crate::residents::Residents;
+
+const SSL_PASSTHROUGH: &str = "ssl-passthrough";
+
+/// Reports the annotation if passthrough is disabled.
+pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic> {
+    set.host_effects.passthrough.filter(|_| !settings.enable_ssl_passthrough)?;
+    let mut message =
+        "It has no effect without the flag --enable-ssl-passthrough (setting enable-ssl-passthrough): the \
+                       gateway terminates TLS."
+            .to_owned();
+    if has_tls_backend(set, settings) {
+        message += " It connects to the backend with TLS; for one without, set backend-protocol to HTTP.";
+    }
+    Some(about(set, settings, Severity::Warning, "PassthroughDisabled", message))
+}
+
+/// The backends of a host that terminate TLS, for all rules that name them.
+pub(super) fn tls_backends<'a>(
+    residents: &Residents<'a, '_>,
+    settings: &Settings,
+) -> BTreeSet<&'a ServiceBackend> {
+    let root = |set: &'a Arc<RouteSet>| match &residents
+        .rules_of(set)
+        .iter()
+        .chain(&set.default)
+        .find(|rule| *rule.path == *"/")?
+        .answer
+    {
+        RuleAction::Forward(backend) => Some(backend),
+        RuleAction::NotFound | RuleAction::Refuse => None,
+    };
+    residents.sets.iter().copied().filter(|set| has_tls_backend(set, settings)).filter_map(root).collect()
+}
+
+impl Hosts<'_> {
+    /// Passthrough would take all connections from the owner, and without it the gateway would bypass the TLS of the
+    /// guest's backend.
+    pub(super) fn close_passthrough_of_guests(
+        &self,
+        residents: &Residents<'_, '_>,
+        options: &mut HostWide,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let passes = |set: &&Arc<RouteSet>| set.host_effects.passthrough.is_some();
+        for guest in residents.guests().filter(|set| self.settings.enable_ssl_passthrough && passes(set)) {
+            options.close(guest.name(), SSL_PASSTHROUGH);
+            let field = annotations::field_in(guest, SSL_PASSTHROUGH, self.settings);
+            found.extend(residents.report(guest, field, Severity::Error, CLOSES));
+        }
+    }
+
+    /// The passthrough backend of `host`, if the Ingress of the owner that serves `/` enables it.
+    pub(super) fn passthrough(
+        &self,
+        host: &Host,
+        residents: &Residents<'_, '_>,
+        found: &mut Vec<Diagnostic>,
+    ) -> Option<Arc<Passthrough>> {
+        if !self.settings.enable_ssl_passthrough {
+            return None;
+        }
+        let mut result = None;
+        for set in residents.own() {
+            let Some(stated) = set.host_effects.passthrough else { continue };
+            let route =
+                root(&host.routes, &set.name().namespace).filter(|route| route.ingress == *set.name());
+            let is_named = host.pattern != HostPattern::Any;
+            let Some(route) = route.filter(|_| is_named) else {
+                let why = if is_named {
+                    "the Ingress has no path / with a Service for this host"
+                } else {
+                    "passthrough selects the backend by SNI, so the rule needs a host"
+                };
+                let message =
+                    format!("TLS connections for host {} are not passed through: {why}.", host.pattern);
+                found.push(about(set, self.settings, Severity::Warning, "PassthroughWithoutRoot", message));
+                continue;
+            };
+            let closed_by = closed_by(host, route);
+            if let Some(annotation) = closed_by {
+                let message = format!(
+                    "TLS connections for host {} are closed: {annotation} restricts access, and cannot be enforced for \
+                     connections that are passed through. Remove one of the two.",
+                    host.pattern
+                );
+                found.push(about(set, self.settings, Severity::Error, "PassthroughRefused", message));
+            }
+            let (route, proxy_header) = (route.clone(), stated.proxy_header);
+            result = Some(Arc::new(Passthrough { route, proxy_header, closed_by }));
+        }
+        result
+    }
+}
+
+/// The route of `/` in a namespace that forwards or is closed, ignoring the redirect of `app-root`.
+fn root<'a>(routes: &'a PathMap<Arc<Route>>, namespace: &str) -> Option<&'a Arc<Route>> {
+    let is_served = |route: &&Arc<Route>| {
+        *route.ingress.namespace == *namespace
+            && matches!(route.action, RouteAction::Forward(_) | RouteAction::Refuse(_))
+    };
+    let of_root = |wanted| {
+        let mut entries = routes.entries();
+        entries.find(|(kind, path, _)| *kind == wanted && *path == "/").map(|(.., route)| route)
+    };
+    of_root(PathMatch::Prefix).filter(is_served).or_else(|| of_root(PathMatch::Exact).filter(is_served))
+}
+
+/// An annotation that restricts access to `route` by more than the client address.
+fn closed_by(host: &Host, route: &Route) -> Option<&'static str> {
+    if let RouteAction::Refuse(annotation) = route.action {
+        return Some(annotation);
+    }
+    let restrictions = [
+        (host.client_auth.is_some(), "auth-tls-secret"),
+        (route.policy.auth.is_some(), "auth-secret"),
+        (route.policy.external_auth.is_some(), "auth-url"),
+        (host.snippet.as_ref().is_some_and(|snippet| !snippet.is_passive()), "server-snippet"),
+        (route.policy.snippet.is_some(), "configuration-snippet"),
+    ];
+    restrictions.into_iter().find(|(is_set, _)| *is_set).map(|(_, annotation)| annotation)
+}
+
+fn about(
+    set: &RouteSet,
+    settings: &Settings,
+    severity: Severity,
+    reason: &'static str,
+    message: String,
+) -> Diagnostic {
+    let field = annotations::field_in(set, SSL_PASSTHROUGH, settings);
+    Diagnostic::new(severity, set.object(), field, reason, message)
+}

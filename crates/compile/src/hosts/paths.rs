@@ -1,0 +1,185 @@
+//! Keys of paths, and diagnostics about paths.
+
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::hosts::Host;
+use portcullis_snapshot::paths::patterns::PathPattern;
+use portcullis_snapshot::paths::{PathMatch, canonical_path, covering_path};
+use portcullis_store::objects::PathType;
+use portcullis_store::routes::path_patterns::Parsed;
+use portcullis_store::routes::{RouteSet, Rule, RuleAction, RuleField};
+
+/// Patterns without an automaton, for all hosts. The others belong to their route sets, and count for their budgets.
+#[derive(Default)]
+pub(super) struct Patterns {
+    simple: HashMap<Box<str>, Parsed>,
+    /// Patterns that close the paths of invalid expressions.
+    covering: HashMap<Box<str>, Arc<PathPattern>>,
+}
+
+impl Patterns {
+    /// Reuses the patterns of `host`.
+    pub fn keep(&mut self, host: &Host) {
+        for (text, pattern) in
+            host.routes.patterns().filter(|(_, it)| !it.is_covering() && it.regex().is_none())
+        {
+            self.simple.entry(text.into()).or_insert_with(|| Ok(pattern.clone()));
+        }
+    }
+
+    fn compile<'a>(&'a mut self, set: &'a RouteSet, text: &str) -> &'a Parsed {
+        let parsed = set.patterns.get(text).unwrap_or_else(|| {
+            self.simple.entry(text.into()).or_insert_with(|| PathPattern::new(text).map(Arc::new))
+        });
+        parsed.iter().filter_map(|pattern| pattern.regex()).for_each(|regex| regex.compile());
+        parsed
+    }
+
+    /// Adds a replacement for the invalid expression `text`, which [`get`](Self::get) then returns. It matches all
+    /// paths that start with the result.
+    pub fn cover(&mut self, text: &str) -> Box<str> {
+        let pattern =
+            self.covering.entry(text.into()).or_insert_with(|| Arc::new(PathPattern::covering(text)));
+        pattern.prefix().into()
+    }
+
+    /// `None` if the expression was not compiled or is invalid.
+    pub fn get<'a>(&'a self, set: &'a RouteSet, text: &str) -> Option<&'a Arc<PathPattern>> {
+        match set.patterns.get(text).or_else(|| self.simple.get(text))? {
+            Ok(pattern) => Some(pattern),
+            Err(_) => self.covering.get(text),
+        }
+    }
+}
+
+pub(super) type Key = (PathMatch, Box<str>);
+
+/// Key for the path of a rule, which has the meaning of ingress-nginx if `is_nginx`. With `patterns`, the path is a
+/// regular expression. For an invalid path, the error is a key that matches at least the same requests.
+pub(super) fn key(
+    set: &RouteSet,
+    rule: &Rule,
+    patterns: Option<&mut Patterns>,
+    is_nginx: bool,
+    found: &mut Vec<Diagnostic>,
+) -> Result<Key, Key> {
+    let path = &rule.path;
+    let Some(patterns) = patterns else { return literal(set, rule, is_nginx, found) };
+    // `/` as a regular expression would match all paths too.
+    if **path == *"/" {
+        return Ok((PathMatch::Prefix, path.clone()));
+    }
+    match patterns.compile(set, path) {
+        Ok(compiled) => {
+            let wanted = rule.effects.rewriting.target.as_ref().map_or(0, |target| target.groups());
+            if compiled.groups() < wanted && !set.is_canary() {
+                found.push(missing_group(set, rule, wanted, compiled.groups()));
+            }
+            Ok((PathMatch::Pattern, path.clone()))
+        }
+        Err(error) => {
+            // The decoder has already reported it.
+            if rule.answer != RuleAction::Refuse {
+                let message = format!(
+                    "{} is not a valid regular expression: {error}. The path is not served.",
+                    quoted(path)
+                );
+                found.push(about_path(set, rule, Severity::Error, "InvalidPattern", message));
+            }
+            Err((PathMatch::Pattern, path.clone()))
+        }
+    }
+}
+
+/// Key for a valid path if it is not a regular expression.
+pub(super) fn literal_key(rule: &Rule, is_nginx: bool) -> Option<Key> {
+    canonical_path(&rule.path).ok().map(|canonical| (match_of(rule, &canonical, is_nginx), canonical.into()))
+}
+
+fn literal(set: &RouteSet, rule: &Rule, is_nginx: bool, found: &mut Vec<Diagnostic>) -> Result<Key, Key> {
+    let path = &*rule.path;
+    let mut report = |severity, reason, message: String| {
+        // The decoder has already reported it.
+        if rule.answer != RuleAction::Refuse {
+            found.push(about_path(set, rule, severity, reason, message));
+        }
+    };
+    match canonical_path(path) {
+        Ok(canonical) => {
+            if canonical != path {
+                let message = format!(
+                    "{} is not in canonical form and is used as {}.",
+                    quoted(path),
+                    quoted(&canonical)
+                );
+                report(Severity::Info, "PathNormalised", message);
+            }
+            Ok((match_of(rule, &canonical, is_nginx), canonical.into()))
+        }
+        Err(error) => {
+            let message = format!("{} is not a valid path: {error}. The path is not served.", quoted(path));
+            report(Severity::Error, "InvalidPath", message);
+            Err((PathMatch::Prefix, covering_path(path)))
+        }
+    }
+}
+
+fn match_of(rule: &Rule, canonical: &str, is_nginx: bool) -> PathMatch {
+    match rule.path_type {
+        PathType::Exact => PathMatch::Exact,
+        PathType::ImplementationSpecific if is_nginx && canonical != "/" => PathMatch::Text,
+        PathType::Prefix | PathType::ImplementationSpecific => PathMatch::Prefix,
+    }
+}
+
+fn about_path(
+    set: &RouteSet,
+    rule: &Rule,
+    severity: Severity,
+    reason: &'static str,
+    message: String,
+) -> Diagnostic {
+    Diagnostic::new(severity, set.object(), format!("{}.path", rule.field), reason, message)
+}
+
+/// `rewrite-target` refers to a capture group that the path does not have.
+fn missing_group(set: &RouteSet, rule: &Rule, wanted: usize, groups: usize) -> Diagnostic {
+    let message = format!(
+        "rewrite-target uses the capture group {wanted}, but the path {} has {groups}: the group is empty.",
+        quoted(&rule.path)
+    );
+    about_path(set, rule, Severity::Warning, "MissingGroup", message)
+}
+
+/// The prefix `/` matches the same paths as a regular expression.
+pub(super) fn depends_on_syntax(rule: &Rule) -> bool {
+    *rule.path != *"/" || rule.path_type == PathType::Exact
+}
+
+/// The paths of a set are regular expressions because of another set.
+pub(super) fn turned_into_patterns(
+    set: &RouteSet,
+    host: &HostPattern,
+    cause: &ObjectName,
+) -> Option<Diagnostic> {
+    let mut rules = set.rules_of(host).iter();
+    let affected = rules.find(|rule| depends_on_syntax(rule))?;
+    let RuleField::Path { rule, .. } = affected.field else { return None };
+    let message = format!(
+        "Ingress {cause} uses use-regex or rewrite-target, so all paths of host {host} are regular expressions. \
+         They match case-insensitively at the start of a path."
+    );
+    let field = format!("spec.rules[{rule}].host");
+    Some(Diagnostic::new(Severity::Warning, set.object(), field, "PathsArePatterns", message))
+}
+
+/// `upstream-vhost` needs a port number, but the rule has a port name.
+pub(super) fn unknown_port(set: &RouteSet, rule: &Rule) -> Diagnostic {
+    let field = format!("{}.backend.service.port", rule.field);
+    let message = "upstream-vhost uses $service_port, which requires a port number in the rule: the backend gets the Host of the client.";
+    Diagnostic::new(Severity::Warning, set.object(), field, "UnknownPort", message)
+}

@@ -1,0 +1,426 @@
+//! Compiles objects into a snapshot. The control loop calls this pure function after every batch of events.
+//!
+//! It does no I/O, reads no clock and never panics. An invalid object causes a diagnostic in the [`Report`] and does
+//! not affect other objects. Only changed hosts, backends and Ingresses are recompiled; everything else keeps its
+//! `Arc`, so the cost depends on the size of the change. The result does not depend on the order of events.
+
+mod auth;
+mod backend_tls;
+pub mod certificates;
+mod classes;
+mod client_auth;
+mod closed_hosts;
+mod clusters;
+mod contents;
+mod derived;
+mod external_auth;
+mod external_names;
+pub mod gateways;
+mod header_fields;
+mod host_certificates;
+mod host_wide;
+mod hosts;
+mod inherited_certificates;
+pub mod issuance;
+mod mesh;
+mod mesh_services;
+mod ownership;
+pub mod policies;
+mod rechecks;
+pub mod report;
+mod residents;
+mod scope;
+pub mod staples;
+mod streams;
+mod subrequests;
+#[cfg(test)]
+mod tests;
+mod ticket_keys;
+mod traces;
+mod trust;
+mod unused_settings;
+mod waypoints;
+mod workloads;
+
+use std::sync::Arc;
+
+use portcullis_base::crash_marks::{Blame, mark};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_certs::keys::{GenerateError, KeyPair};
+use portcullis_certs::map::Certificate;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::RouteDefaults;
+use portcullis_store::{Changes, Store};
+use portcullis_tls::hbone::HboneTls;
+use portcullis_tls::policy::{TlsPolicy, TlsPolicyError};
+use portcullis_tls::tickets::{SharedKeys, Tickets};
+
+use certificates::StapleWaits;
+use classes::Classes;
+pub use clusters::not_ready::not_ready_endpoints;
+pub use clusters::of_settings as backends_of_settings;
+use hosts::Hosts;
+use hosts::policies::PolicyDefaults;
+use inherited_certificates::InheritedCertificates;
+use policies::Policies;
+use rechecks::Rechecks;
+use report::{Report, Subject};
+use scope::Scope;
+use staples::{Leaves, StapleChanges, StapleDemand};
+pub use workloads::LAST_GOOD_STAYS;
+
+/// A snapshot with its diagnostics and recheck times. Clones share structure.
+#[derive(Clone)]
+pub struct Compiled {
+    pub snapshot: Snapshot,
+    pub report: Report,
+    /// Hosts whose certificates changed since this list was last taken. `Any` is the default certificate.
+    pub recertified: Vec<HostPattern>,
+    /// Changes to the set of certificates that need OCSP staples.
+    pub staple_demand: StapleDemand,
+    /// Session ticket keys shared between replicas.
+    pub ticket_keys: Option<SharedKeys>,
+    /// Certificates of the previous generation, until the first compile.
+    inherited_certificates: InheritedCertificates,
+    /// Hosts for which only guests have certificates.
+    open_to_guests: imbl::OrdSet<HostPattern>,
+    leaves: Leaves,
+    rechecks: Rechecks,
+    subrequests: subrequests::SubrequestIndex,
+    ingress_defaults: Arc<PolicyDefaults>,
+    tickets: Arc<Tickets>,
+    /// The default certificate if no Secret provides one.
+    generated: Arc<KeyPair>,
+    closed_backends: closed_hosts::ClosedBackends,
+    waypoints: waypoints::Waypoints,
+    assessments: waypoints::AllAssessments,
+    policies: workloads::WorkloadTable,
+    gateways: gateways::GatewayState,
+    /// The last usable mesh certificate of the gateway.
+    own: Option<Arc<KeyPair>>,
+}
+
+/// Failure to create the initial snapshot.
+#[derive(Debug, thiserror::Error)]
+pub enum EmptyError {
+    #[error(transparent)]
+    Tls(#[from] TlsPolicyError),
+    #[error(transparent)]
+    Certificate(#[from] GenerateError),
+}
+
+impl Compiled {
+    /// The initial snapshot: revision 0, no hosts and a generated default certificate. Fails if the TLS library
+    /// does not support the TLS settings.
+    pub fn empty(settings: &Arc<Settings>, tickets: &Arc<Tickets>, now: i64) -> Result<Self, EmptyError> {
+        let generated = Arc::new(KeyPair::generate_default()?);
+        let (store, waits) = (Store::new(), StapleWaits::of(settings));
+        let default = certificates::compile_default_certificate(&store, None, &generated, None, waits, now);
+        let tls = Arc::new(TlsPolicy::new(settings, tickets)?);
+        let snapshot = Snapshot::empty(settings.clone(), tls, default.certificates);
+        let policies = workloads::WorkloadTable::new(settings);
+        Ok(Self {
+            snapshot,
+            report: Report::default(),
+            recertified: Vec::new(),
+            staple_demand: StapleDemand::default(),
+            ticket_keys: None,
+            inherited_certificates: InheritedCertificates::default(),
+            open_to_guests: imbl::OrdSet::new(),
+            leaves: Leaves::default(),
+            rechecks: Rechecks::default(),
+            subrequests: subrequests::SubrequestIndex::default(),
+            ingress_defaults: PolicyDefaults::new(&store, settings, RouteDefaults::of_settings(settings)),
+            tickets: tickets.clone(),
+            generated,
+            closed_backends: closed_hosts::ClosedBackends::default(),
+            waypoints: waypoints::Waypoints::default(),
+            assessments: waypoints::AllAssessments::default(),
+            policies,
+            gateways: gateways::GatewayState::default(),
+            own: None,
+        })
+    }
+
+    /// Whether [`compile`] can be skipped: objects and settings are unchanged, and no recheck is due at `now`.
+    /// Always `false` before the first compile.
+    pub fn is_current(&self, changes: &Changes, settings: &Arc<Settings>, now: i64) -> bool {
+        self.snapshot.revision > 0
+            && changes.is_empty()
+            && !mesh::has_changes(changes, settings)
+            && Arc::ptr_eq(settings, &self.snapshot.settings)
+            && self.recheck_at().is_none_or(|at| at > now)
+    }
+
+    /// Unix time in seconds at which the control loop must call [`compile`] even without changes.
+    pub fn recheck_at(&self) -> Option<i64> {
+        self.rechecks.next()
+    }
+
+    pub fn policies(&self) -> &Arc<Policies> {
+        self.policies.policies()
+    }
+
+    /// Results about the objects of the Gateway API.
+    pub fn gateway_assessments(&self) -> &Arc<gateways::assessments::Assessments> {
+        &self.assessments.merged
+    }
+
+    /// The certificates that need a staple, one per leaf.
+    pub fn wanted_staples(&self) -> impl Iterator<Item = &Arc<Certificate>> {
+        self.leaves.wanted()
+    }
+}
+
+/// Compiles the next revision. `changes` are the changes to `store` since `previous`. `now` is Unix time in
+/// seconds.
+pub fn compile(
+    store: &Store,
+    changes: &Changes,
+    settings: &Arc<Settings>,
+    previous: &Compiled,
+    now: i64,
+) -> Compiled {
+    let scope = Scope::new(store, changes, settings, previous, now);
+    let classes = Classes::new(store, settings);
+    let mut staples = StapleChanges::new(previous, changes.staples.iter().copied());
+    let mut next = previous.clone();
+    next.snapshot.revision += 1;
+    next.set_settings(settings);
+
+    for name in &scope.ingresses {
+        let _mark = mark(Kind::Ingress, name, Blame::Full);
+        next.diagnose_routes(store, &classes, name);
+        next.compile_trace_options(store, name);
+    }
+    for key in &changes.refusals {
+        next.report
+            .set(Subject::Refusal(ObjectRef::new(key.0, &key.1)), store.refusal(key).into_iter().collect());
+    }
+    // Before hosts and TCP services, which share the keys of clusters.
+    for key in &scope.clusters {
+        for by_service in [false, true] {
+            next.compile_cluster(store, &classes, &key.reached(by_service));
+        }
+    }
+    if scope.route_defaults {
+        next.ingress_defaults = PolicyDefaults::new(store, settings, RouteDefaults::of_settings(settings));
+        next.snapshot.hosts.default_headers = next.ingress_defaults.headers();
+        next.report.set(Subject::RouteDefaults, contents::diagnose_defaults(store, settings));
+    }
+    if scope.route_defaults || !scope.hosts.is_empty() {
+        let (defaults, tls) = (next.ingress_defaults.clone(), next.snapshot.tls.clone());
+        let mut hosts = Hosts::new(store, &classes, settings, defaults, tls, now);
+        for pattern in &scope.hosts {
+            next.compile_host(&mut hosts, pattern);
+        }
+        if scope.route_defaults {
+            next.snapshot.hosts.unmatched = hosts.compile_unmatched(&next.snapshot.clusters);
+        }
+    }
+    let mut entries = certificates::TlsEntries::default();
+    for pattern in &scope.certificates {
+        next.compile_host_certificates(store, &classes, pattern, &mut entries, &mut staples, now);
+    }
+    let gateway_hosts = next.compile_gateways(store, &classes, changes, &scope, &mut staples, now);
+    next.check_subrequests(store, scope.hosts.iter().chain(&gateway_hosts));
+    next.snapshot.published = subrequests::published_addresses(store, settings);
+    if scope.streams || streams::is_about_datagrams(store, &scope.clusters) {
+        next.compile_streams(store);
+    }
+    for name in &changes.secrets {
+        next.compile_secret(store, name);
+    }
+    if scope.default_certificate {
+        next.compile_default_certificate(store, &mut staples, now);
+    }
+    for pattern in next.heirs_of(next.recertified.get(previous.recertified.len()..).unwrap_or_default()) {
+        next.compile_host_certificates(store, &classes, &pattern, &mut entries, &mut staples, now);
+    }
+    next.compile_staples(store, staples);
+    next.compile_workloads(store, changes, &scope);
+    if scope.trust {
+        next.compile_trust(store, now);
+    }
+    if scope.ticket_keys {
+        next.compile_ticket_keys(store);
+    }
+    next.compile_mesh(store, changes, &previous.snapshot);
+    next.inherited_certificates.clear();
+    next
+}
+
+impl Compiled {
+    /// Keeps the previous TLS policy if the TLS settings are unsupported.
+    fn set_settings(&mut self, settings: &Arc<Settings>) {
+        if Arc::ptr_eq(settings, &self.snapshot.settings) {
+            return;
+        }
+        let mut found = Vec::new();
+        match TlsPolicy::new(settings, &self.tickets) {
+            Ok(policy) => self.snapshot.tls = Arc::new(policy),
+            Err(error) => found.push(Diagnostic {
+                severity: Severity::Error,
+                file: None,
+                object: None,
+                field: String::new(),
+                reason: "InvalidTlsSettings",
+                message: format!("{error}; the previous TLS policy stays in use"),
+            }),
+        }
+        self.report.set(Subject::Settings, found);
+        self.snapshot.settings = settings.clone();
+    }
+
+    /// Reports problems within one object. Paths and conflicts between objects are reported by `hosts`, missing
+    /// Services by `clusters`.
+    fn diagnose_routes(&mut self, store: &Store, classes: &Classes, name: &ObjectName) {
+        let found = match store.routes_of(name) {
+            None => Vec::new(),
+            Some(set) if !classes.serves(set) => classes.diagnose(set).into_iter().collect(),
+            Some(set) => {
+                let settings = &self.snapshot.settings;
+                let contents =
+                    if set.is_canary() { Vec::new() } else { contents::diagnose(set, store, settings) };
+                let passthrough = hosts::passthrough::diagnose(set, settings);
+                let traces = traces::diagnose(set, settings);
+                let refusal = store.refusal(&(Kind::Ingress, name.clone()));
+                set.diagnostics
+                    .iter()
+                    .cloned()
+                    .chain(refusal)
+                    .chain(contents)
+                    .chain(passthrough)
+                    .chain(traces)
+                    .collect()
+            }
+        };
+        self.report.set(Subject::Object(ObjectRef::new(Kind::Ingress, name)), found);
+    }
+
+    fn compile_cluster(&mut self, store: &Store, classes: &Classes, key: &ClusterKey) {
+        let clusters = &mut self.snapshot.clusters.0;
+        let before = clusters.get(key).cloned();
+        // Saves a search through all Ingresses of the Service.
+        let may_be_used = || {
+            self.snapshot.settings.service_upstream
+                || store.has_service_upstream()
+                || store.gateways().uses(key)
+        };
+        if key.by_service && before.is_none() && !may_be_used() {
+            return;
+        }
+        let (after, found) =
+            clusters::compile_cluster(store, classes, &self.snapshot.settings, key, before.as_ref());
+        match after {
+            _ if same(&before, &after) => {}
+            Some(after) => _ = clusters.insert(after.key.clone(), after),
+            None => _ = clusters.remove(key),
+        }
+        self.report.set(Subject::Cluster(key.clone()), found);
+    }
+
+    fn compile_host(&mut self, hosts: &mut Hosts, pattern: &HostPattern) {
+        let before = self.snapshot.hosts.get(pattern).cloned();
+        let after = hosts.compile_host(pattern, &self.snapshot.clusters, before.as_ref());
+        if !same(&before, &after.host) {
+            self.snapshot.hosts.set(pattern, after.host);
+        }
+        let subject = Subject::Host(pattern.clone());
+        self.report.set(subject.clone(), after.found);
+        self.rechecks.set(subject, after.recheck_at);
+    }
+
+    fn compile_default_certificate(&mut self, store: &Store, staples: &mut StapleChanges, now: i64) {
+        let secret = self.snapshot.settings.default_ssl_certificate.as_ref();
+        let waits = StapleWaits::of(&self.snapshot.settings);
+        let before = self.snapshot.certificates.default.clone();
+        let outcome = certificates::compile_default_certificate(
+            store,
+            secret,
+            &self.generated,
+            Some(self.inherited_certificates.get(&HostPattern::Any).unwrap_or(&before)),
+            waits,
+            now,
+        );
+        if !Arc::ptr_eq(&before, &outcome.certificates) {
+            self.replace_leaves(staples, Some(&before), Some(&outcome.certificates));
+            self.recertified.push(HostPattern::Any);
+        }
+        self.snapshot.certificates.default = outcome.certificates;
+        self.report.set(Subject::DefaultCertificate, outcome.diagnostics);
+        self.rechecks.set(Subject::DefaultCertificate, outcome.recheck_at);
+    }
+
+    /// Compiles policies first, because workloads depend on them.
+    fn compile_workloads(&mut self, store: &Store, changes: &Changes, scope: &Scope) {
+        let workloads = &mut self.snapshot.workloads;
+        if scope.policies {
+            let found = self.policies.recompile(store, &self.snapshot.settings);
+            self.policies.compile_all(store, workloads);
+            self.report.set(Subject::Policies, found);
+        }
+        for address in &changes.pods {
+            self.policies.compile_address(store, workloads, *address);
+        }
+        for address in &changes.services {
+            workloads::compile_service_address(store, workloads, *address);
+        }
+    }
+
+    /// Keeps the previous roots and mesh certificate if the new ones are unusable.
+    fn compile_trust(&mut self, store: &Store, now: i64) {
+        let snapshot = &mut self.snapshot;
+        let settings = &snapshot.settings;
+        let (trust, mut found) = trust::compile_trust(store, settings, snapshot.trust.take(), now);
+        let (own, about_own) = trust::compile_own_certificate(store, settings, self.own.take());
+        found.extend(about_own);
+        // Expired roots that stay in use for lack of a replacement need no recheck.
+        let next_end =
+            trust.as_ref().map(|trust| trust.next_expiry()).filter(|end| now < *end && *end < i64::MAX);
+        let policy = trust.clone().map(|trust| TlsPolicy::mesh(settings, trust));
+        // The other ports use the same TLS settings, so the error is already reported.
+        if let Ok(policy) = policy.transpose() {
+            snapshot.mesh = policy.map(Arc::new);
+        }
+        let hbone = trust.clone().zip(own.as_ref()).map(|(trust, own)| HboneTls::new(settings, trust, own));
+        if let Ok(hbone) = hbone.transpose() {
+            snapshot.hbone = hbone.map(Arc::new);
+        }
+        snapshot.hbone_client = trust::compile_client(&trust, &own, snapshot.hbone_client.take());
+        snapshot.trust = trust;
+        self.own = own;
+        self.report.set(Subject::Trust, found);
+        self.rechecks.set(Subject::Trust, next_end);
+    }
+
+    /// Keeps the previous keys if the new ones are unusable.
+    fn compile_ticket_keys(&mut self, store: &Store) {
+        let previous = self.ticket_keys.take();
+        let (keys, found) = ticket_keys::compile_ticket_keys(store, &self.snapshot.settings, previous);
+        self.ticket_keys = keys;
+        self.report.set(Subject::TicketKeys, found);
+    }
+
+    fn compile_secret(&mut self, store: &Store, name: &ObjectName) {
+        let found = store.secret(name).map(|secret| secret.diagnostics());
+        self.report.set(Subject::Object(ObjectRef::new(Kind::Secret, name)), found.unwrap_or_default());
+    }
+}
+
+fn same<T>(before: &Option<Arc<T>>, after: &Option<Arc<T>>) -> bool {
+    match (before, after) {
+        (Some(before), Some(after)) => Arc::ptr_eq(before, after),
+        (None, None) => true,
+        _ => false,
+    }
+}
+
+pub fn is_served(store: &Store, settings: &Settings, set: &RouteSet) -> bool {
+    Classes::new(store, settings).serves(set)
+}

@@ -1,0 +1,33 @@
+//! The last step of a compile: the parts of the mesh that depend on policies, backends and hosts together.
+
+use std::sync::Arc;
+
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_store::{Changes, Store};
+
+use super::report::Subject;
+use super::{Compiled, mesh_services, workloads};
+
+/// Whether there are changes that only the HBONE port needs.
+pub(super) fn has_changes(changes: &Changes, settings: &Settings) -> bool {
+    settings.hbone_port.is_some() && !(changes.mesh_services.is_empty() && changes.namespaces.is_empty())
+}
+
+impl Compiled {
+    pub(super) fn compile_mesh(&mut self, store: &Store, changes: &Changes, previous: &Snapshot) {
+        let settings = self.snapshot.settings.clone();
+        let all = previous.revision == 0 || !Arc::ptr_eq(&settings, &previous.settings);
+        if settings.hbone_port.is_some() {
+            mesh_services::compile(store, changes, &settings, all, &mut self.snapshot.mesh_services);
+        }
+        self.compile_waypoints(store, changes, all);
+        let policies = self.policies.policies();
+        if let Some(found) = self.closed_backends.update(store, changes, all, policies, &self.snapshot) {
+            self.report.set(Subject::ClosedHosts, found);
+        }
+        if workloads::affects_authorization(previous, &self.snapshot) {
+            self.snapshot.workloads.change_count += 1;
+        }
+    }
+}

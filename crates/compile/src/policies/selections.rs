@@ -1,0 +1,80 @@
+//! AuthorizationPolicies with a selector, grouped by it and indexed by label.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use portcullis_snapshot::policies::{Authorization, PolicyGroup, PolicySet};
+use portcullis_store::objects::ObjectName;
+
+type Labels = BTreeMap<String, String>;
+/// By the key and the value of a label.
+type ByLabel = HashMap<String, HashMap<String, Vec<Arc<Selection>>>>;
+
+/// The policies of one namespace with the same selector.
+#[derive(Debug)]
+pub(super) struct Selection {
+    pub first: Arc<ObjectName>,
+    pub group: PolicyGroup,
+    selector: Labels,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Selections {
+    by_policy: HashMap<ObjectName, Arc<Selection>>,
+    /// Those of the root namespace. In both indexes, a selection is under its rarest label.
+    mesh_wide: ByLabel,
+    by_namespace: HashMap<Arc<str>, ByLabel>,
+}
+
+impl Selections {
+    pub fn new<'a>(
+        root_namespace: &str,
+        set: &PolicySet,
+        policies: impl Iterator<Item = (&'a Labels, &'a Arc<Authorization>)>,
+    ) -> Self {
+        let mut by_selector = BTreeMap::<_, Vec<_>>::new();
+        for (selector, policy) in policies {
+            by_selector.entry((&policy.name.namespace, selector)).or_default().push(policy.clone());
+        }
+        let mut uses = HashMap::<_, usize>::new();
+        for label in by_selector.keys().flat_map(|(_, selector)| *selector) {
+            *uses.entry(label).or_default() += 1;
+        }
+        let mut all = Self::default();
+        for ((namespace, selector), mut policies) in by_selector {
+            policies.sort_by(|one, other| one.name.cmp(&other.name));
+            let rarest = selector.iter().min_by_key(|label| uses.get(label));
+            let Some(((key, value), first)) = rarest.zip(policies.first()) else { continue };
+            let (first, group) = (first.name.clone().into(), set.group(policies.iter().cloned()));
+            let selection = Arc::new(Selection { first, group, selector: selector.clone() });
+            all.by_policy.extend(policies.iter().map(|policy| (policy.name.clone(), selection.clone())));
+            let index = if **namespace == *root_namespace {
+                &mut all.mesh_wide
+            } else {
+                all.by_namespace.entry(namespace.clone()).or_default()
+            };
+            index.entry(key.clone()).or_default().entry(value.clone()).or_default().push(selection);
+        }
+        all
+    }
+
+    pub fn of(&self, policy: &ObjectName) -> Option<&Selection> {
+        self.by_policy.get(policy).map(Arc::as_ref)
+    }
+
+    /// In no particular order.
+    pub fn matching<'a>(
+        &'a self,
+        namespace: &str,
+        labels: &'a Labels,
+    ) -> impl Iterator<Item = &'a Selection> + use<'a> {
+        let indexes = [&self.mesh_wide].into_iter().chain(self.by_namespace.get(namespace));
+        let candidates = indexes
+            .flat_map(move |index| labels.iter().filter_map(|(key, value)| index.get(key)?.get(value)));
+        candidates.flatten().map(Arc::as_ref).filter(move |selection| selects(&selection.selector, labels))
+    }
+}
+
+pub(super) fn selects(selector: &Labels, labels: &Labels) -> bool {
+    selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+}

@@ -1,0 +1,67 @@
+//! Schedule for compiling parts again without a change, for example when a certificate becomes valid. Copies share
+//! structure.
+
+use std::sync::Arc;
+
+use imbl::OrdSet;
+use portcullis_base::shared_map::SharedMap;
+
+use super::report::Subject;
+
+/// In seconds since the Unix epoch.
+#[derive(Clone, Default)]
+pub(super) struct Rechecks {
+    // Subjects are large, and most slots of these collections are empty.
+    in_order: OrdSet<(i64, Arc<Subject>)>,
+    by_subject: SharedMap<Arc<Subject>, i64>,
+}
+
+impl Rechecks {
+    pub fn next(&self) -> Option<i64> {
+        self.in_order.get_min().map(|(time, _)| *time)
+    }
+
+    pub fn due(&self, now: i64) -> impl Iterator<Item = &Subject> {
+        self.in_order.iter().take_while(move |(time, _)| *time <= now).map(|(_, subject)| &**subject)
+    }
+
+    /// `None` removes the time of `subject`.
+    pub fn set(&mut self, subject: Subject, time: Option<i64>) {
+        if self.by_subject.get(&subject).copied() == time {
+            return;
+        }
+        let subject = Arc::new(subject);
+        if let Some(old) = self.by_subject.remove(&subject) {
+            self.in_order.remove(&(old, subject.clone()));
+        }
+        if let Some(time) = time {
+            self.by_subject.insert(subject.clone(), time);
+            self.in_order.insert((time, subject));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_base::names::HostPattern;
+
+    use super::*;
+
+    #[test]
+    fn times_are_sorted_and_can_be_replaced() {
+        let host = |name: &str| Subject::Certificates(HostPattern::parse(name).unwrap());
+        let mut rechecks = Rechecks::default();
+        rechecks.set(host("a.test"), Some(20));
+        rechecks.set(host("b.test"), Some(10));
+        assert_eq!(rechecks.next(), Some(10));
+        assert_eq!(rechecks.due(15).collect::<Vec<_>>(), [&host("b.test")]);
+
+        let before = rechecks.clone();
+        rechecks.set(host("b.test"), Some(30));
+        assert_eq!(rechecks.next(), Some(20));
+        rechecks.set(host("a.test"), None);
+        assert_eq!(rechecks.next(), Some(30));
+        assert_eq!(before.next(), Some(10), "a copy keeps its own times");
+        assert_eq!(rechecks.due(5).count(), 0);
+    }
+}

@@ -1,0 +1,124 @@
+//! Diagnostics of a compile by subject. Unchanged subjects keep theirs, and copies share structure.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::clusters::ClusterKey;
+
+/// A part of the snapshot whose diagnostics are replaced together.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Subject {
+    Settings,
+    /// Objects that settings for all routes refer to.
+    RouteDefaults,
+    DefaultCertificate,
+    /// All policies together, because one can override another.
+    Policies,
+    /// Public hosts that the policies close.
+    ClosedHosts,
+    /// Gateways of the waypoint class.
+    Waypoints,
+    /// The waypoint of a Service and the policies that it enforces.
+    MeshService(ObjectName),
+    /// Root certificates of the mesh.
+    Trust,
+    /// Session ticket keys that all replicas share.
+    TicketKeys,
+    /// Routes of a host.
+    Host(HostPattern),
+    /// Certificates of a host.
+    Certificates(HostPattern),
+    Cluster(ClusterKey),
+    /// A host of routes of the Gateway API.
+    GatewayHost(HostPattern),
+    /// `auth-url` and `mirror-target` of the routes of a host.
+    Subrequests(HostPattern),
+    /// OCSP staple of the leaf certificate with this fingerprint.
+    Staple([u8; 32]),
+    Object(ObjectRef),
+    /// A refused object that is neither an Ingress nor a route.
+    Refusal(ObjectRef),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    by_subject: OrdMap<Subject, Arc<[Diagnostic]>>,
+}
+
+/// Limits the memory that a malicious object can use. Further diagnostics are only counted.
+const MAX_PER_SUBJECT: usize = 100;
+
+impl Report {
+    /// Without duplicates, sorted by object and field, the most severe first.
+    pub fn all(&self) -> impl Iterator<Item = &Diagnostic> {
+        let mut all: Vec<&Diagnostic> = self.by_subject.values().flat_map(|found| found.iter()).collect();
+        all.sort_by(|a, b| display_order(a).cmp(&display_order(b)));
+        all.dedup();
+        all.into_iter()
+    }
+
+    pub fn about(&self, subject: &Subject) -> &[Diagnostic] {
+        self.by_subject.get(subject).map_or(&[], |found| found)
+    }
+
+    /// Diagnostics that `before` did not have.
+    pub fn new_since<'a>(&'a self, before: &'a Self) -> Vec<&'a Diagnostic> {
+        let changed = self.changes_since(before).map(|(subject, found)| (before.about(subject), found));
+        changed.flat_map(|(old, found)| found.iter().filter(|it| !old.contains(it))).collect()
+    }
+
+    /// The subjects whose diagnostics changed, with their current ones. The cost depends on the difference only.
+    pub fn changes_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = (&'a Subject, &'a [Diagnostic])> {
+        before.by_subject.diff(&self.by_subject).map(|difference| match difference {
+            DiffItem::Add(subject, found) | DiffItem::Update { new: (subject, found), .. } => {
+                (subject, &**found)
+            }
+            DiffItem::Remove(subject, _) => (subject, &[][..]),
+        })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_subject.is_empty()
+    }
+
+    #[doc(hidden)]
+    pub fn set(&mut self, subject: Subject, mut found: Vec<Diagnostic>) {
+        if found.is_empty() {
+            // Removing a missing key would still copy a part of the map.
+            if self.by_subject.contains_key(&subject) {
+                self.by_subject.remove(&subject);
+            }
+            return;
+        }
+        found.sort_by(|a, b| display_order(a).cmp(&display_order(b)));
+        if let Some(more) = found.len().checked_sub(MAX_PER_SUBJECT).filter(|more| *more > 0) {
+            found.truncate(MAX_PER_SUBJECT);
+            if let Some(object) = found.first().and_then(|first| first.object.clone()) {
+                let message = format!("{more} more problems are not shown.");
+                found.push(Diagnostic::new(Severity::Info, object, "", "MoreFindings", message));
+            }
+        }
+        if self.about(&subject) != found {
+            self.by_subject.insert(subject, found.into());
+        }
+    }
+
+    pub(super) fn subjects(&self) -> impl Iterator<Item = &Subject> {
+        self.by_subject.keys()
+    }
+}
+
+type DisplayOrder<'a> = (&'a Option<ObjectRef>, &'a str, Reverse<Severity>, &'static str, &'a str);
+
+fn display_order(diagnostic: &Diagnostic) -> DisplayOrder<'_> {
+    let Diagnostic { severity, file: _, object, field, reason, message } = diagnostic;
+    (object, field, Reverse(*severity), reason, message)
+}

@@ -1,0 +1,150 @@
+//! The parts of a snapshot that must be compiled again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::{Changes, Store};
+
+use super::clusters;
+use super::report::Subject;
+use super::{Compiled, trust, unused_settings};
+
+pub(super) struct Scope {
+    /// Hosts whose routes changed.
+    pub hosts: BTreeSet<HostPattern>,
+    /// Hosts whose certificates changed.
+    pub certificates: BTreeSet<HostPattern>,
+    /// Each key also stands for its `service-upstream` variant.
+    pub clusters: BTreeSet<ClusterKey>,
+    pub ingresses: BTreeSet<ObjectName>,
+    pub route_defaults: bool,
+    pub default_certificate: bool,
+    /// All policies and workloads.
+    pub policies: bool,
+    pub trust: bool,
+    pub ticket_keys: bool,
+    /// Everything about the Gateway API.
+    pub gateways: bool,
+    /// TCP and UDP services.
+    pub streams: bool,
+}
+
+impl Scope {
+    pub fn new(
+        store: &Store,
+        changes: &Changes,
+        settings: &Arc<Settings>,
+        previous: &Compiled,
+        now: i64,
+    ) -> Self {
+        let same_settings = Arc::ptr_eq(settings, &previous.snapshot.settings)
+            || unused_settings::compile_alike(&previous.snapshot.settings, settings);
+        if changes.all_hosts || !same_settings {
+            return Self::everything(store, changes, settings, previous);
+        }
+        let due: BTreeSet<_> = previous.rechecks.due(now).collect();
+        let certificates_due = due.iter().filter_map(|subject| match subject {
+            Subject::Certificates(pattern) => Some(pattern),
+            _ => None,
+        });
+        let hosts_due = due.iter().filter_map(|subject| match subject {
+            Subject::Host(pattern) => Some(pattern),
+            _ => None,
+        });
+        let changed = |secret: &Option<ObjectName>| {
+            secret.as_ref().is_some_and(|secret| changes.secrets.contains(secret))
+        };
+        Self {
+            hosts: changes.hosts.iter().chain(hosts_due).cloned().collect(),
+            certificates: changes
+                .hosts
+                .iter()
+                .chain(&changes.certificates)
+                .chain(certificates_due)
+                .chain(previous.inherited_certificates.keys().filter(|host| **host != HostPattern::Any))
+                .cloned()
+                .collect(),
+            clusters: changes
+                .clusters
+                .iter()
+                .cloned()
+                .chain(clusters::of_settings(settings).map(|(_, key)| key))
+                .collect(),
+            ingresses: changes.ingresses.iter().cloned().collect(),
+            route_defaults: previous.snapshot.revision == 0
+                || !Arc::ptr_eq(settings, &previous.snapshot.settings),
+            // The first compile must report referenced objects that are missing.
+            policies: changes.policies || previous.snapshot.revision == 0,
+            trust: changes.trust
+                || previous.snapshot.revision == 0
+                || due.contains(&Subject::Trust)
+                || changes.secrets.iter().any(|secret| trust::is_about(settings, secret)),
+            default_certificate: previous.snapshot.revision == 0
+                || due.contains(&Subject::DefaultCertificate)
+                || changed(&settings.default_ssl_certificate),
+            ticket_keys: previous.snapshot.revision == 0 || changed(&settings.ssl_session_ticket_secret),
+            gateways: false,
+            streams: changes.streams || previous.snapshot.revision == 0,
+        }
+    }
+
+    /// All current and all previous objects.
+    fn everything(store: &Store, changes: &Changes, settings: &Settings, previous: &Compiled) -> Self {
+        let snapshot = &previous.snapshot;
+        let mut scope = Self {
+            hosts: store.hosts(),
+            certificates: BTreeSet::new(),
+            clusters: store.clusters().cloned().collect(),
+            ingresses: store.routes().map(|set| set.name().clone()).collect(),
+            route_defaults: true,
+            default_certificate: true,
+            policies: changes.policies
+                || previous.snapshot.revision == 0
+                || previous.policies.differs(settings),
+            trust: true,
+            ticket_keys: true,
+            gateways: true,
+            streams: true,
+        };
+        scope.hosts.extend(snapshot.hosts.patterns());
+        scope.hosts.extend(snapshot.certificates.patterns());
+        scope.hosts.extend(
+            previous.inherited_certificates.keys().filter(|host| **host != HostPattern::Any).cloned(),
+        );
+        scope.clusters.extend(clusters::of_settings(settings).map(|(_, key)| key));
+        scope.clusters.extend(snapshot.clusters.0.keys().map(|key| key.reached(false)));
+        for subject in previous.report.subjects() {
+            match subject {
+                Subject::Host(pattern) | Subject::Certificates(pattern) => {
+                    scope.hosts.insert(pattern.clone());
+                }
+                Subject::Cluster(key) => {
+                    scope.clusters.insert(key.reached(false));
+                }
+                Subject::Object(object) if object.kind == Kind::Ingress => {
+                    scope.ingresses.insert(ObjectName::new(object.namespace.clone(), object.name.clone()));
+                }
+                Subject::Object(_)
+                | Subject::Refusal(_)
+                | Subject::Settings
+                | Subject::RouteDefaults
+                | Subject::DefaultCertificate
+                | Subject::Policies
+                | Subject::ClosedHosts
+                | Subject::Waypoints
+                | Subject::MeshService(_)
+                | Subject::Staple(_)
+                | Subject::Trust
+                | Subject::TicketKeys
+                | Subject::Subrequests(_)
+                | Subject::GatewayHost(_) => {}
+            }
+        }
+        scope.certificates.clone_from(&scope.hosts);
+        scope
+    }
+}

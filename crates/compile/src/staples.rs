@@ -1,0 +1,213 @@
+//! Certificates in use that need OCSP staples.
+//!
+//! Maintains the staples in the snapshot, which handshakes use, and the [`StapleDemand`] for the OCSP source. Both are
+//! updated incrementally when hosts or staples change. Certificates without a responder, which are most, are not
+//! tracked.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::shared_map::SharedMap;
+use portcullis_certs::map::{Certificate, HostCertificates, Stapling};
+use portcullis_certs::ocsp::{OcspState, OcspStatus, Stapled};
+use portcullis_store::Store;
+use portcullis_store::objects::Kind;
+
+use super::Compiled;
+use super::report::Subject;
+
+/// SHA-256 fingerprint of a leaf certificate in DER.
+type Leaf = [u8; 32];
+
+/// Difference to the certificates of the previous compile.
+#[derive(Clone, Debug, Default)]
+pub struct StapleDemand {
+    /// New certificates, and those with another Secret or chain; one for each leaf.
+    pub wanted: Vec<Arc<Certificate>>,
+    /// Leaf certificates that are no longer in use.
+    pub dropped: Vec<Leaf>,
+}
+
+/// Certificates in use that name a responder, by leaf. Copies share structure.
+#[derive(Clone, Default)]
+pub(super) struct Leaves(SharedMap<Leaf, Arc<[Use]>>);
+
+/// A certificate in use. Several Secrets can have the same leaf with different chains.
+#[derive(Clone)]
+struct Use {
+    certificate: Arc<Certificate>,
+    /// Number of hosts that use it.
+    served: usize,
+    /// Number of hosts for which it waits for its first staple.
+    awaited: usize,
+}
+
+impl Leaves {
+    /// One certificate for each leaf.
+    pub fn wanted(&self) -> impl Iterator<Item = &Arc<Certificate>> {
+        self.0.values().filter_map(|uses| representative(uses))
+    }
+
+    fn uses(&self, leaf: &Leaf) -> &[Use] {
+        self.0.get(leaf).map_or(&[], |uses| uses)
+    }
+
+    /// Replaces the certificates of a host. Affected leaves are added to `touched`.
+    fn replace(
+        &mut self,
+        before: Option<&HostCertificates>,
+        after: Option<&HostCertificates>,
+        touched: &mut BTreeSet<Leaf>,
+    ) {
+        if let Some(certificates) = after {
+            self.count(certificates, usize::saturating_add, touched);
+        }
+        if let Some(certificates) = before {
+            self.count(certificates, usize::saturating_sub, touched);
+        }
+    }
+
+    fn count(
+        &mut self,
+        certificates: &HostCertificates,
+        add: fn(usize, usize) -> usize,
+        touched: &mut BTreeSet<Leaf>,
+    ) {
+        let served = certificates.iter().map(|binding| (&binding.certificate, 1, 0));
+        let awaited = certificates.awaited().iter().map(|awaited| (&awaited.certificate, 0, 1));
+        for (certificate, served, awaited) in served.chain(awaited) {
+            if certificate.pair.ocsp_responder.is_none() {
+                continue;
+            }
+            let leaf = certificate.pair.fingerprint;
+            let mut uses = self.uses(&leaf).to_vec();
+            let known = uses.iter().position(|known| is_same(&known.certificate, certificate));
+            let position = known.unwrap_or_else(|| {
+                uses.push(Use { certificate: certificate.clone(), served: 0, awaited: 0 });
+                uses.len() - 1
+            });
+            if let Some(used) = uses.get_mut(position) {
+                used.served = add(used.served, served);
+                used.awaited = add(used.awaited, awaited);
+            }
+            uses.retain(|used| used.served + used.awaited > 0);
+            if uses.is_empty() {
+                drop(self.0.remove(&leaf))
+            } else {
+                drop(self.0.insert(leaf, uses.into()))
+            }
+            touched.insert(leaf);
+        }
+    }
+}
+
+/// Whether both have the same chain from the same Secret.
+fn is_same(a: &Certificate, b: &Certificate) -> bool {
+    a.secret == b.secret && a.pair.digest == b.pair.digest
+}
+
+/// Prefers a certificate with its issuer, which an OCSP request requires.
+fn representative(uses: &[Use]) -> Option<&Arc<Certificate>> {
+    let with_issuer = uses.iter().find(|used| used.certificate.pair.issuer().is_some());
+    with_issuer.or(uses.first()).map(|used| &used.certificate)
+}
+
+/// Changes during one compile.
+pub(super) struct StapleChanges {
+    /// State before the compile.
+    before: Leaves,
+    touched: BTreeSet<Leaf>,
+}
+
+impl StapleChanges {
+    /// `updated` are leaves with a new OCSP status.
+    pub fn new(compiled: &Compiled, updated: impl Iterator<Item = Leaf>) -> Self {
+        Self { before: compiled.leaves.clone(), touched: updated.collect() }
+    }
+}
+
+impl Compiled {
+    /// Replaces the certificates of a host, or the default certificate.
+    pub(super) fn replace_leaves(
+        &mut self,
+        changes: &mut StapleChanges,
+        before: Option<&HostCertificates>,
+        after: Option<&HostCertificates>,
+    ) {
+        self.leaves.replace(before, after, &mut changes.touched);
+    }
+
+    /// Must be called after all hosts are compiled.
+    pub(super) fn compile_staples(&mut self, store: &Store, changes: StapleChanges) {
+        let StapleChanges { before, touched } = changes;
+        self.staple_demand = StapleDemand::default();
+        for leaf in touched {
+            self.follow_demand(&leaf, &before);
+            self.compile_staple(store, &leaf, &before);
+        }
+    }
+
+    fn follow_demand(&mut self, leaf: &Leaf, before: &Leaves) {
+        let (old, new) = (representative(before.uses(leaf)), representative(self.leaves.uses(leaf)));
+        match (old, new) {
+            (Some(_), None) => self.staple_demand.dropped.push(*leaf),
+            (Some(old), Some(new)) if is_same(old, new) => {}
+            (_, Some(new)) => self.staple_demand.wanted.push(new.clone()),
+            (None, None) => {}
+        }
+    }
+
+    fn compile_staple(&mut self, store: &Store, leaf: &Leaf, before: &Leaves) {
+        let uses = self.leaves.uses(leaf);
+        let staples = &mut self.snapshot.certificates.staples;
+        let is_used = |digest| uses.iter().any(|used| used.certificate.pair.digest == digest);
+        for digest in before.uses(leaf).iter().map(|used| used.certificate.pair.digest) {
+            if !is_used(digest) {
+                staples.remove(&digest);
+            }
+        }
+        let status = store.staple(leaf).cloned().unwrap_or_else(|| Arc::new(OcspStatus::pending(*leaf)));
+        for pair in uses.iter().map(|used| &used.certificate.pair) {
+            if staples.get(&pair.digest).is_none_or(|known| !Arc::ptr_eq(&known.status, &status)) {
+                let stapled = status.staple.as_ref().map(|staple| Stapled::new(pair, staple));
+                staples.insert(pair.digest, Arc::new(Stapling { status: status.clone(), stapled }));
+            }
+        }
+        let found = uses.iter().filter_map(|used| diagnostic(store, used, &status)).collect();
+        self.report.set(Subject::Staple(*leaf), found);
+    }
+}
+
+/// Diagnostic about the staple of a certificate.
+fn diagnostic(store: &Store, used: &Use, status: &OcspStatus) -> Option<Diagnostic> {
+    let secret = used.certificate.secret.as_ref()?;
+    let must_staple = used.certificate.pair.must_staple;
+    let error = status.last_error.as_deref().unwrap_or("no response yet");
+    let (severity, reason, message) = match status.state {
+        OcspState::Revoked => {
+            let message = "the certificate is revoked: replace it".to_owned();
+            (Severity::Error, "CertificateRevoked", message)
+        }
+        OcspState::Unknown => {
+            let message =
+                "the OCSP responder does not know the certificate, so it has no OCSP staple".to_owned();
+            (Severity::Warning, "CertificateUnknown", message)
+        }
+        _ if status.staple.is_some() => return None,
+        _ if must_staple && used.served > 0 => {
+            let message =
+                format!("the certificate requires an OCSP staple (must-staple) but has none: {error}");
+            (Severity::Error, "MustStapleUnstapled", message)
+        }
+        OcspState::IssuerUnknown => {
+            let message =
+                "there is no OCSP staple because the chain lacks the issuer: add its certificate to the Secret".to_owned();
+            (Severity::Info, "OcspIssuerUnknown", message)
+        }
+        OcspState::Error => (Severity::Warning, "OcspFailed", format!("there is no OCSP staple: {error}")),
+        OcspState::Disabled | OcspState::NoResponder | OcspState::Pending | OcspState::Good => return None,
+    };
+    let field = store.certificate_field(secret);
+    Some(Diagnostic::new(severity, ObjectRef::new(Kind::Secret, secret), field, reason, message))
+}

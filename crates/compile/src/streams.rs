@@ -1,0 +1,115 @@
+//! The ports of TCP and UDP services.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_net::proxy_protocol::ProxyVersion;
+use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::streams::{Streams, TcpService};
+use portcullis_store::Store;
+use portcullis_store::objects::{Kind, PortProtocol};
+use portcullis_store::routes::streams::StreamServices;
+
+use super::Compiled;
+use super::clusters::compile_datagram_cluster;
+use super::report::Subject;
+
+impl Compiled {
+    pub(super) fn compile_streams(&mut self, store: &Store) {
+        let settings = self.snapshot.settings.clone();
+        let config_maps = [&settings.tcp_services_configmap, &settings.udp_services_configmap];
+        // The same ConfigMap may list TCP and UDP services.
+        let mut found: BTreeMap<_, Vec<_>> =
+            config_maps.into_iter().flatten().map(|name| (name, Vec::new())).collect();
+        let mut report = |listed: &StreamServices, diagnostics: Vec<Diagnostic>| {
+            if let Some(found) = found.get_mut(&listed.config_map) {
+                found.extend(listed.diagnostics.iter().cloned().chain(diagnostics));
+            }
+        };
+        let mut streams = Streams::default();
+        if let Some(listed) = store.stream_services(PortProtocol::Tcp) {
+            let (services, diagnostics) = self.tcp_services(listed, &settings);
+            streams.tcp = services;
+            report(listed, diagnostics);
+        }
+        if let Some(listed) = store.stream_services(PortProtocol::Udp) {
+            let (services, diagnostics) = self.udp_services(listed, store, &settings);
+            streams.udp = services;
+            report(listed, diagnostics);
+        }
+        self.snapshot.streams = Arc::new(streams);
+        for (name, found) in found {
+            self.report.set(Subject::Object(ObjectRef::new(Kind::ConfigMap, name)), found);
+        }
+    }
+
+    fn tcp_services(
+        &self,
+        listed: &StreamServices,
+        settings: &Settings,
+    ) -> (BTreeMap<u16, TcpService>, Vec<Diagnostic>) {
+        let (mut services, mut found) = (BTreeMap::new(), Vec::new());
+        for service in &listed.services {
+            if let Some(setting) = taken_by(settings, service.port) {
+                let message = format!("Port {} is already used by the setting {setting}.", service.port);
+                found.push(listed.about(service, Severity::Error, "PortConflict", message));
+                continue;
+            }
+            let key = service.cluster();
+            let known = self.snapshot.clusters.get(&key).map(|cluster| cluster.key.clone());
+            let compiled = TcpService {
+                cluster: known.unwrap_or_else(|| Arc::new(key)),
+                reads_header: service.reads_header,
+                // The version that nginx sends.
+                proxy_header: service.sends_header.then_some(ProxyVersion::V1),
+            };
+            services.insert(service.port, compiled);
+        }
+        (services, found)
+    }
+
+    fn udp_services(
+        &self,
+        listed: &StreamServices,
+        store: &Store,
+        settings: &Settings,
+    ) -> (BTreeMap<u16, Arc<Cluster>>, Vec<Diagnostic>) {
+        let (mut services, mut found) = (BTreeMap::new(), Vec::new());
+        for service in &listed.services {
+            if settings.use_http3 && service.port == settings.https_port {
+                let message = format!("UDP port {} serves HTTP/3: see the setting use-http3.", service.port);
+                found.push(listed.about(service, Severity::Error, "PortConflict", message));
+                continue;
+            }
+            let key = service.cluster();
+            let previous = self.snapshot.streams.udp.get(&service.port).filter(|cluster| *cluster.key == key);
+            let (cluster, problem) = compile_datagram_cluster(store, settings, &key, previous);
+            found.extend(problem.map(|problem| problem.of_service(listed, service)));
+            services.insert(service.port, cluster);
+        }
+        (services, found)
+    }
+}
+
+/// Whether a UDP service uses one of these backends.
+pub(super) fn is_about_datagrams(store: &Store, clusters: &BTreeSet<ClusterKey>) -> bool {
+    let listed = store.stream_services(PortProtocol::Udp);
+    listed.is_some_and(|listed| listed.services.iter().any(|service| clusters.contains(&service.cluster())))
+}
+
+/// The setting that uses this port.
+pub(super) fn taken_by(settings: &Settings, port: u16) -> Option<&'static str> {
+    let webhook = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server);
+    let ports = [
+        ("http-port", Some(settings.http_port)),
+        ("https-port", Some(settings.https_port)),
+        ("mesh-port", settings.mesh_port),
+        ("hbone-port", settings.hbone_port),
+        ("admin-port", Some(settings.admin_port)),
+        ("ca-port", settings.ca.then_some(settings.ca_port)),
+        ("validating-webhook", webhook.map(|address| address.port())),
+    ];
+    ports.into_iter().find(|(_, taken)| *taken == Some(port)).map(|(setting, _)| setting)
+}

@@ -1,0 +1,30 @@
+//! Tracing options of Ingresses.
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
+use portcullis_snapshot::traces::TraceOptions;
+use portcullis_store::Store;
+use portcullis_store::annotations::field_of;
+use portcullis_store::routes::RouteSet;
+
+use super::Compiled;
+
+impl Compiled {
+    pub(super) fn compile_trace_options(&mut self, store: &Store, ingress: &ObjectName) {
+        let stated = store.routes_of(ingress).map(|set| &set.effects.traces);
+        let options = &mut self.snapshot.traces;
+        match stated.filter(|stated| **stated != TraceOptions::default()) {
+            Some(stated) => options.insert(ingress.clone(), stated.clone()),
+            None => options.remove(ingress),
+        };
+    }
+}
+
+pub(super) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic> {
+    (set.effects.traces.is_enabled == Some(true) && settings.otlp_collector_host.is_none()).then(|| {
+        let field = field_of("enable-opentelemetry", &set.own_annotations, &settings.annotations_prefix);
+        let message = "enable-opentelemetry has no effect without the setting otlp-collector-host.";
+        Diagnostic::new(Severity::Warning, set.object(), field, "UnsupportedAnnotation", message)
+    })
+}

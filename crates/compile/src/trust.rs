@@ -1,0 +1,163 @@
+//! TLS configuration of the mesh ports: root certificates, revocation lists and the certificate of the gateway.
+//! Invalid or missing data keeps the last good one in use.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_certs::keys::KeyPair;
+use portcullis_settings::Settings;
+use portcullis_settings::places::TrustLocation;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store};
+use portcullis_tls::hbone::identity_of;
+use portcullis_tls::hbone_client::HboneClient;
+use portcullis_tls::mesh::{MeshTrust, MeshTrustError, TrustBundle};
+
+/// Whether the settings refer to this Secret for the mesh.
+pub(super) fn is_about(settings: &Settings, secret: &ObjectName) -> bool {
+    let own = settings.hbone_certificate.as_ref().map(|place| place.object());
+    own.as_ref() == Some(secret) || settings.mesh_trust_bundle.object() == *secret
+}
+
+/// `now` is in seconds since the Unix epoch.
+pub(super) fn compile_trust(
+    store: &Store,
+    settings: &Settings,
+    previous: Option<Arc<MeshTrust>>,
+    now: i64,
+) -> (Option<Arc<MeshTrust>>, Vec<Diagnostic>) {
+    let (name, kind) = match &settings.mesh_trust_bundle {
+        TrustLocation::ConfigMap(name) => (name.clone(), Kind::ConfigMap),
+        place => (place.object(), Kind::Secret),
+    };
+    let diagnostic = |reason, message: String| {
+        let stays = if previous.is_some() { "; the last valid ones stay in use" } else { "" };
+        let object = ObjectRef::new(kind, &name);
+        let field = format!("data.{ROOT_CERTIFICATES}");
+        vec![Diagnostic::new(Severity::Error, object, field, reason, format!("{message}{stays}"))]
+    };
+    let Some(bundle) = find_bundle(store, settings, kind, &name) else {
+        // Without a mesh, no root certificates are needed.
+        let found = match settings.mesh_port.or(settings.hbone_port) {
+            Some(_) => diagnostic(
+                "TrustBundleNotFound",
+                "there are no root certificates, so clients of the mesh ports cannot be verified".into(),
+            ),
+            None => Vec::new(),
+        };
+        return (previous, found);
+    };
+    let same = previous.as_ref().filter(|previous| previous.is_made_of(&bundle, now)).cloned();
+    match same.map_or_else(|| MeshTrust::new(bundle, now).map(Arc::new), Ok) {
+        Ok(trust) => {
+            let found = match trust.expired() {
+                0 => Vec::new(),
+                ended => {
+                    let message = format!("{ended} of the root certificates are expired and ignored");
+                    let field = format!("data.{ROOT_CERTIFICATES}");
+                    let object = ObjectRef::new(kind, &name);
+                    vec![Diagnostic::new(Severity::Warning, object, field, "RootExpired", message)]
+                }
+            };
+            (Some(trust), found)
+        }
+        // Expired roots are no fallback for later.
+        Err(error @ MeshTrustError::Expired) => {
+            let found = Diagnostic::new(
+                Severity::Error,
+                ObjectRef::new(kind, &name),
+                format!("data.{ROOT_CERTIFICATES}"),
+                "InvalidTrustBundle",
+                format!(
+                    "the root certificates are invalid: {error}; clients of the mesh ports cannot be verified"
+                ),
+            );
+            (None, vec![found])
+        }
+        Err(error) => {
+            let found =
+                diagnostic("InvalidTrustBundle", format!("the root certificates are invalid: {error}"));
+            (previous, found)
+        }
+    }
+}
+
+fn find_bundle(store: &Store, settings: &Settings, kind: Kind, name: &ObjectName) -> Option<TrustBundle> {
+    let (roots, revocations) = match kind {
+        Kind::ConfigMap => {
+            let data = &store.config_map(name)?.data;
+            let others = settings.mesh_trust_bundle.lists().and_then(|name| store.config_map(&name));
+            let others = others.and_then(|map| map.data.get(REVOCATION_LISTS));
+            let lists: Vec<&str> =
+                data.get(REVOCATION_LISTS).into_iter().chain(others).map(String::as_str).collect();
+            (data.get(ROOT_CERTIFICATES)?.as_str().into(), lists.join("\n").into())
+        }
+        _ => {
+            let authorities = store.secret(name)?.authorities.as_ref()?;
+            (authorities.roots.clone(), authorities.revocations.clone())
+        }
+    };
+    let own = std::iter::once(&settings.mesh_trust_domain);
+    let trust_domains = own.chain(&settings.mesh_trust_domain_aliases).cloned().collect();
+    Some(TrustBundle { roots, revocations, trust_domains })
+}
+
+/// The mesh certificate of the gateway.
+pub(super) fn compile_own_certificate(
+    store: &Store,
+    settings: &Settings,
+    previous: Option<Arc<KeyPair>>,
+) -> (Option<Arc<KeyPair>>, Vec<Diagnostic>) {
+    let Some(place) = &settings.hbone_certificate else {
+        let found = settings.hbone_port.map(|_| Diagnostic {
+            severity: Severity::Error,
+            file: None,
+            object: None,
+            field: String::new(),
+            reason: "HboneCertificateMissing",
+            message: "hbone-port requires the setting hbone-certificate: without it, no tunnel can be opened"
+                .into(),
+        });
+        return (None, found.into_iter().collect());
+    };
+    let name = place.object();
+    let diagnostic = |severity, reason, message: String| {
+        vec![Diagnostic::new(severity, ObjectRef::new(Kind::Secret, &name), "", reason, message)]
+    };
+    let stays = if previous.is_some() { "; the last valid one stays in use" } else { "" };
+    let lost = |reason, why: &str| {
+        diagnostic(Severity::Error, reason, format!("the mesh certificate of the gateway {why}{stays}"))
+    };
+    match store.secret(&name).map(|secret| &secret.pair) {
+        Some(Some(Ok(pair))) => {
+            let found = match identity_of(pair) {
+                Some(_) => Vec::new(),
+                None => {
+                    let message = "the certificate has no SPIFFE ID, so node proxies do not open tunnels to the gateway";
+                    diagnostic(Severity::Warning, "NoIdentity", message.into())
+                }
+            };
+            (Some(pair.clone()), found)
+        }
+        Some(Some(Err(error))) => {
+            let found = lost(error.reason(), &format!("is invalid: {error}"));
+            (previous, found)
+        }
+        Some(None) => {
+            (previous.clone(), lost("NoCertificate", "is missing: the Secret has no certificate and key"))
+        }
+        None => (previous.clone(), lost("SecretNotFound", "is missing: the Secret does not exist")),
+    }
+}
+
+/// TLS configuration for HBONE tunnels to workloads. Returns the previous one if its certificates did not change.
+pub(super) fn compile_client(
+    trust: &Option<Arc<MeshTrust>>,
+    own: &Option<Arc<KeyPair>>,
+    previous: Option<Arc<HboneClient>>,
+) -> Option<Arc<HboneClient>> {
+    let (trust, own) = trust.as_ref().zip(own.as_ref())?;
+    identity_of(own)?;
+    let same = previous.filter(|previous| previous.is_made_of(trust, own));
+    Some(same.unwrap_or_else(|| Arc::new(HboneClient::new(trust.clone(), own.clone()))))
+}

@@ -1,0 +1,252 @@
+//! Waypoints: Gateways of the waypoint class, and the Services that name them in a label.
+//!
+//! All waypoints share the HBONE port. The destination of a tunnel determines the policies.
+
+mod status;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
+use portcullis_snapshot::mesh_services::Waypoint;
+use portcullis_snapshot::policies::{SharedGraphs, WorkloadPolicies};
+use portcullis_store::objects::gateway::{AllowedNamespaces, ListenerSpec};
+use portcullis_store::objects::{Gateway, GatewayClass, Kind, Metadata, ObjectName};
+use portcullis_store::{Changes, Store};
+
+use super::Compiled;
+use super::policies::{Policies, Target, TargetedPolicy};
+use super::report::Subject;
+pub(super) use status::AllAssessments;
+
+const USE_WAYPOINT: &str = "istio.io/use-waypoint";
+const USE_WAYPOINT_NAMESPACE: &str = "istio.io/use-waypoint-namespace";
+const WAYPOINT_FOR: &str = "istio.io/waypoint-for";
+
+/// Istio sends tunnels to this port of a waypoint, whatever its listeners say.
+const PORT: u16 = 15008;
+
+/// Gateways of the waypoint class.
+#[derive(Clone, Default)]
+pub(super) struct Waypoints(Arc<BTreeMap<ObjectName, Candidate>>);
+
+struct Candidate {
+    gateway: Arc<Gateway>,
+    /// The namespaces whose Services may use it, if it is accepted.
+    namespaces: Result<AllowedNamespaces, Rejection>,
+}
+
+struct Rejection {
+    field: &'static str,
+    reason: &'static str,
+    message: Box<str>,
+}
+
+/// Waypoint requested by the labels of a Service and its namespace.
+enum Binding<'a> {
+    None,
+    Own(&'a Gateway),
+    /// A waypoint of this gateway that does not allow the namespace.
+    NotAllowed(&'a ObjectName),
+    Other,
+}
+
+impl Compiled {
+    /// `all` is set for the first snapshot and after a change of the settings.
+    pub(super) fn compile_waypoints(&mut self, store: &Store, changes: &Changes, all: bool) {
+        let settings = &self.snapshot.settings;
+        let all = all || changes.gateways;
+        if all {
+            self.waypoints = Waypoints::new(store, settings);
+        }
+        if all || changes.policies {
+            let mut found = self.waypoints.diagnose();
+            found.extend(self.waypoints.unenforced(store, settings, self.policies.policies()));
+            self.report.set(Subject::Waypoints, found);
+        }
+        let has_moved =
+            settings.waypoint_service.as_ref().is_some_and(|it| changes.mesh_services.contains(it));
+        let assessments = (all || has_moved).then(|| self.waypoints.assessments(store, settings));
+        self.assessments.update(&self.gateways.assessments, assessments);
+        if settings.hbone_port.is_none() {
+            return;
+        }
+        let all = all || changes.policies;
+        let mut services: BTreeSet<_> = changes.mesh_services.iter().collect();
+        if all || !changes.namespaces.is_empty() {
+            services.extend(store.services().filter(|it| all || changes.namespaces.contains(&it.namespace)));
+        }
+        self.bind_services(store, services);
+    }
+
+    fn bind_services(&mut self, store: &Store, services: BTreeSet<&ObjectName>) {
+        let mut by_policies = BTreeMap::new();
+        for service in services {
+            let (waypoint, mut found) = match self.waypoints.binding(store, &self.snapshot.settings, service)
+            {
+                Binding::None => (None, Vec::new()),
+                Binding::Other => (Some(Arc::new(Waypoint::Other)), Vec::new()),
+                Binding::NotAllowed(gateway) => {
+                    (Some(Arc::new(Waypoint::Other)), vec![not_allowed(service, gateway)])
+                }
+                Binding::Own(gateway) => {
+                    let policies = self.policies.policies().targeting(&[
+                        Target::Service(service.clone()),
+                        Target::Gateway(gateway.metadata.name.clone()),
+                        Target::GatewayClass(gateway.class.as_str().into()),
+                    ]);
+                    let names: Vec<_> = policies.keys().copied().collect();
+                    let graphs = &self.policies.policies().targeted_graphs;
+                    let waypoint = by_policies.entry(names).or_insert_with(|| enforcing(&policies, graphs));
+                    (
+                        Some(waypoint.clone()),
+                        policies.values().flat_map(|it| it.diagnostics.clone()).collect(),
+                    )
+                }
+            };
+            found.extend(super::mesh_services::diagnose(store, service));
+            self.report.set(Subject::MeshService(service.clone()), found);
+            // Any write to the map makes the workers check all open exchanges again.
+            let bound = &mut self.snapshot.workloads.waypoints;
+            match (bound.get(service), waypoint) {
+                (None, None) => {}
+                (Some(before), Some(after)) if before.is_same(&after) => {}
+                (_, Some(after)) => _ = bound.insert(service.clone(), after),
+                (_, None) => _ = bound.remove(service),
+            }
+        }
+    }
+}
+
+impl Waypoints {
+    fn new(store: &Store, settings: &Settings) -> Self {
+        let candidate = |gateway: &Arc<Gateway>| {
+            let class = classes(store, settings).find(|class| *class.metadata.name.name == gateway.class)?;
+            let namespaces = accept(gateway, class, settings);
+            Some((gateway.metadata.name.clone(), Candidate { gateway: gateway.clone(), namespaces }))
+        };
+        Self(Arc::new(store.gateways().gateways().into_iter().filter_map(candidate).collect()))
+    }
+
+    fn diagnose(&self) -> Vec<Diagnostic> {
+        let diagnose = |(name, candidate): (_, &Candidate)| {
+            let Rejection { field, message, .. } = candidate.namespaces.as_ref().err()?;
+            let object = ObjectRef::new(Kind::Gateway, name);
+            Some(Diagnostic::new(Severity::Error, object, *field, "InvalidWaypoint", &**message))
+        };
+        self.0.iter().filter_map(diagnose).collect()
+    }
+
+    /// Reports the policies that target a Gateway of this controller other than a waypoint.
+    fn unenforced(&self, store: &Store, settings: &Settings, policies: &Policies) -> Vec<Diagnostic> {
+        let classes = store.gateways().classes().filter(|it| it.controller == settings.gateway_controller);
+        let classes: BTreeSet<_> = classes.map(|class| &*class.metadata.name.name).collect();
+        let mut found = Vec::new();
+        for gateway in store.gateways().gateways() {
+            let (name, class) = (&gateway.metadata.name, gateway.class.as_str());
+            if !classes.contains(class) || self.0.contains_key(name) {
+                continue;
+            }
+            let targets = [Target::Gateway(name.clone()), Target::GatewayClass(class.into())];
+            found.extend(policies.targeting(&targets).into_keys().map(|policy| {
+                let message = format!(
+                    "Gateway {name} is not a waypoint, so its routes are served without the policy. Set annotations \
+                     that do the same (docs/gateway-api.md)."
+                );
+                let object = ObjectRef::new(Kind::AuthorizationPolicy, policy);
+                Diagnostic::new(Severity::Warning, object, "spec.targetRefs", "UnenforcedPolicy", message)
+            }));
+        }
+        found
+    }
+
+    fn binding(&self, store: &Store, settings: &Settings, name: &ObjectName) -> Binding<'_> {
+        let Some(service) = store.service(name) else { return Binding::None };
+        let namespace = store.namespace(&name.namespace).map(|namespace| &namespace.metadata);
+        let wanted = match [Some(&service.metadata), namespace]
+            .into_iter()
+            .flatten()
+            .find_map(|it| named_by(it, name))
+        {
+            Some(wanted) if &*wanted.name != "none" => wanted,
+            // A namespace that cannot be read may have the label.
+            None if namespace.is_none() && settings.source == Source::Kubernetes => return Binding::Other,
+            _ => return Binding::None,
+        };
+        let Some(Candidate { gateway, namespaces: Ok(allowed) }) = self.0.get(&wanted) else {
+            return Binding::Other;
+        };
+        let is_allowed = match allowed {
+            AllowedNamespaces::All => true,
+            AllowedNamespaces::Same => wanted.namespace == name.namespace,
+            AllowedNamespaces::Selected(selector) => {
+                store.namespace(&name.namespace).is_some_and(|it| selector.selects(&it.labels()))
+            }
+            AllowedNamespaces::None => false,
+        };
+        if is_allowed { Binding::Own(gateway) } else { Binding::NotAllowed(&gateway.metadata.name) }
+    }
+}
+
+fn classes<'a>(store: &'a Store, settings: &Settings) -> impl Iterator<Item = &'a GatewayClass> {
+    store.gateways().classes().filter(|class| class.controller == settings.waypoint_controller)
+}
+
+fn is_hbone(listener: &ListenerSpec) -> bool {
+    listener.protocol == "HBONE" && listener.port == PORT
+}
+
+fn accept(
+    gateway: &Gateway,
+    class: &GatewayClass,
+    settings: &Settings,
+) -> Result<AllowedNamespaces, Rejection> {
+    let reject = |field, reason, message: &str| Err(Rejection { field, reason, message: message.into() });
+    let traffic = [&gateway.metadata, &class.metadata].into_iter().find_map(|it| it.labels.get(WAYPOINT_FOR));
+    if settings.hbone_port.is_none() {
+        return reject("spec.gatewayClassName", "Invalid", "the gateway has no HBONE port: set hbone-port");
+    }
+    if traffic.is_some_and(|traffic| traffic != "service") {
+        let message = "only waypoints for Services are supported: set istio.io/waypoint-for to service";
+        return reject("metadata.labels", "Invalid", message);
+    }
+    let listener = gateway.listeners.iter().find(|listener| is_hbone(listener));
+    if let Some(fields) = listener
+        .and_then(|it| it.not_understood.as_ref())
+        .or(gateway.not_understood.as_ref())
+        .or(class.not_understood.as_ref())
+    {
+        let message = format!("{fields}, which could restrict access: correct or remove the field").into();
+        return Err(Rejection { field: "spec", reason: "UnsupportedValue", message });
+    }
+    match listener {
+        Some(listener) => Ok(listener.namespaces.clone()),
+        None => {
+            reject("spec.listeners", "ListenersNotValid", "add a listener with protocol HBONE and port 15008")
+        }
+    }
+}
+
+/// The waypoint in the labels of `service` or of its namespace.
+fn named_by(labelled: &Metadata, service: &ObjectName) -> Option<ObjectName> {
+    let name = labelled.labels.get(USE_WAYPOINT)?;
+    let namespace = labelled.labels.get(USE_WAYPOINT_NAMESPACE).map_or(&*service.namespace, String::as_str);
+    Some(ObjectName::new(namespace, name.as_str()))
+}
+
+fn enforcing(policies: &BTreeMap<&ObjectName, &TargetedPolicy>, graphs: &SharedGraphs) -> Arc<Waypoint> {
+    Arc::new(Waypoint::Own {
+        http: WorkloadPolicies::sharing(policies.values().map(|policy| policy.http.clone()), graphs).into(),
+        tcp: WorkloadPolicies::sharing(policies.values().map(|policy| policy.tcp.clone()), graphs).into(),
+    })
+}
+
+fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
+    let message = format!(
+        "the waypoint {gateway} does not allow this namespace: add it to allowedRoutes of its listener"
+    );
+    let object = ObjectRef::new(Kind::Service, service);
+    Diagnostic::new(Severity::Error, object, "metadata.labels", "WaypointNotAllowed", message)
+}

@@ -1,0 +1,223 @@
+//! Client of the Kubernetes API server, used for reading objects, writing status, the workload CA and the webhook.
+//! Every request has a timeout, so that a hanging server does not block the gateway.
+//!
+//! `kube` handles kubeconfig, ServiceAccount tokens, the CA and exec plugins; requests and responses are plain HTTP
+//! with JSON text.
+
+pub mod lease;
+
+mod backoff;
+mod collection;
+mod credentials;
+mod discovery;
+mod lines;
+mod list;
+mod object;
+mod object_status;
+mod transport;
+mod watch;
+
+use std::fmt::Write;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::BodyExt;
+use kube::client::Body;
+use kube::{Client, Config};
+use serde::Deserialize;
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+pub use backoff::Backoff;
+pub use collection::Collection;
+use credentials::RenewingClient;
+use lines::Lines;
+pub use list::{List, Page};
+pub use object::ApiObject;
+pub use object_status::ObjectStatus;
+pub use watch::{Watch, WatchEvent};
+
+/// Timeout for the response head. An API server limits its own requests to 60 s, and may need them under load.
+const HEAD: Duration = Duration::from_secs(65);
+/// Maximum pause within a response body, except for watches.
+const BODY: Duration = Duration::from_secs(60);
+/// Maximum length of a response in bytes, except for watches.
+const MAX_RESPONSE_SIZE: usize = 64 << 20;
+
+/// Why a request failed. Never quotes a response body, which may be a Secret, except the message of a `Status`.
+#[derive(Debug, thiserror::Error)]
+pub enum ApiError {
+    #[error("the API server cannot be reached: {0}")]
+    Unreachable(String),
+    #[error("no credentials for the API server: {0}")]
+    Credentials(String),
+    #[error("the API server did not respond in time")]
+    Timeout,
+    #[error("the API server closed the response")]
+    Ended,
+    #[error("{message} (HTTP {code})")]
+    Refused { code: u16, message: String, retry_after: Option<Duration> },
+    /// Status code 410: the requested version is no longer available.
+    #[error("the watched version is no longer available on the API server")]
+    Expired,
+    /// etcd was restored from a backup. A watch from a later version would silently report no changes.
+    #[error("the data of the API server is older than before (restored from a backup?)")]
+    Rewound,
+    /// A list can be read in smaller pages.
+    #[error("a response of the API server is longer than {} MiB", MAX_RESPONSE_SIZE >> 20)]
+    TooLarge,
+    #[error("the API server sent an invalid response")]
+    Unreadable,
+    /// According to API discovery, so not because of missing permissions.
+    #[error("the API server does not have this resource type")]
+    Absent,
+}
+
+/// Clones share their connections.
+#[derive(Clone)]
+pub struct Api {
+    client: Client,
+    /// Host, port and path of the server's URL.
+    server: Arc<str>,
+}
+
+/// Creates a client from `kubeconfig` if given, otherwise from the ServiceAccount of the pod, `$KUBECONFIG` or
+/// `~/.kube/config`. Does not connect yet.
+///
+/// # Errors
+/// The credentials are missing or invalid.
+pub async fn connect(kubeconfig: Option<&Path>) -> Result<Api, ApiError> {
+    let (client, config) = RenewingClient::start(kubeconfig).await?;
+    Ok(Api { server: server_of(&config), client: Client::new(client, config.default_namespace) })
+}
+
+fn server_of(config: &Config) -> Arc<str> {
+    let url = &config.cluster_url;
+    let port = url.port_u16().map_or(String::new(), |port| format!(":{port}"));
+    format!("{}{port}{}", url.host().unwrap_or_default(), url.path()).into()
+}
+
+impl Api {
+    /// With fixed credentials.
+    #[cfg(feature = "testing")]
+    pub fn new(config: Config) -> Result<Self, ApiError> {
+        Ok(Self { server: server_of(&config), client: transport::client(config)? })
+    }
+
+    /// Host, port and path, which identify the API server.
+    pub fn server(&self) -> &str {
+        &self.server
+    }
+
+    /// For requests through the typed API of `kube`.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Sends a GET request and returns the response body.
+    pub async fn get(&self, path: &str) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+        read(self.send(Method::GET, path, None).await?.into_body()).await
+    }
+
+    async fn watch(&self, path: &str) -> Result<Lines, ApiError> {
+        Ok(Lines::new(self.send(Method::GET, path, None).await?.into_body()))
+    }
+
+    /// Sends a request with a JSON body of this media type and returns the response body.
+    pub async fn write(
+        &self,
+        method: Method,
+        path: &str,
+        media_type: &'static str,
+        body: Zeroizing<String>,
+    ) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+        read(self.send(method, path, Some((media_type, body))).await?.into_body()).await
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        content: Option<(&'static str, Zeroizing<String>)>,
+    ) -> Result<Response<Body>, ApiError> {
+        let mut request = Request::builder().method(method).uri(path).header(ACCEPT, "application/json");
+        let body = match content {
+            None => Body::empty(),
+            Some((media_type, body)) => {
+                request = request.header(CONTENT_TYPE, media_type);
+                Body::from(body.as_bytes().to_vec())
+            }
+        };
+        let request = request.body(body).map_err(|error| ApiError::Unreachable(error.to_string()))?;
+        let response = timeout(HEAD, self.client.send(request)).await.map_err(|_| ApiError::Timeout)??;
+        match response.status() {
+            status if status.is_success() => Ok(response),
+            StatusCode::GONE => Err(ApiError::Expired),
+            _ => Err(refusal(response).await),
+        }
+    }
+}
+
+/// `v1 Status`, the body of an error response.
+#[derive(Default, Deserialize)]
+struct Status {
+    #[serde(default)]
+    message: String,
+}
+
+async fn refusal(response: Response<Body>) -> ApiError {
+    let code = response.status().as_u16();
+    let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    let body = read(response.into_body()).await.unwrap_or_default();
+    let status: Status = serde_json::from_slice(&body).unwrap_or_default();
+    let message = match status.message {
+        // Sent by a proxy rather than an API server.
+        message if message.is_empty() => "the API server rejected the request".to_owned(),
+        message => message,
+    };
+    ApiError::Refused { code, message, retry_after: seconds.map(Duration::from_secs) }
+}
+
+async fn read(mut body: Body) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+    let mut bytes = Zeroizing::new(Vec::new());
+    while let Some(frame) = timeout(BODY, body.frame()).await.map_err(|_| ApiError::Timeout)? {
+        if let Ok(data) = frame?.into_data() {
+            if bytes.len() + data.len() > MAX_RESPONSE_SIZE {
+                return Err(ApiError::TooLarge);
+            }
+            Vec::extend_from_slice(&mut bytes, &data);
+        }
+    }
+    Ok(bytes)
+}
+
+impl From<kube::Error> for ApiError {
+    fn from(error: kube::Error) -> Self {
+        use kube::client::AuthError;
+        match error {
+            // The text of this error contains the output of the plugin, which can be a token.
+            kube::Error::Auth(AuthError::AuthExecRun { cmd, out }) => {
+                Self::Credentials(format!("{cmd} failed with {}", out.status))
+            }
+            kube::Error::Auth(error) => Self::Credentials(chain(&error)),
+            error => Self::Unreachable(chain(&error)),
+        }
+    }
+}
+
+/// The error and its causes, each once.
+fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        let message = error.to_string();
+        if !text.ends_with(&message) {
+            let _ = write!(text, ": {message}");
+        }
+        cause = error.source();
+    }
+    text
+}

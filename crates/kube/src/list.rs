@@ -1,0 +1,201 @@
+//! Paginated lists of a collection.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::document::Element;
+use serde::Deserialize;
+use tokio::time::{Instant, timeout_at};
+use zeroize::Zeroizing;
+
+use super::object::ApiObject;
+use super::{Api, ApiError, Collection};
+
+/// Objects per page, which bounds the memory for the response text.
+const PAGE: usize = 200;
+
+/// Lists a collection. After an error or an interrupted list it starts again with the first page.
+pub struct List {
+    pub(super) api: Api,
+    pub(super) collection: Collection,
+    /// Time limit for the first list.
+    first_list_timeout: Option<Duration>,
+    /// The current list; `None` between two lists.
+    progress: Option<Progress>,
+    /// The last page.
+    text: Zeroizing<Vec<u8>>,
+    /// The highest `resourceVersion` so far, if it is a number.
+    latest: Option<u64>,
+    /// A namespace that had an object of the collection.
+    namespace: Option<Arc<str>>,
+}
+
+struct Progress {
+    limit: usize,
+    /// The `continue` token; empty for the first page.
+    next: String,
+    deadline: Option<Instant>,
+}
+
+pub struct Page<'a> {
+    /// The first page of a list. Discards the pages of an earlier list that was not completed.
+    pub is_first: bool,
+    /// The `resourceVersion` is lower than before, as after etcd was restored from a backup: the same version may now
+    /// stand for other content.
+    pub is_rewound: bool,
+    /// API version of the objects, such as `networking.k8s.io/v1`.
+    pub api_version: &'static str,
+    pub objects: Vec<ApiObject<'a>>,
+    /// The `resourceVersion` of the list, on its last page.
+    pub completes: Option<String>,
+}
+
+impl List {
+    pub fn new(api: Api, collection: Collection) -> Self {
+        Self {
+            api,
+            collection,
+            first_list_timeout: None,
+            progress: None,
+            text: Zeroizing::default(),
+            latest: None,
+            namespace: None,
+        }
+    }
+
+    /// Sets a time limit for the first complete list.
+    pub fn with_first_list_timeout(self, first_list_timeout: Duration) -> Self {
+        Self { first_list_timeout: Some(first_list_timeout), ..self }
+    }
+
+    /// Reads the next page; after the last one, the first page of a new list.
+    ///
+    /// # Errors
+    /// The server did not return a page. The next call starts a new list.
+    pub async fn next_page(&mut self) -> Result<Page<'_>, ApiError> {
+        let mut progress = self.progress.take().unwrap_or_else(|| Progress {
+            limit: PAGE,
+            next: String::new(),
+            deadline: self.first_list_timeout.take().map(|timeout| Instant::now() + timeout),
+        });
+        self.text = self.fetch(&mut progress).await?;
+        let page: PageText = serde_json::from_slice(&self.text).map_err(|_| ApiError::Unreadable)?;
+        let version = page.metadata.version(&page.kind)?.to_owned();
+        let objects: Vec<_> = page.items.unwrap_or_default().into_iter().filter_map(ApiObject::new).collect();
+        if let Some(object) = objects.first() {
+            self.namespace = Some(object.name.namespace.clone());
+        }
+        let is_rewound = is_older(&version, self.latest);
+        if is_rewound {
+            self.latest = None;
+        }
+        let is_first = progress.next.is_empty();
+        progress.next = page.metadata.next;
+        let completes = if progress.next.is_empty() {
+            self.latest = self.latest.max(version.parse().ok());
+            Some(version)
+        } else {
+            self.progress = Some(progress);
+            None
+        };
+        let api_version = self.collection.api_version;
+        Ok(Page { is_first, is_rewound, api_version, objects, completes })
+    }
+
+    /// Continues with the first page of a new list.
+    pub fn restart(&mut self) {
+        self.progress = None;
+    }
+
+    /// Records a `resourceVersion`, in order to detect older data that was restored from a backup.
+    pub fn saw(&mut self, version: &str) {
+        self.latest = self.latest.max(version.parse().ok());
+    }
+
+    /// Checks that the server's data is not older than before.
+    ///
+    /// # Errors
+    /// [`ApiError::Rewound`], which a watch does not report by itself.
+    pub(super) async fn check_version(&self) -> Result<(), ApiError> {
+        // With a selector, the server reads all objects that do not match, such as Helm's large Secrets. A request
+        // for one namespace with a matching object is cheaper and returns the same version.
+        let path = self.collection.path_within(self.namespace.as_deref(), &[("limit", "1")]);
+        let text = self.api.get(&path).await?;
+        let page: PageText = serde_json::from_slice(&text).map_err(|_| ApiError::Unreadable)?;
+        if is_older(page.metadata.version(&page.kind)?, self.latest) {
+            Err(ApiError::Rewound)
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn fetch(&mut self, progress: &mut Progress) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+        loop {
+            let limit = progress.limit.to_string();
+            let path = self.collection.path(&[("limit", &limit), ("continue", &progress.next)]);
+            match in_time(progress.deadline, self.api.get(&path)).await {
+                Err(ApiError::TooLarge) if progress.limit > 1 => progress.limit /= 2,
+                Err(not_found @ ApiError::Refused { code: 404, .. }) => {
+                    let (versions, plural) = (self.collection.versions, self.collection.plural);
+                    let found = in_time(progress.deadline, self.api.first_version(versions, plural)).await?;
+                    let found = found.ok_or(ApiError::Absent)?;
+                    if found == self.collection.api_version {
+                        return Err(not_found);
+                    }
+                    self.collection.api_version = found;
+                    progress.next.clear();
+                }
+                answer => return answer,
+            }
+        }
+    }
+}
+
+fn is_older(version: &str, latest: Option<u64>) -> bool {
+    let number = version.parse::<u64>().ok();
+    number.zip(latest).is_some_and(|(number, latest)| number < latest)
+}
+
+async fn in_time<T>(
+    deadline: Option<Instant>,
+    request: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, request).await.map_err(|_| ApiError::Timeout)?,
+        None => request.await,
+    }
+}
+
+#[derive(Deserialize)]
+struct PageText<'a> {
+    #[serde(borrow, default)]
+    kind: Cow<'a, str>,
+    #[serde(default)]
+    metadata: Metadata,
+    /// Some servers send null instead of an empty list.
+    #[serde(borrow, default)]
+    items: Option<Vec<Element<'a>>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Metadata {
+    #[serde(default)]
+    resource_version: String,
+    /// The `continue` token; empty on the last page.
+    #[serde(default, rename = "continue")]
+    next: String,
+}
+
+impl Metadata {
+    /// The `resourceVersion`, if the response is a list. An overloaded server or a proxy may return 200 with a
+    /// `Status`; read as an empty list it would delete all objects.
+    fn version(&self, kind: &str) -> Result<&str, ApiError> {
+        if kind.ends_with("List") && !self.resource_version.is_empty() {
+            Ok(&self.resource_version)
+        } else {
+            Err(ApiError::Unreadable)
+        }
+    }
+}

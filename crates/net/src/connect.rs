@@ -1,0 +1,65 @@
+//! TCP connections to backends and workloads.
+//!
+//! Those that lead back to the admin port are recorded, because neither relayed bytes nor a request whose header fields
+//! a route has removed show that they passed the gateway. The record is global, as the sockets of a process are.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::net::TcpStream;
+
+use crate::buffers::size_queue;
+
+static ADMIN_PORT: AtomicU16 = AtomicU16::new(0);
+/// Source addresses of the connections of this process to its admin port.
+static SOURCES: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
+
+pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address).await?;
+    // A small frame must not wait for the acknowledgement of the one before it.
+    stream.set_nodelay(true)?;
+    size_queue(&stream);
+    if address.port() == ADMIN_PORT.load(Ordering::Relaxed) {
+        let source = canonical(stream.local_addr()?);
+        if source.ip().is_loopback() || source.ip() == address.ip().to_canonical() {
+            sources().insert(source);
+        }
+    }
+    Ok(stream)
+}
+
+/// Starts to record the connections to this port of the own machine.
+pub fn record_connections_to(admin_port: u16) {
+    ADMIN_PORT.store(admin_port, Ordering::Relaxed);
+}
+
+/// The client of a connection to the admin port. Dropping it removes the connection from the record.
+pub struct AdminClient(SocketAddr);
+
+impl AdminClient {
+    pub fn new(peer: SocketAddr) -> Self {
+        Self(canonical(peer))
+    }
+
+    /// Whether this process opened the connection. Reliable once the client has sent data.
+    pub fn is_gateway(&self) -> bool {
+        sources().contains(&self.0)
+    }
+}
+
+impl Drop for AdminClient {
+    fn drop(&mut self) {
+        sources().remove(&self.0);
+    }
+}
+
+fn sources() -> MutexGuard<'static, BTreeSet<SocketAddr>> {
+    SOURCES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}

@@ -1,0 +1,272 @@
+//! Open client connections of one worker, and their eviction. When the worker has reached its connection limit, it
+//! closes one idle connection for each new one: the longest idle connection of the client network that has the most.
+//! Clients that hold idle connections open therefore displace their own.
+//!
+//! At the memory limit, it also sheds connections that have requests.
+//!
+//! The request path only writes a few cells. Idle connections are sorted only while the worker is full, once per tick.
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap};
+use std::future::poll_fn;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::RawFd;
+use std::pin::pin;
+use std::rc::{Rc, Weak};
+use std::task::{Poll, Waker};
+
+use slab::Slab;
+
+pub use self::footprint::{BLOCKED, Footprint, HoldsMemory, OPEN};
+use super::deadlines::{Deadlines, Tick};
+
+mod footprint;
+#[cfg(test)]
+mod tests;
+
+#[derive(Default)]
+pub struct Connections {
+    open: RefCell<Slab<Rc<OpenConnection>>>,
+    candidates: RefCell<Candidates>,
+    busy: Rc<Cell<usize>>,
+}
+
+/// One connection that counts towards the limit.
+pub struct OpenConnection {
+    /// Client address, or its /64 for IPv6.
+    network: Cell<IpAddr>,
+    /// `None` while a request is in progress.
+    idle_since: Cell<Option<Tick>>,
+    evicted: Cell<bool>,
+    is_shed: Cell<bool>,
+    /// Its key and the busy connections of its worker, while it is counted.
+    key: Cell<Option<usize>>,
+    busy: Rc<Cell<usize>>,
+    /// The TCP socket, which the task of the connection owns.
+    socket: Option<RawFd>,
+    held: Cell<usize>,
+    server: RefCell<Option<Weak<dyn HoldsMemory>>>,
+    waker: RefCell<Option<Waker>>,
+    deadlines: Deadlines,
+}
+
+/// The connection was closed to make room for a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Evicted;
+
+/// Idle connections as of one tick, in the order in which they are closed.
+#[derive(Default)]
+struct Candidates {
+    at: Option<Tick>,
+    networks: BinaryHeap<Network>,
+}
+
+#[derive(Default, PartialEq, Eq)]
+struct Network {
+    connections: usize,
+    /// Keys of the idle connections, the longest idle one last.
+    idle: Vec<(Reverse<Tick>, usize)>,
+}
+
+impl Network {
+    fn rank(&self) -> (usize, Option<Reverse<Tick>>) {
+        (self.connections, self.idle.last().map(|(since, _)| *since))
+    }
+}
+
+impl Ord for Network {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        self.rank().cmp(&other.rank())
+    }
+}
+
+impl PartialOrd for Network {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Connections {
+    /// Open connections, without those that are being evicted.
+    pub fn count(&self) -> usize {
+        self.open.borrow().len()
+    }
+
+    /// Those with a request in progress.
+    pub fn busy(&self) -> usize {
+        self.busy.get()
+    }
+
+    /// The connection must be [removed](Self::remove) before its task yields without `socket`.
+    pub fn add(&self, network: IpAddr, socket: Option<RawFd>, deadlines: &Deadlines) -> Rc<OpenConnection> {
+        let connection = OpenConnection::new(network, socket, self.busy.clone(), deadlines);
+        connection.key.set(Some(self.open.borrow_mut().insert(connection.clone())));
+        connection
+    }
+
+    /// Returns `false` if it was removed before.
+    pub fn remove(&self, connection: &OpenConnection) -> bool {
+        let Some(key) = connection.key.take() else { return false };
+        self.busy.set(self.busy.get() - usize::from(connection.idle_since.get().is_none()));
+        self.open.borrow_mut().try_remove(key).is_some()
+    }
+
+    /// All connections, sorted by rank. Takes a system call for each.
+    pub fn footprints(&self) -> Vec<(Footprint, Weak<OpenConnection>)> {
+        let measure = |connection: &Rc<OpenConnection>| {
+            let server = connection.server.borrow().as_ref().and_then(Weak::upgrade);
+            let footprint =
+                Footprint::of(connection.socket, server.as_ref().map_or(0, |server| server.held()));
+            // An idle WebSocket has no server, and is no reason to refuse the requests of its backend.
+            connection.held.set(footprint.bytes - if server.is_some() { 0 } else { OPEN });
+            (footprint, Rc::downgrade(connection))
+        };
+        let mut all: Vec<_> = self.open.borrow().iter().map(|(_, connection)| measure(connection)).collect();
+        all.sort_by_key(|(footprint, _)| footprint.rank);
+        all
+    }
+
+    /// Resets a connection with all its requests. Returns `false` if it is closing already.
+    pub fn shed(&self, connection: &OpenConnection) -> bool {
+        let is_open = self.remove(connection);
+        if is_open {
+            connection.socket.into_iter().for_each(footprint::discard_at_close);
+            connection.is_shed.set(true);
+            connection.evict();
+        }
+        is_open
+    }
+
+    /// Closes a connection that was idle before `now`. `false` if there is none.
+    pub fn evict(&self, now: Tick) -> bool {
+        let mut candidates = self.candidates.borrow_mut();
+        if candidates.at != Some(now) {
+            *candidates = Candidates { at: Some(now), networks: find_idle(&self.open.borrow(), now) };
+        }
+        while let Some(mut network) = candidates.networks.pop() {
+            while let Some((Reverse(since), number)) = network.idle.pop() {
+                // It may have become busy or closed since the search.
+                let found = self.open.borrow().get(number).cloned();
+                if let Some(connection) =
+                    found.filter(|connection| connection.idle_since.get() == Some(since))
+                {
+                    self.remove(&connection);
+                    connection.evict();
+                    network.connections -= 1;
+                    candidates.networks.push(network);
+                    return true;
+                }
+            }
+        }
+        false
+    }
+}
+
+fn find_idle(open: &Slab<Rc<OpenConnection>>, now: Tick) -> BinaryHeap<Network> {
+    let mut networks: HashMap<IpAddr, Network> = HashMap::new();
+    for (number, connection) in open {
+        let network = networks.entry(connection.network.get()).or_default();
+        network.connections += 1;
+        // A client that has just connected keeps its connection for at least the rest of the tick.
+        if let Some(since) = connection.idle_since.get().filter(|since| *since < now) {
+            network.idle.push((Reverse(since), number));
+        }
+    }
+    let mut networks: Vec<_> = networks.into_values().filter(|network| !network.idle.is_empty()).collect();
+    for network in &mut networks {
+        network.idle.sort_unstable();
+    }
+    networks.into()
+}
+
+impl OpenConnection {
+    fn new(network: IpAddr, socket: Option<RawFd>, busy: Rc<Cell<usize>>, deadlines: &Deadlines) -> Rc<Self> {
+        Rc::new(Self {
+            network: Cell::new(network),
+            idle_since: Cell::new(Some(deadlines.now())),
+            evicted: Cell::default(),
+            is_shed: Cell::default(),
+            key: Cell::default(),
+            busy,
+            socket,
+            held: Cell::default(),
+            server: RefCell::default(),
+            waker: RefCell::default(),
+            deadlines: deadlines.clone(),
+        })
+    }
+
+    /// A connection that does not count towards the limit and is never evicted.
+    pub fn uncounted() -> Rc<Self> {
+        Self::new(Ipv4Addr::UNSPECIFIED.into(), None, Rc::default(), &Deadlines::new())
+    }
+
+    /// Called once the PROXY protocol header has supplied the client address.
+    pub fn set_network(&self, network: IpAddr) {
+        self.network.set(network);
+    }
+
+    /// A request is in progress: the connection is not evicted.
+    pub fn set_busy(&self) {
+        if self.idle_since.take().is_some() && self.key.get().is_some() {
+            self.busy.set(self.busy.get() + 1);
+        }
+    }
+
+    pub fn set_idle(&self) {
+        if self.idle_since.replace(Some(self.deadlines.now())).is_none() && self.key.get().is_some() {
+            self.busy.set(self.busy.get() - 1);
+        }
+    }
+
+    /// Includes the buffers of `server` in the [`Footprint`].
+    pub fn set_server(&self, server: Weak<dyn HoldsMemory>) {
+        self.server.replace(Some(server));
+    }
+
+    /// Estimated bytes of its requests, as of the last [`Connections::footprints`].
+    pub fn held(&self) -> usize {
+        self.held.get()
+    }
+
+    /// Whether its task must drop the connection at once, because of the memory limit.
+    pub fn is_shed(&self) -> bool {
+        self.is_shed.get()
+    }
+
+    /// Whether the connection should close because its worker is full.
+    pub fn is_evicted(&self) -> bool {
+        self.evicted.get()
+    }
+
+    /// Registers the current task to be woken on eviction.
+    pub async fn set_task(&self) {
+        poll_fn(|cx| {
+            self.waker.replace(Some(cx.waker().clone()));
+            Poll::Ready(())
+        })
+        .await;
+    }
+
+    /// Runs `future` until the connection is evicted.
+    pub async fn unless_evicted<T>(&self, future: impl Future<Output = T>) -> Result<T, Evicted> {
+        let mut future = pin!(future);
+        poll_fn(
+            |cx| if self.is_evicted() { Poll::Ready(Err(Evicted)) } else { future.as_mut().poll(cx).map(Ok) },
+        )
+        .await
+    }
+
+    fn evict(&self) {
+        self.evicted.set(true);
+        self.wake();
+    }
+
+    /// Wakes the task of the connection.
+    pub fn wake(&self) {
+        if let Some(waker) = &*self.waker.borrow() {
+            waker.wake_by_ref();
+        }
+    }
+}

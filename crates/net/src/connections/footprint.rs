@@ -1,0 +1,58 @@
+//! Estimates the memory that a client connection holds, to select those that are closed at the memory limit.
+
+use std::cell::RefCell;
+use std::os::fd::{BorrowedFd, RawFd};
+use std::time::Duration;
+
+use socket2::SockRef;
+
+use crate::memory::socket_buffers;
+use crate::send_queue::quiet_time;
+
+/// Estimates in bytes: an open connection or stream, with its task and its connection to a backend.
+pub const OPEN: usize = 16 << 10;
+/// What waits behind a direction that is blocked: a read buffer, and a queue of the socket to the backend.
+pub const BLOCKED: usize = 256 << 10;
+
+/// A socket that has sent or received data within this time is not stalled.
+const MOVING: Duration = Duration::from_millis(200);
+/// The most that the queues of such a socket add to its rank, because those of a fast download are long.
+const MOVING_RANK: usize = 64 << 10;
+
+/// The server of a protocol.
+pub trait HoldsMemory {
+    /// An estimate in bytes, without the queues of the client's socket.
+    fn held(&self) -> usize;
+}
+
+impl<T: HoldsMemory> HoldsMemory for RefCell<T> {
+    fn held(&self) -> usize {
+        self.try_borrow().map_or(0, |server| server.held())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Footprint {
+    pub bytes: usize,
+    /// The connection with the highest one is closed first.
+    pub rank: usize,
+}
+
+impl Footprint {
+    pub(super) fn of(socket: Option<RawFd>, held: usize) -> Self {
+        let queued = socket.and_then(socket_buffers).unwrap_or(0) as usize;
+        // The backend's side of a stalled exchange is full too.
+        let queued = queued + queued.min(BLOCKED);
+        let is_moving = || socket.and_then(quiet_time).is_none_or(|quiet| quiet < MOVING);
+        let ranked = if queued > MOVING_RANK && is_moving() { MOVING_RANK } else { queued };
+        Self { bytes: OPEN + held + queued, rank: OPEN + held + ranked }
+    }
+}
+
+/// Makes closing the socket discard its send queue, which the kernel would otherwise keep for minutes.
+pub(super) fn discard_at_close(socket: RawFd) {
+    // SAFETY: The task of a connection owns its socket, and removes the connection before it yields without one.
+    let socket = unsafe { BorrowedFd::borrow_raw(socket) };
+    // Fails only if the connection is already closed.
+    let _ = SockRef::from(&socket).set_linger(Some(Duration::ZERO));
+}

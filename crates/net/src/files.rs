@@ -1,0 +1,59 @@
+//! Divides the limit on open files, so that traffic cannot take the descriptors of the control plane.
+
+use rustix::process::{Resource, getrlimit};
+
+/// Descriptors of the admin port and the webhook.
+const CONTROL_PORTS: usize = 128;
+
+/// The limit of the process.
+#[derive(Clone, Copy, Debug)]
+pub struct FileLimit(pub usize);
+
+/// The part of one worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WorkerFiles {
+    /// For client connections, and one for each request in flight.
+    pub active: usize,
+    /// For idle connections to backends.
+    pub idle: usize,
+}
+
+impl FileLimit {
+    pub fn of_process() -> Self {
+        let limit = getrlimit(Resource::Nofile).current;
+        Self(limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX).min(1 << 30))
+    }
+
+    /// The reserve covers listeners, watches, files and the connections of the CA.
+    pub fn of_worker(self, workers: usize) -> WorkerFiles {
+        let reserve = (self.0 / 8 + CONTROL_PORTS).min(self.0 / 2);
+        let all = ((self.0 - reserve) / workers.max(1)).max(8);
+        WorkerFiles { active: all - all / 8, idle: all / 8 }
+    }
+
+    /// Connections to a CA that runs in the gateway.
+    pub fn of_ca(self) -> usize {
+        self.0 / 16
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_leave_a_reserve() {
+        for (limit, workers) in [(1024, 1), (1024, 16), (4096, 8), (65_536, 64), (1 << 20, 3)] {
+            let WorkerFiles { active, idle } = FileLimit(limit).of_worker(workers);
+            let used = workers * (active + idle) + FileLimit(limit).of_ca() + CONTROL_PORTS;
+            assert!(used + limit / 16 <= limit && active > idle && idle > 0, "{limit} {workers}");
+        }
+    }
+
+    /// The hard limits of systemd and containerd.
+    #[test]
+    fn usual_limits_have_room_for_max_connections_with_a_request_each() {
+        assert!(FileLimit(524_288).of_worker(8).active > 2 * 16_384);
+        assert!(FileLimit(1 << 20).of_worker(16).active > 2 * 16_384);
+    }
+}

@@ -1,0 +1,32 @@
+//! Sockets: listening, accepting, the PROXY protocol, relaying, draining and timeouts. The only crate with `unsafe`.
+
+#![allow(unsafe_code)]
+
+pub mod buffers;
+pub mod connect;
+pub mod connections;
+pub mod control_port;
+pub mod deadlines;
+pub mod drain;
+pub mod files;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
+pub mod handshakes;
+pub mod interfaces;
+pub mod limited;
+pub mod listen;
+pub mod mapped;
+pub mod memory;
+pub mod proxy_protocol;
+pub mod quic;
+pub mod relay;
+pub mod scratch;
+pub mod send_queue;
+pub mod socket_activation;
+mod splice;
+pub mod stall;
+pub mod subscriber;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod turns;
+pub mod udp;

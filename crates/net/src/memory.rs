@@ -1,0 +1,122 @@
+//! Measures the memory that a cgroup charges for this process: resident pages, and the kernel's socket buffers.
+
+mod limit;
+mod others;
+
+use std::fs::File;
+use std::os::fd::RawFd;
+use std::os::unix::fs::FileExt;
+
+pub use self::limit::limit;
+pub use self::others::OtherProcesses;
+
+/// Kernel structures of an open socket, in bytes.
+const SOCKET: u64 = 4096;
+
+/// Keeps its files open, because it must work when no descriptor is free. Without `/proc`, all results are 0.
+pub struct MemoryProbe {
+    statm: Option<File>,
+    status: Option<File>,
+    sockstat: Option<File>,
+}
+
+impl MemoryProbe {
+    pub fn open() -> Self {
+        let paths = ["/proc/self/statm", "/proc/self/status", "/proc/net/sockstat"];
+        let [statm, status, sockstat] = paths.map(|path| File::open(path).ok());
+        Self { statm, status, sockstat }
+    }
+
+    pub fn resident(&self) -> u64 {
+        read(self.statm.as_ref(), |text| text.split(' ').nth(1)?.parse().ok()) * page_size()
+    }
+
+    /// The sockets of this process. Takes one system call per descriptor.
+    pub fn sockets(&self) -> u64 {
+        let table = read(self.status.as_ref(), |text| numbers_after(text, "FDSize:").next());
+        let all = 0..RawFd::try_from(table).unwrap_or(RawFd::MAX);
+        all.filter_map(socket_buffers).map(|buffers| buffers + SOCKET).sum()
+    }
+
+    /// The buffers of all TCP and UDP sockets of the machine. Takes one system call, so it shows cheaply when
+    /// [`Self::sockets`] may have changed.
+    pub fn machine_sockets(&self) -> u64 {
+        read(self.sockstat.as_ref(), |text| Some(numbers_after(text, "mem").sum())) * page_size()
+    }
+}
+
+/// That of rustix crashes under valgrind.
+fn page_size() -> u64 {
+    // SAFETY: The function has no preconditions.
+    u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096)
+}
+
+fn read(file: Option<&File>, parse: impl FnOnce(&str) -> Option<u64>) -> u64 {
+    let mut text = [0; 1024];
+    let length = file.and_then(|file| file.read_at(&mut text, 0).ok()).unwrap_or(0);
+    parse(&String::from_utf8_lossy(&text[..length])).unwrap_or(0)
+}
+
+fn numbers_after(text: &str, label: &str) -> impl Iterator<Item = u64> {
+    let pairs = text.split_whitespace().zip(text.split_whitespace().skip(1));
+    pairs.filter(move |(word, _)| *word == label).filter_map(|(_, number)| number.parse().ok())
+}
+
+/// Memory of the receive and send queues. `None` if `descriptor` is not an open socket.
+pub fn socket_buffers(descriptor: RawFd) -> Option<u64> {
+    let mut values = [0_u32; libc::SK_MEMINFO_WMEM_QUEUED as usize + 1];
+    let (pointer, mut length) = (values.as_mut_ptr().cast(), size_of_val(&values) as libc::socklen_t);
+    // SAFETY: The kernel writes at most `length` bytes, and changes no state of the descriptor.
+    let result =
+        unsafe { libc::getsockopt(descriptor, libc::SOL_SOCKET, libc::SO_MEMINFO, pointer, &mut length) };
+    let parts = [libc::SK_MEMINFO_RMEM_ALLOC, libc::SK_MEMINFO_WMEM_QUEUED];
+    (result == 0).then(|| parts.into_iter().map(|part| u64::from(values[part as usize])).sum())
+}
+
+/// Returns the free pages of the heap to the kernel, which allocators otherwise keep for later.
+pub fn release_free_pages() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: The function has no preconditions.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+    #[cfg(feature = "jemalloc")]
+    // SAFETY: The name is a C string, and the call neither reads nor writes a value. Arena 4096 stands for all.
+    unsafe {
+        use std::ptr::null_mut;
+        tikv_jemalloc_sys::mallctl(c"arena.4096.purge".as_ptr(), null_mut(), null_mut(), null_mut(), 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hint::black_box;
+    use std::io::Write;
+    use std::net::{TcpListener, TcpStream};
+    use std::os::fd::AsRawFd;
+
+    use super::*;
+
+    #[test]
+    fn measures_data_that_waits_in_sockets() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (receiver, _) = listener.accept().unwrap();
+        let queued =
+            |sender: &TcpStream| [sender, &receiver].map(|it| socket_buffers(it.as_raw_fd()).unwrap());
+        assert_eq!(queued(&sender), [0, 0]);
+        sender.set_nonblocking(true).unwrap();
+        let written: usize = std::iter::from_fn(|| sender.write(&[0; 10_000]).ok()).sum();
+        let [to_send, to_receive] = queued(&sender);
+        assert!(to_send > 0 && to_receive > 0 && to_send + to_receive >= written as u64);
+        let probe = MemoryProbe::open();
+        assert!(probe.sockets() >= written as u64 && probe.machine_sockets() > 0);
+        assert_eq!(socket_buffers(File::open("/dev/null").unwrap().as_raw_fd()), None);
+    }
+
+    #[test]
+    fn measures_resident_memory() {
+        let _pages = black_box(vec![1_u8; 64 << 20]);
+        assert!(MemoryProbe::open().resident() > 64 << 20);
+    }
+}

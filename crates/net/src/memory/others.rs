@@ -1,0 +1,104 @@
+//! The memory of the supervisor and of the other generations.
+//!
+//! A process cannot measure the sockets of another. So each generation writes its own figure into an anonymous file,
+//! which the others open through `/proc`. Where that is not permitted, only resident memory counts.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::process::parent_id;
+
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use super::{page_size, read};
+
+/// Never change it: an upgrade mixes versions.
+const NAME: &str = "portcullis-sockets";
+/// The file is created before any connection is accepted, so its descriptor is low.
+const SEARCHED: usize = 4096;
+
+pub struct OtherProcesses {
+    own: Option<File>,
+    by_id: BTreeMap<u32, Process>,
+}
+
+struct Process {
+    statm: Option<File>,
+    sockets: Option<File>,
+}
+
+impl OtherProcesses {
+    pub fn open() -> Self {
+        Self { own: memfd_create(NAME, MemfdFlags::CLOEXEC).ok().map(File::from), by_id: BTreeMap::new() }
+    }
+
+    /// Publishes the bytes in the sockets of this process.
+    pub fn publish(&self, sockets: u64) {
+        // Without it, the others use the previous figure.
+        let _ = self.own.as_ref().map(|file| file.write_all_at(&sockets.to_ne_bytes(), 0));
+    }
+
+    /// Finds the parent process and its other children.
+    pub fn find(&mut self) {
+        let parent = parent_id();
+        let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
+        let lists: Vec<_> =
+            threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
+        let children = lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|id| id.parse().ok());
+        self.watch(children.filter(|id| *id != std::process::id()).chain([parent]));
+    }
+
+    fn watch(&mut self, ids: impl Iterator<Item = u32>) {
+        let mut known = std::mem::take(&mut self.by_id);
+        for id in ids {
+            let mut process = known.remove(&id).unwrap_or(Process { statm: None, sockets: None });
+            process.statm = process.statm.or_else(|| File::open(format!("/proc/{id}/statm")).ok());
+            process.sockets = process.sockets.or_else(|| published_by(id));
+            self.by_id.insert(id, process);
+        }
+    }
+
+    /// In bytes, without the pages that they may share with this process.
+    pub fn memory(&self) -> u64 {
+        self.by_id.values().map(Process::memory).sum()
+    }
+}
+
+impl Process {
+    fn memory(&self) -> u64 {
+        let private = read(self.statm.as_ref(), |text| {
+            let mut pages = text.split(' ').skip(1).map(|pages| pages.parse::<u64>().ok());
+            pages.next()??.checked_sub(pages.next()??)
+        });
+        let mut sockets = [0; 8];
+        // The file outlives its process.
+        let _ = self.sockets.as_ref().filter(|_| private > 0).map(|file| file.read_at(&mut sockets, 0));
+        (private * page_size()).saturating_add(u64::from_ne_bytes(sockets).min(1 << 48))
+    }
+}
+
+/// The file that a process writes. Those of others, which it has opened for reading, have the same name.
+fn published_by(id: u32) -> Option<File> {
+    let mut descriptors = fs::read_dir(format!("/proc/{id}/fd")).ok()?.flatten().take(SEARCHED);
+    let own = descriptors.find(|entry| {
+        fs::read_link(entry.path()).is_ok_and(|target| target.to_string_lossy().contains(NAME))
+            && entry.metadata().is_ok_and(|link| link.permissions().mode() & 0o200 != 0)
+    })?;
+    File::open(own.path()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_figure_of_a_process() {
+        let mut processes = OtherProcesses::open();
+        processes.watch([std::process::id(), u32::MAX].into_iter());
+        assert!((1..1 << 40).contains(&processes.memory()));
+        processes.publish(1 << 40);
+        assert!(processes.memory() > 1 << 40);
+        processes.watch(std::iter::empty());
+        assert_eq!(processes.memory(), 0);
+    }
+}

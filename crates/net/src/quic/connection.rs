@@ -1,0 +1,224 @@
+//! Timers and outgoing datagrams of a connection. Each time its task wakes, it calls [`QuicConnection::update`], then
+//! uses the connection, and ends with [`QuicConnection::flush`].
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::mem;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quinn_proto::{ConnectionError, ConnectionHandle, Dir, PathStats, StreamId, Transmit, VarInt};
+use tokio::time::{Sleep, sleep};
+
+use super::limits::TransportLimits;
+use super::router::Router;
+use super::state::QuicState;
+use super::stream::{RecvStream, SendStream};
+use super::window::ReceiveWindow;
+use crate::connections::HoldsMemory;
+use crate::turns::Priority;
+
+/// System calls after which other tasks get a turn.
+const SENDS_PER_TURN: usize = 4;
+/// Pause while the send buffer of the socket is full.
+const BLOCKED_PAUSE: Duration = Duration::from_millis(1);
+
+pub struct QuicConnection {
+    state: Rc<RefCell<QuicState>>,
+    router: Rc<Router>,
+    handle: ConnectionHandle,
+    /// A timer of the runtime, because loss recovery and pacing need milliseconds.
+    timer: Pin<Box<Sleep>>,
+    /// Datagrams that the socket did not take.
+    blocked: Option<Box<(Transmit, Vec<u8>)>>,
+}
+
+impl QuicConnection {
+    pub(super) fn new(
+        router: &Rc<Router>,
+        handle: ConnectionHandle,
+        quic: quinn_proto::Connection,
+        limits: &TransportLimits,
+    ) -> Self {
+        let window = ReceiveWindow::new(limits, router.window_growth.clone());
+        let state = Rc::new(RefCell::new(QuicState::new(quic, window)));
+        router.connections.borrow_mut().insert(handle, state.clone());
+        Self { state, router: router.clone(), handle, timer: Box::pin(sleep(Duration::MAX)), blocked: None }
+    }
+
+    pub fn buffers(&self) -> Weak<dyn HoldsMemory> {
+        Rc::<RefCell<QuicState>>::downgrade(&self.state)
+    }
+
+    /// Completes the handshake, and returns the handshake data of the TLS session.
+    pub async fn handshake(&mut self) -> Result<Option<Box<dyn Any>>, ConnectionError> {
+        poll_fn(|cx| {
+            let updated = self.update();
+            if updated.is_ok() && !self.state.borrow().quic.is_handshaking() {
+                return Poll::Ready(Ok(self.state.borrow().quic.crypto_session().handshake_data()));
+            }
+            self.flush(cx);
+            updated?;
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Handles timeouts and the events of received packets. Fails once the connection is closed.
+    pub fn update(&mut self) -> Result<(), ConnectionError> {
+        let mut state = self.state.borrow_mut();
+        state.task = None;
+        if self.timer.is_elapsed() {
+            let now = Instant::now();
+            state.bundling.is_urgent |= state.quic.poll_timeout().is_some_and(|due| due <= now);
+            state.quic.handle_timeout(now);
+        }
+        while let Some(event) = state.quic.poll_endpoint_events() {
+            // The handle must not be reused before this connection is dropped.
+            if !event.is_drained()
+                && let Some(reply) = self.router.quic.borrow_mut().handle_event(self.handle, event)
+            {
+                state.quic.handle_event(reply);
+            }
+        }
+        state.dispatch_events();
+        state.closed.clone().map_or(Ok(()), Err)
+    }
+
+    /// Sends pending packets, and registers the task to be woken for further work.
+    pub fn flush(&mut self, cx: &mut Context<'_>) {
+        let now = Instant::now();
+        let waits_until = self.state.borrow_mut().may_wait(now).filter(|_| self.blocked.is_none());
+        let has_more = waits_until.is_none() && (0..SENDS_PER_TURN).all(|_| self.send(now));
+        let mut state = self.state.borrow_mut();
+        state.task = Some(cx.waker().clone());
+        let due = if let Some(until) = waits_until {
+            Some(state.quic.poll_timeout().map_or(until, |due| due.min(until)))
+        } else {
+            let open_streams = state.quic.streams().send_streams();
+            state.bundling.sent(open_streams);
+            if self.blocked.is_some() { Some(now + BLOCKED_PAUSE) } else { state.quic.poll_timeout() }
+        };
+        // Nearly every packet postpones the timeout. Waking too early is cheaper than moving the timer each time.
+        let due = due.filter(|due| self.timer.is_elapsed() || *due < self.timer.deadline().into_std());
+        let is_due = due.is_some_and(|due| {
+            self.timer.as_mut().reset(due.into());
+            Pin::new(&mut tokio::task::unconstrained(&mut self.timer)).poll(cx).is_ready()
+        });
+        if has_more || is_due {
+            state.send_now();
+        }
+    }
+
+    /// Returns whether datagrams were sent.
+    fn send(&mut self, now: Instant) -> bool {
+        let socket = &self.router.socket;
+        if self.blocked.is_some() {
+            return self.blocked.take_if(|blocked| socket.send(&blocked.0, &blocked.1).is_ok()).is_some();
+        }
+        let mut buffer = self.router.buffer.borrow_mut();
+        buffer.clear();
+        let next = self.state.borrow_mut().quic.poll_transmit(now, socket.max_segments(), &mut buffer);
+        let Some(transmit) = next else { return false };
+        if socket.send(&transmit, &buffer).is_err() {
+            self.blocked = Some(Box::new((transmit, buffer.clone())));
+        }
+        self.blocked.is_none()
+    }
+
+    pub fn accept_bi(&self) -> Option<(RecvStream, SendStream)> {
+        let id = self.state.borrow_mut().quic.streams().accept(Dir::Bi)?;
+        self.state.borrow_mut().bundling.accepted();
+        Some((RecvStream::new(&self.state, id), SendStream::new(&self.state, id)))
+    }
+
+    pub fn accept_uni(&self) -> Option<RecvStream> {
+        let id = self.state.borrow_mut().quic.streams().accept(Dir::Uni)?;
+        Some(RecvStream::new(&self.state, id))
+    }
+
+    /// Returns `None` if the client allows no further stream.
+    pub fn open_uni(&self) -> Option<SendStream> {
+        let id = self.state.borrow_mut().quic.streams().open(Dir::Uni)?;
+        Some(SendStream::new(&self.state, id))
+    }
+
+    /// Whether a unidirectional stream was opened, stopped or has received data since the last call.
+    pub fn take_uni_event(&self) -> bool {
+        mem::take(&mut self.state.borrow_mut().has_uni_event)
+    }
+
+    /// Streams whose end the client has not acknowledged.
+    pub fn sending_streams(&self) -> usize {
+        self.state.borrow_mut().quic.streams().send_streams()
+    }
+
+    /// Changes the priority of a stream that was accepted.
+    pub fn set_priority(&self, stream: u64, priority: Priority) {
+        let (state, Ok(id)) = (&mut *self.state.borrow_mut(), VarInt::from_u64(stream)) else { return };
+        if state.quic.send_stream(id.into()).stopped().is_ok() {
+            // Streams whose handle was dropped may be among them.
+            if state.priorities.len() as u64 > 2 * state.quic.max_concurrent_streams(Dir::Bi) {
+                state.priorities.retain(|id, _| state.quic.send_stream(*id).stopped().is_ok());
+            }
+            state.priorities.insert(StreamId::from(id), priority);
+        }
+    }
+
+    /// Bytes written on all streams.
+    pub fn written(&self) -> u64 {
+        self.state.borrow().written
+    }
+
+    /// Changes while the client receives data, or its application reads what it has received.
+    pub fn progress(&self) -> u64 {
+        let stats = self.state.borrow().quic.stats();
+        // In steps that acknowledgments and PING frames alone do not reach.
+        let sent = stats.udp_tx.bytes.saturating_sub(stats.path.lost_bytes) >> 14;
+        sent + stats.frame_rx.max_data + stats.frame_rx.max_stream_data
+    }
+
+    pub fn path(&self) -> PathStats {
+        self.state.borrow().quic.stats().path
+    }
+
+    pub fn ping(&self) {
+        let mut state = self.state.borrow_mut();
+        state.quic.ping();
+        state.send_now();
+    }
+
+    /// Sends CONNECTION_CLOSE with the first reason, and aborts all streams.
+    pub fn close(&mut self, code: u32, reason: &'static str) {
+        let (mut state, now) = (self.state.borrow_mut(), Instant::now());
+        state.quic.close(now, code.into(), Bytes::from_static(reason.as_bytes()));
+        state.set_closed(ConnectionError::LocallyClosed);
+        state.bundling.is_urgent = true;
+        drop(state);
+        self.blocked = None;
+        self.send(now);
+    }
+
+    /// Waits for the end of the closing period, in which a lost CONNECTION_CLOSE is repeated (RFC 9000, section
+    /// 10.2).
+    pub async fn drained(&mut self) {
+        poll_fn(|cx| {
+            // Always reports that the connection is closed.
+            let _ = self.update();
+            self.flush(cx);
+            if self.state.borrow().quic.is_drained() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}
+
+impl Drop for QuicConnection {
+    fn drop(&mut self) {
+        self.state.borrow_mut().set_closed(ConnectionError::LocallyClosed);
+        self.router.remove(self.handle);
+    }
+}

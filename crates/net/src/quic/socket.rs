@@ -1,0 +1,109 @@
+//! UDP socket that receives in batches and sends with segmentation offload.
+
+use std::cell::Cell;
+use std::io::{self, ErrorKind, IoSliceMut};
+use std::net::UdpSocket;
+
+use quinn_proto::Transmit;
+use quinn_udp::{BATCH_SIZE, EcnCodepoint, RecvMeta, UdpSocketState};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+use super::options;
+use crate::udp;
+
+/// Longer datagrams are truncated. Clients learn a limit of 1,472 bytes in the handshake.
+const MAX_DATAGRAM: usize = 2048;
+/// Datagrams per system call. Together they must be shorter than 64 KiB.
+const MAX_SEGMENTS: usize = 32;
+
+pub struct Socket {
+    /// Not registered for writing, because each sent datagram would cause an event.
+    io: AsyncFd<UdpSocket>,
+    state: UdpSocketState,
+    dropped: Cell<u32>,
+}
+
+/// The send buffer of the socket is full.
+pub struct Blocked;
+
+pub struct DatagramBatch {
+    buffers: Box<[[u8; MAX_DATAGRAM]; BATCH_SIZE]>,
+    metadata: [RecvMeta; BATCH_SIZE],
+    count: usize,
+}
+
+impl DatagramBatch {
+    pub fn new() -> Self {
+        let buffers = Box::new([[0; MAX_DATAGRAM]; BATCH_SIZE]);
+        Self { buffers, metadata: [RecvMeta::default(); BATCH_SIZE], count: 0 }
+    }
+
+    pub fn datagrams(&self) -> impl Iterator<Item = (&RecvMeta, &[u8])> {
+        let filled = self.metadata.iter().zip(self.buffers.iter()).take(self.count);
+        filled.filter_map(|(metadata, buffer)| Some((metadata, buffer.get(..metadata.len)?)))
+    }
+
+    /// Whether more datagrams may be queued.
+    pub fn is_full(&self) -> bool {
+        self.count == BATCH_SIZE
+    }
+}
+
+impl Socket {
+    pub fn new(socket: UdpSocket) -> io::Result<Self> {
+        let state = UdpSocketState::new((&socket).into())?;
+        if state.gro_segments() > 1 {
+            // It merges datagrams by address before they are steered, including those of different connections.
+            options::disable_receive_offload(&socket)?;
+        }
+        let dropped = Cell::new(udp::dropped(&socket).unwrap_or_default());
+        // SAFETY: `socket` owns its descriptor, and is never replaced.
+        #[allow(unsafe_code)]
+        let io = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
+        Ok(Self { io, state, dropped })
+    }
+
+    pub fn may_fragment(&self) -> bool {
+        self.state.may_fragment()
+    }
+
+    pub fn max_segments(&self) -> usize {
+        self.state.max_gso_segments().min(MAX_SEGMENTS)
+    }
+
+    /// Datagrams that the kernel has dropped since the last call.
+    pub fn take_dropped(&self) -> u32 {
+        udp::dropped(self.io.get_ref()).map_or(0, |total| total.wrapping_sub(self.dropped.replace(total)))
+    }
+
+    pub async fn receive(&self, batch: &mut DatagramBatch) -> io::Result<()> {
+        let mut readiness = self.io.readable().await?;
+        let mut buffers = batch.buffers.each_mut().map(|buffer| IoSliceMut::new(buffer));
+        batch.count = match self.state.recv(self.io.get_ref().into(), &mut buffers, &mut batch.metadata) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
+            received => received?,
+        };
+        if !batch.is_full() {
+            readiness.clear_ready();
+        }
+        Ok(())
+    }
+
+    /// Other errors than a full buffer count as packet loss.
+    pub fn send(&self, transmit: &Transmit, buffer: &[u8]) -> Result<(), Blocked> {
+        let datagrams = quinn_udp::Transmit {
+            destination: transmit.destination,
+            ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
+            contents: buffer.get(..transmit.size).unwrap_or_default(),
+            segment_size: transmit.segment_size,
+            src_ip: transmit.src_ip,
+        };
+        match self.state.try_send(self.io.get_ref().into(), &datagrams) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(Blocked),
+            Err(error) => tracing::debug!(peer = %transmit.destination, %error, "datagram not sent"),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! State of a connection, shared by its endpoint, its task and its streams.
+
+use std::task::Waker;
+use std::time::Instant;
+
+use ahash::{AHashMap, AHashSet};
+use quinn_proto::{ConnectionError, Dir, Event, StreamEvent, StreamId};
+
+use super::bundling::Bundling;
+use super::window::ReceiveWindow;
+use crate::buffers;
+use crate::connections::{BLOCKED, HoldsMemory, OPEN};
+use crate::turns::{Place, Priority, Turns};
+
+/// Bounds of the data that is buffered until the client acknowledges it. Between them the buffer follows the
+/// congestion window, like that of a TCP socket.
+pub const MIN_SEND_BUFFER: u64 = 256 << 10;
+const MAX_SEND_BUFFER: u64 = 4 << 20;
+
+pub struct QuicState {
+    pub quic: quinn_proto::Connection,
+    /// The task of the connection, while it sleeps.
+    pub task: Option<Waker>,
+    pub readers: AHashMap<StreamId, Waker>,
+    pub writers: AHashMap<StreamId, Writer>,
+    /// Streams whose own window was open since their last sample of progress, so that they only waited for their turn.
+    pub writable: AHashSet<StreamId>,
+    pub turns: Turns,
+    /// Priorities that the client has changed.
+    pub priorities: AHashMap<StreamId, Priority>,
+    /// Bytes written on all streams.
+    pub written: u64,
+    pub receive_window: ReceiveWindow,
+    /// Streams of this side, and streams of the client without a response so far.
+    pub streams_without_response: usize,
+    /// Handles of send streams.
+    pub open_streams: usize,
+    pub bundling: Bundling,
+    /// A unidirectional stream was opened or has changed.
+    pub has_uni_event: bool,
+    /// The client has stopped any stream so far.
+    pub has_stops: bool,
+    pub closed: Option<ConnectionError>,
+}
+
+pub struct Writer {
+    pub waker: Waker,
+    pub place: Place,
+}
+
+/// quinn-proto does not report its buffers. A stream that waits for the client's data holds none of it.
+impl HoldsMemory for QuicState {
+    fn held(&self) -> usize {
+        let blocked = self.writers.values().filter(|writer| writer.place.wanted > 0).count();
+        let unread = self.receive_window.reserved(self.readers.len() as u64);
+        let unacknowledged = if blocked > 0 { self.send_buffer() } else { 0 };
+        self.open_streams * OPEN + blocked * BLOCKED + (unread + unacknowledged) as usize
+    }
+}
+
+impl QuicState {
+    pub fn new(quic: quinn_proto::Connection, receive_window: ReceiveWindow) -> Self {
+        let (readers, writers, writable, turns, priorities) = Default::default();
+        Self {
+            quic,
+            task: None,
+            readers,
+            writers,
+            writable,
+            turns,
+            priorities,
+            written: 0,
+            receive_window,
+            streams_without_response: 0,
+            open_streams: 0,
+            bundling: Bundling::default(),
+            has_uni_event: false,
+            has_stops: false,
+            closed: None,
+        }
+    }
+
+    pub fn wake(&mut self) {
+        if let Some(task) = self.task.take() {
+            task.wake();
+        }
+    }
+
+    /// Wakes the task for a frame that must not wait for a response.
+    pub fn send_now(&mut self) {
+        self.bundling.is_urgent = true;
+        self.wake();
+    }
+
+    /// Returns until when pending packets can wait for a response.
+    pub fn may_wait(&mut self, now: Instant) -> Option<Instant> {
+        let has_data = self.quic.streams().send_streams() > self.streams_without_response;
+        self.bundling.may_wait(now, has_data, self.quic.max_concurrent_streams(Dir::Bi))
+    }
+
+    fn send_buffer(&self) -> u64 {
+        let most = if buffers::are_small() { MIN_SEND_BUFFER } else { MAX_SEND_BUFFER };
+        self.quic.congestion_state().window().saturating_mul(2).clamp(MIN_SEND_BUFFER, most)
+    }
+
+    /// Wakes the streams that can continue.
+    pub fn dispatch_events(&mut self) {
+        self.quic.set_send_window(self.send_buffer());
+        let mut writers = Vec::new();
+        while let Some(event) = self.quic.poll() {
+            match event {
+                Event::Stream(StreamEvent::Opened { dir: Dir::Uni }) => self.has_uni_event = true,
+                Event::Stream(StreamEvent::Readable { id }) => {
+                    self.has_uni_event |= id.dir() == Dir::Uni;
+                    self.readers.remove(&id).into_iter().for_each(Waker::wake);
+                }
+                Event::Stream(StreamEvent::Writable { id }) => {
+                    let Some(mut writer) = self.writers.remove(&id) else { continue };
+                    writer.place.priority =
+                        self.priorities.get(&id).copied().unwrap_or(writer.place.priority);
+                    self.writable.insert(id);
+                    writers.push(writer);
+                }
+                Event::Stream(StreamEvent::Stopped { id, error_code }) => {
+                    self.has_uni_event |= id.dir() == Dir::Uni;
+                    self.has_stops = true;
+                    self.bundling.is_urgent = true;
+                    // RFC 9000, section 3.5. Fails if it was reset before.
+                    let _ = self.quic.send_stream(id).reset(error_code);
+                    writers.extend(self.writers.remove(&id));
+                }
+                Event::ConnectionLost { reason } => self.set_closed(reason),
+                _ => {}
+            }
+        }
+        // The first one may fill the send buffer again, so they take turns.
+        if writers.len() > 1 {
+            self.turns.order(&mut writers, |writer| writer.place);
+        }
+        writers.into_iter().for_each(|writer| writer.waker.wake());
+    }
+
+    pub fn set_closed(&mut self, reason: ConnectionError) {
+        self.closed.get_or_insert(reason);
+        self.readers.drain().for_each(|(_, reader)| reader.wake());
+        self.writers.drain().for_each(|(_, writer)| writer.waker.wake());
+    }
+}

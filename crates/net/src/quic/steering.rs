@@ -1,0 +1,162 @@
+//! Leads each datagram to the worker that has its connection, even if the client address changes or another
+//! generation has started.
+//!
+//! All sockets of an address are one `SO_REUSEPORT` group, which the kernel numbers in the order of binding. A
+//! connection ID contains the number of its socket, and a classic BPF program on the group reads it:
+//!
+//! ```text
+//! mark (4 bytes) | socket number (2) | random (8)
+//! ```
+
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::ops::Range;
+use std::time::Duration;
+
+use libc::{BPF_A, BPF_ABS, BPF_ADD, BPF_ALU, BPF_B, BPF_H, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_MOD};
+use libc::{BPF_RET, BPF_W, sock_filter};
+use quinn_proto::{ConnectionId, ConnectionIdGenerator, InvalidCid};
+use socket2::{Domain, Protocol, Socket, Type};
+
+use super::options;
+use crate::listen::bind_socket;
+
+/// Distinguishes these IDs from the random ones in the first packets of clients. The layout of IDs must never
+/// change: a supervisor also steers for generations of later versions.
+const MARK: [u8; 4] = [0xa7, 0x3c, 0x51, 0xe9];
+const ID_LENGTH: usize = 14;
+const LONG_HEADER: u8 = 0x80;
+/// Offsets of the destination connection ID (RFC 8999, section 5).
+const ID_IN_SHORT_HEADER: u32 = 1;
+const ID_IN_LONG_HEADER: u32 = 6;
+/// Requested size of both socket buffers. The usual default holds less than 100 first packets.
+pub const BUFFER: usize = 4 << 20;
+
+/// Fails if any socket is bound to `address`. With `SO_REUSEPORT`, sockets of another process would become part of
+/// the group and shift its numbers.
+pub fn check_unused(address: SocketAddr) -> io::Result<()> {
+    bind(address, false).map(drop)
+}
+
+/// Binds the next socket of the group. It must stay open as long as the group is used, because the kernel gives the
+/// number of a closed socket to the last one.
+pub fn join(address: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = bind(address, true)?;
+    socket.set_recv_buffer_size(BUFFER)?;
+    socket.set_send_buffer_size(BUFFER)?;
+    Ok(socket.into())
+}
+
+fn bind(address: SocketAddr, shared: bool) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    socket.set_reuse_port(shared)?;
+    bind_socket(&socket, address, !address.ip().is_unspecified())?;
+    Ok(socket)
+}
+
+/// Leads new connections to the sockets with the numbers `accepting`. `member` is any socket of the group.
+pub fn steer(member: &UdpSocket, accepting: Range<u16>) -> io::Result<()> {
+    let statement = |code: u32, k| sock_filter { code: code as u16, jt: 0, jf: 0, k };
+    let load = |size, offset| statement(BPF_LD | BPF_ABS | size, offset);
+    let skip_if = |test, k, jt| sock_filter { jt, ..statement(BPF_JMP | test, k) };
+    let skip_unless = |test, k, jf| sock_filter { jf, ..statement(BPF_JMP | test, k) };
+    let select = statement(BPF_RET | BPF_A, 0);
+    let by_id = |id: u32| {
+        let unless_marked = skip_unless(BPF_JEQ, u32::from_be_bytes(MARK), 2);
+        [load(BPF_W, id), unless_marked, load(BPF_H, id + MARK.len() as u32), select]
+    };
+    // The accumulator has the first four bytes of the ID, which the client chose at random.
+    let spread = [
+        statement(BPF_ALU | BPF_MOD, accepting.len() as u32),
+        statement(BPF_ALU | BPF_ADD, accepting.start.into()),
+        select,
+    ];
+    let [short, long] = [ID_IN_SHORT_HEADER, ID_IN_LONG_HEADER].map(|id| [&by_id(id)[..], &spread].concat());
+    let by_form = [load(BPF_B, 0), skip_if(BPF_JSET, LONG_HEADER.into(), short.len() as u8)];
+    options::attach_to_group(member, &mut [&by_form[..], &short, &long].concat())
+}
+
+/// Connection IDs of the socket with this number.
+#[derive(Clone, Copy)]
+pub(super) struct Ids(pub u16);
+
+impl Ids {
+    /// Whether the datagram belongs to an established connection of another socket.
+    pub fn is_misrouted(self, datagram: &[u8]) -> bool {
+        let Some((first, id)) = datagram.split_first() else { return false };
+        first & LONG_HEADER == 0 && socket_of(id).is_some_and(|number| number != self.0)
+    }
+}
+
+fn socket_of(id: &[u8]) -> Option<u16> {
+    id.strip_prefix(&MARK)?.first_chunk().copied().map(u16::from_be_bytes)
+}
+
+impl ConnectionIdGenerator for Ids {
+    fn generate_cid(&mut self) -> ConnectionId {
+        let mut id = [0; ID_LENGTH];
+        // AWS-LC aborts the process instead of returning an error.
+        let _ = aws_lc_rs::rand::fill(&mut id);
+        id[..4].copy_from_slice(&MARK);
+        id[4..6].copy_from_slice(&self.0.to_be_bytes());
+        ConnectionId::new(&id)
+    }
+
+    /// An ID of another socket gets no stateless reset, which would reveal the token that closes its connection.
+    fn validate(&self, id: &ConnectionId) -> Result<(), InvalidCid> {
+        if socket_of(id) == Some(self.0) { Ok(()) } else { Err(InvalidCid) }
+    }
+
+    fn cid_len(&self) -> usize {
+        ID_LENGTH
+    }
+
+    fn cid_lifetime(&self) -> Option<Duration> {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::testing::{eventually, ports};
+
+    fn receiver(group: &[UdpSocket], header: &[u8], id: &[u8]) -> usize {
+        let client = UdpSocket::bind("127.0.0.1:0").unwrap();
+        client.send_to(&[header, id, &[0; 20]].concat(), group[0].local_addr().unwrap()).unwrap();
+        let mut receiver = None;
+        eventually("the datagram arrives", || {
+            receiver = group.iter().position(|socket| socket.recv(&mut [0; 64]).is_ok());
+            receiver.is_some()
+        });
+        receiver.unwrap()
+    }
+
+    #[test]
+    fn ids_select_their_socket_and_new_connections_the_accepting_ones() {
+        let [address] = ports::free_addresses();
+        let group: Vec<_> = (0..5).map(|_| join(address).unwrap()).collect();
+        assert!(check_unused(address).is_err());
+        let long = [0xc0, 0, 0, 0, 1, 14];
+        for accepting in [0..2, 2..5, 1..2] {
+            steer(&group[0], accepting.clone()).unwrap();
+            for number in 0..5 {
+                let id = Ids(number).generate_cid();
+                assert_eq!(receiver(&group, &[0x40], &id), usize::from(number));
+                assert_eq!(receiver(&group, &long, &id), usize::from(number));
+            }
+            let new: BTreeSet<_> = (0..10).map(|last| receiver(&group, &long, &[9, 9, 9, last])).collect();
+            assert_eq!(new, accepting.map(usize::from).collect());
+        }
+    }
+
+    #[test]
+    fn ids_of_other_sockets_are_invalid() {
+        let id = Ids(300).generate_cid();
+        assert!(Ids(300).validate(&id).is_ok() && Ids(44).validate(&id).is_err());
+        let datagram = [&[0x40], &id[..]].concat();
+        assert!(Ids(44).is_misrouted(&datagram) && !Ids(300).is_misrouted(&datagram));
+    }
+}

@@ -1,0 +1,220 @@
+//! The two directions of a stream. Their owner must read, finish or abort them: only the application knows the error
+//! codes.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::slice;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use quinn_proto::{Dir, ReadError, StreamId, VarInt, WriteError};
+
+use super::state::{MIN_SEND_BUFFER, QuicState, Writer};
+use crate::turns::{Place, Priority, SMALL};
+
+/// The data of several packets is merged up to this length, so that it can be forwarded in one system call.
+const MAX_READ: usize = 16 * 1024;
+
+/// The stream was reset or stopped, or its connection is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Aborted;
+
+pub struct RecvStream {
+    state: Rc<RefCell<QuicState>>,
+    id: StreamId,
+    is_finished: bool,
+    holds_window: bool,
+}
+
+pub struct SendStream {
+    state: Rc<RefCell<QuicState>>,
+    id: StreamId,
+    place: Place,
+    /// Bytes written on all streams when this one last wrote or waited for its turn.
+    position: u64,
+}
+
+impl RecvStream {
+    pub(super) fn new(state: &Rc<RefCell<QuicState>>, id: StreamId) -> Self {
+        Self { state: state.clone(), id, is_finished: false, holds_window: false }
+    }
+
+    /// Whether all data was read.
+    pub fn is_finished(&self) -> bool {
+        self.is_finished
+    }
+
+    /// Makes room in the window of the connection, so that this stream blocks no other while it is not read. Must be
+    /// called at most once.
+    pub fn reserve_window(&mut self) {
+        let mut state = self.state.borrow_mut();
+        self.holds_window = true;
+        if let Some(size) = state.receive_window.add_holder() {
+            state.quic.set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
+            state.send_now();
+        }
+    }
+
+    /// Returns `None` at the end of the stream.
+    pub fn poll_read(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Bytes>, Aborted>> {
+        let data = if self.is_finished { Bytes::new() } else { self.read()? };
+        if data.is_empty() && !self.is_finished {
+            self.state.borrow_mut().readers.insert(self.id, cx.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(Some(data).filter(|data| !data.is_empty())))
+    }
+
+    fn read(&mut self) -> Result<Bytes, Aborted> {
+        let mut state = self.state.borrow_mut();
+        if state.closed.is_some() {
+            return Err(Aborted);
+        }
+        let mut stream = state.quic.recv_stream(self.id);
+        let mut chunks = stream.read(true).map_err(|_| Aborted)?;
+        let (mut first, mut others, mut room) = (Bytes::new(), Vec::new(), MAX_READ);
+        while room > 0 && !self.is_finished {
+            match chunks.next(room) {
+                Ok(Some(chunk)) => {
+                    room -= chunk.bytes.len();
+                    if first.is_empty() { first = chunk.bytes } else { others.push(chunk.bytes) }
+                }
+                Ok(None) => self.is_finished = true,
+                Err(ReadError::Blocked) => break,
+                Err(ReadError::Reset(_)) => return Err(Aborted),
+            }
+        }
+        if chunks.finalize().should_transmit() {
+            // At the end of a request, the frame is usually stream credit.
+            if self.is_finished { state.wake() } else { state.send_now() }
+        }
+        if others.is_empty() {
+            return Ok(first);
+        }
+        others.insert(0, first);
+        Ok(others.concat().into())
+    }
+
+    /// Discards the rest of the stream, and asks the client to send no more.
+    pub fn stop(&mut self, code: u32) {
+        let mut state = self.state.borrow_mut();
+        // Fails if the stream has ended.
+        let _ = state.quic.recv_stream(self.id).stop(code.into());
+        state.send_now();
+    }
+}
+
+impl Drop for RecvStream {
+    fn drop(&mut self) {
+        let mut state = self.state.borrow_mut();
+        state.readers.remove(&self.id);
+        if self.holds_window {
+            state.receive_window.remove_holder();
+        }
+    }
+}
+
+impl SendStream {
+    pub(super) fn new(state: &Rc<RefCell<QuicState>>, id: StreamId) -> Self {
+        state.borrow_mut().streams_without_response += 1;
+        state.borrow_mut().open_streams += 1;
+        let place = state.borrow().turns.place(id.into(), Priority::default());
+        Self { state: state.clone(), id, place, position: 0 }
+    }
+
+    /// For the start of the stream. A change through the connection takes precedence.
+    pub fn set_priority(&mut self, priority: Priority) {
+        self.place.priority = priority;
+    }
+
+    fn has_response(&self) -> bool {
+        self.place.sent > 0 && self.id.dir() == Dir::Bi
+    }
+
+    pub fn id(&self) -> u64 {
+        self.id.into()
+    }
+
+    /// Removes as much from `data` as flow control allows, without a copy, and returns its length.
+    pub fn poll_write(&mut self, cx: &Context<'_>, data: &mut Bytes) -> Poll<Result<usize, Aborted>> {
+        let mut state = self.state.borrow_mut();
+        // QUIC sends small responses first, and all others in turns. It must not know their urgencies, because the
+        // data of a stream that never gets a turn would stay in the send buffer.
+        self.place.wanted = data.len();
+        if self.place.sent <= SMALL && !self.place.is_small() {
+            // Fails if the stream is closed, which the write reports.
+            let _ = state.quic.send_stream(self.id).set_priority(-1);
+        }
+        match state.quic.send_stream(self.id).write_chunks(slice::from_mut(data)) {
+            Ok(written) => {
+                let had_response = self.has_response();
+                if let Some(priority) = state.priorities.get(&self.id) {
+                    self.place.priority = *priority;
+                }
+                state.turns.take(&mut self.place, written.bytes);
+                self.place.wanted = data.len();
+                state.written += written.bytes as u64;
+                self.position = state.written;
+                state.streams_without_response -= usize::from(self.has_response() && !had_response);
+                state.send_now();
+                Poll::Ready(Ok(written.bytes))
+            }
+            Err(WriteError::Blocked) => {
+                drop(state);
+                self.poll_stopped(cx).map(Err)
+            }
+            Err(WriteError::Stopped(_) | WriteError::ClosedStream) => Poll::Ready(Err(Aborted)),
+        }
+    }
+
+    /// A position in bytes that grows while the client takes the data that this stream waits for: that of all streams
+    /// if it waits for its turn, else what shares the send buffer with its own.
+    pub fn progress(&mut self) -> u64 {
+        let mut state = self.state.borrow_mut();
+        if state.writable.remove(&self.id) {
+            self.position = state.written;
+        }
+        state.written.min(self.position + MIN_SEND_BUFFER)
+    }
+
+    /// Whether the client wants no more data.
+    pub fn is_stopped(&self) -> bool {
+        let mut state = self.state.borrow_mut();
+        state.closed.is_some() || (state.has_stops && state.quic.send_stream(self.id).stopped() != Ok(None))
+    }
+
+    pub fn poll_stopped(&self, cx: &Context<'_>) -> Poll<Aborted> {
+        if self.is_stopped() {
+            return Poll::Ready(Aborted);
+        }
+        let writer = Writer { waker: cx.waker().clone(), place: self.place };
+        self.state.borrow_mut().writers.insert(self.id, writer);
+        Poll::Pending
+    }
+
+    /// Ends the stream. The connection delivers its data even after the handle is dropped.
+    pub fn finish(&mut self) -> Result<(), Aborted> {
+        let mut state = self.state.borrow_mut();
+        state.send_now();
+        state.quic.send_stream(self.id).finish().map_err(|_| Aborted)
+    }
+
+    pub fn reset(&mut self, code: u32) {
+        let mut state = self.state.borrow_mut();
+        // Fails if it was reset before.
+        let _ = state.quic.send_stream(self.id).reset(code.into());
+        state.send_now();
+    }
+}
+
+impl Drop for SendStream {
+    fn drop(&mut self) {
+        let mut state = self.state.borrow_mut();
+        state.writers.remove(&self.id);
+        if !state.writable.is_empty() {
+            state.writable.remove(&self.id);
+        }
+        state.streams_without_response -= usize::from(!self.has_response());
+        state.open_streams -= 1;
+    }
+}

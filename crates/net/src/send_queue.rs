@@ -1,0 +1,156 @@
+//! Data that was written to a connection, but has not reached the peer.
+//!
+//! The kernel discards it if the peer sends anything after the socket is closed, and when the network namespace of a
+//! pod ends. A connection therefore stays open while its queue shrinks.
+
+use std::os::fd::{AsRawFd, RawFd};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+
+use super::deadlines::Deadlines;
+use super::stall::Stall;
+
+/// A response up to this length counts as delivered once it is queued, which saves a system call.
+pub const UNTRACKED: u64 = 16 * 1024;
+/// Unsent bytes at which a multiplexed connection takes no more. They cannot be overtaken by a more urgent stream.
+const MAX_UNSENT: u32 = 32 * 1024;
+/// In bytes per second: the slowest reader for which [`reading_time`] is sufficient.
+const SLOW_READER: u64 = 16 * 1024;
+
+/// The defaults are for connections without a queue of their own.
+pub trait SendQueue {
+    /// Bytes that wait for the window of the peer or of the network.
+    fn unsent(&self) -> u64 {
+        0
+    }
+
+    /// Those, and the bytes in transit.
+    fn unacknowledged(&self) -> u64 {
+        0
+    }
+
+    /// Whether the connection was reset, so that its queue does not shrink any more.
+    fn is_lost(&self) -> bool {
+        false
+    }
+
+    /// Keeps the queue short, for connections whose streams have priorities.
+    fn shorten(&self) {}
+}
+
+impl SendQueue for TcpStream {
+    fn unsent(&self) -> u64 {
+        queue_length(self, libc::SIOCOUTQNSD as _)
+    }
+
+    fn unacknowledged(&self) -> u64 {
+        queue_length(self, libc::TIOCOUTQ)
+    }
+
+    fn is_lost(&self) -> bool {
+        self.peer_addr().is_err()
+    }
+
+    fn shorten(&self) {
+        // Without the option, priorities take effect later.
+        let _ = socket2::SockRef::from(self).set_tcp_notsent_lowat(MAX_UNSENT);
+    }
+}
+
+/// For simulated connections.
+impl SendQueue for tokio::io::DuplexStream {}
+
+/// Returns 0 if the kernel does not know the request.
+fn queue_length(socket: &TcpStream, request: libc::Ioctl) -> u64 {
+    let mut length: libc::c_int = 0;
+    // SAFETY: For both requests, the kernel writes one `int` to the pointer, and does not keep it.
+    #[allow(unsafe_code)]
+    unsafe {
+        libc::ioctl(socket.as_raw_fd(), request, &raw mut length)
+    };
+    u64::try_from(length).unwrap_or(0)
+}
+
+/// Returns the rest of `timeout`, counted from when the kernel last sent new data. A slow peer takes data from the queue
+/// long after the last write.
+pub fn time_left(socket: &TcpStream, timeout: Duration) -> Duration {
+    let info = tcp_info(socket.as_raw_fd()).filter(|info| info.tcpi_retransmits == 0);
+    info.map_or(Duration::ZERO, |info| {
+        timeout.saturating_sub(Duration::from_millis(info.tcpi_last_data_sent.into()))
+    })
+}
+
+/// Time since the kernel last sent or received data.
+pub(crate) fn quiet_time(socket: RawFd) -> Option<Duration> {
+    tcp_info(socket)
+        .map(|info| Duration::from_millis(info.tcpi_last_data_sent.min(info.tcpi_last_data_recv).into()))
+}
+
+fn tcp_info(socket: RawFd) -> Option<libc::tcp_info> {
+    let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+    // SAFETY: `tcp_info` consists of integers, and the kernel writes at most `length` bytes to it.
+    #[allow(unsafe_code)]
+    let (info, result) = unsafe {
+        let mut info: libc::tcp_info = std::mem::zeroed();
+        let result =
+            libc::getsockopt(socket, libc::SOL_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut length);
+        (info, result)
+    };
+    // Sandboxed kernels leave these fields empty, which must not disable the timeout.
+    (result == 0 && (info.tcpi_last_data_sent, info.tcpi_last_data_recv) != (0, 0)).then_some(info)
+}
+
+/// Ready with `true` when `queued`, a length of `queue`, is 0, and with `false` when it has stopped shrinking.
+pub fn poll_emptied(
+    cx: &mut Context<'_>,
+    queue: &impl SendQueue,
+    queued: u64,
+    stall: &mut Stall,
+    deadlines: &Deadlines,
+) -> Poll<bool> {
+    if queued == 0 || queue.is_lost() {
+        return Poll::Ready(queued == 0);
+    }
+    stall.poll(cx, deadlines, || u64::MAX / 2 - queued).map(|()| false)
+}
+
+/// How long a client may need for `bytes` that its own buffers have taken. Meanwhile it does not close the connection,
+/// but may still send flow-control credit.
+pub fn reading_time(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / SLOW_READER)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reports_what_the_peer_has_not_taken() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let sender = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut receiver, _) = listener.accept().await.unwrap();
+        let fill = || std::iter::from_fn(|| sender.try_write(&[0; 10_000]).ok()).sum::<usize>();
+        sender.writable().await.unwrap();
+        let written = fill();
+        assert!((1..written as u64).contains(&sender.unsent()) && sender.unacknowledged() > 0);
+        receiver.read_exact(&mut vec![0; written]).await.unwrap();
+        assert_eq!((sender.unsent(), sender.is_lost()), (0, false));
+
+        sender.shorten();
+        sender.writable().await.unwrap();
+        fill();
+        // The kernel completes the last segment.
+        assert!(sender.unsent() <= u64::from(MAX_UNSENT) + 65_536);
+        while fill() > 0 || sender.unsent() == 0 {
+            tokio::task::yield_now().await;
+        }
+        drop(receiver);
+        sender.readable().await.unwrap();
+        assert!(sender.is_lost() && sender.unsent() > 0);
+    }
+}

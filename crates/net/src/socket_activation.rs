@@ -1,0 +1,127 @@
+//! Listening sockets that systemd opened for the gateway (socket activation, `sd_listen_fds(3)`). The supervisor takes
+//! them once, before it opens any file.
+
+use std::io;
+use std::net::TcpListener;
+use std::os::fd::{FromRawFd, OwnedFd};
+use std::thread::available_parallelism;
+
+use rustix::net::sockopt::{set_socket_reuseport, socket_reuseport};
+
+use super::listen;
+
+/// A listening socket that systemd opened, with the `FileDescriptorName=` of its unit.
+#[derive(Debug)]
+pub struct ActivatedSocket {
+    pub name: String,
+    pub socket: TcpListener,
+}
+
+/// Takes the sockets that systemd passed to this process, if any. Must be called only once. systemd opens one socket
+/// for each address; with `ReusePort=yes`, this function adds one for each further worker.
+///
+/// # Errors
+/// The environment variables of systemd are invalid, or a descriptor is not a listening TCP socket.
+pub fn take_sockets() -> io::Result<Vec<ActivatedSocket>> {
+    let sockets = sd_notify::listen_fds_with_names()?.map(|(fd, name)| take(fd, name));
+    let mut sockets = sockets.collect::<io::Result<Vec<_>>>()?;
+    add_shared(&mut sockets, available_parallelism().map_or(1, usize::from))?;
+    Ok(sockets)
+}
+
+/// Adds sockets to those with `SO_REUSEPORT` until each address has `count`.
+fn add_shared(sockets: &mut Vec<ActivatedSocket>, count: usize) -> io::Result<()> {
+    let mut added = Vec::new();
+    for (index, first) in sockets.iter().enumerate() {
+        let address = first.socket.local_addr()?;
+        let same = |other: &&ActivatedSocket| other.socket.local_addr().is_ok_and(|other| other == address);
+        let is_known = sockets.iter().take(index).any(|other| same(&other));
+        let missing = count.saturating_sub(sockets.iter().filter(same).count());
+        if is_known || missing == 0 || !socket_reuseport(&first.socket)? {
+            continue;
+        }
+        match listen::join(&first.socket, missing) {
+            Ok(more) => {
+                added.extend(
+                    more.into_iter().map(|socket| ActivatedSocket { name: first.name.clone(), socket }),
+                );
+            }
+            // Clearing the option makes later generations share the socket instead of failing again.
+            Err(error) => {
+                tracing::info!(%address, %error, "all workers share the socket from systemd, because opening one for each failed");
+                set_socket_reuseport(&first.socket, false)?;
+            }
+        }
+    }
+    sockets.extend(added);
+    Ok(())
+}
+
+fn take(fd: i32, name: String) -> io::Result<ActivatedSocket> {
+    // SAFETY: systemd passes ownership of these descriptors to this process (`sd_listen_fds(3)`), and the library has
+    // checked that this one is open. No other code takes it.
+    #[allow(unsafe_code)]
+    let owned = unsafe { OwnedFd::from_raw_fd(fd) };
+    let socket = TcpListener::from(owned);
+    let invalid = |error: io::Error| {
+        let message = format!("socket {name:?} from systemd is not a listening TCP socket: {error}");
+        io::Error::new(io::ErrorKind::InvalidInput, message)
+    };
+    if !rustix::net::sockopt::socket_acceptconn(&socket).map_err(|error| invalid(error.into()))? {
+        return Err(invalid(io::ErrorKind::NotConnected.into()));
+    }
+    socket.local_addr().map_err(invalid)?;
+    socket.set_nonblocking(true)?;
+    Ok(ActivatedSocket { name, socket })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use rustix::fs::fchown;
+    use rustix::process::Uid;
+    use socket2::{Domain, Socket, Type};
+
+    use super::*;
+
+    fn activated(socket: TcpListener) -> ActivatedSocket {
+        ActivatedSocket { name: "https-port".into(), socket }
+    }
+
+    fn shared() -> TcpListener {
+        let socket = listen::bind((Ipv4Addr::LOCALHOST, 0).into(), 1).unwrap().remove(0);
+        listen::start(&socket).unwrap();
+        socket
+    }
+
+    #[test]
+    fn with_reuse_port_each_worker_gets_a_socket() {
+        let alone = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let addresses = [shared(), alone].map(|socket| (socket.local_addr().unwrap(), activated(socket)));
+        let [(first, shared), (second, alone)] = addresses;
+        let mut sockets = vec![shared, alone];
+        add_shared(&mut sockets, 3).unwrap();
+        let opened: Vec<_> = sockets.iter().map(|it| it.socket.local_addr().unwrap()).collect();
+        assert_eq!(opened, [first, second, first, first]);
+        assert!(sockets.iter().all(|it| it.name == "https-port"));
+        add_shared(&mut sockets, 3).unwrap();
+        assert_eq!(sockets.len(), 4, "systemd may have opened enough");
+    }
+
+    /// The kernel lets only sockets of one user share a port.
+    #[test]
+    #[ignore = "requires root: cargo xtask test net"]
+    fn a_socket_of_another_user_is_shared_by_the_workers() {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket.set_reuse_port(true).unwrap();
+        // Before `bind`, when the kernel records the owner.
+        fchown(&socket, Some(Uid::from_raw(65534)), None).expect("run this test as root");
+        socket.bind(&std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).unwrap();
+        socket.listen(1).unwrap();
+        let mut sockets = vec![activated(socket.into())];
+        add_shared(&mut sockets, 3).unwrap();
+        assert_eq!(sockets.len(), 1);
+        assert!(!socket_reuseport(&sockets[0].socket).unwrap(), "a restart must not try again");
+    }
+}

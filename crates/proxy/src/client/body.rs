@@ -1,0 +1,174 @@
+//! Request bodies from clients. Data is passed on without a copy.
+
+pub mod buffered;
+mod copied;
+
+use std::cell::Cell;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::HeaderName;
+use http_body::{Body, Frame, SizeHint};
+
+use super::http1::connection::Http1RequestBody;
+use super::http2::request::StreamBody;
+use crate::exchange::body_error::RequestBodyError;
+use crate::exchange::budgets::shares::Share;
+use crate::{http2, http3};
+use buffered::BufferedBody;
+use copied::{CopiedBody, Copying};
+
+#[derive(Default)]
+pub enum RequestBody {
+    #[default]
+    Empty,
+    Http1(Http1RequestBody),
+    Http2(Box<StreamBody<http2::RequestStream>>),
+    Http3(Box<StreamBody<http3::RequestStream>>),
+    Limited(Box<Limited>),
+    Filtered(Box<Filtered>),
+    /// The body is also sent to a mirror.
+    Copying(Box<Copying>),
+    Copied(Box<CopiedBody>),
+    Buffered(Box<BufferedBody>),
+}
+
+/// A body of unknown length.
+pub struct Limited {
+    body: RequestBody,
+    limit: Option<u64>,
+    received: Rc<Cell<u64>>,
+}
+
+/// A body whose trailers are filtered.
+pub struct Filtered {
+    body: RequestBody,
+    is_removed: Box<dyn Fn(&HeaderName) -> bool>,
+}
+
+impl RequestBody {
+    /// Removes the trailer fields for which `is_removed` holds.
+    #[must_use]
+    pub fn without_trailers(self, is_removed: impl Fn(&HeaderName) -> bool + 'static) -> Self {
+        Self::Filtered(Box::new(Filtered { body: self, is_removed: Box::new(is_removed) }))
+    }
+
+    /// The body, and a copy of it. What the copy has not read counts towards `share`.
+    pub fn copied(self, share: Share) -> (Self, Self) {
+        if self.is_end_stream() {
+            return (self, Self::Empty);
+        }
+        let (body, copy) = Copying::new(self, share);
+        (Self::Copying(Box::new(body)), Self::Copied(Box::new(copy)))
+    }
+
+    /// Counts the bytes, and fails after more than `limit`.
+    pub fn limited(self, limit: Option<u64>) -> (Self, Rc<Cell<u64>>) {
+        let received = Rc::<Cell<u64>>::default();
+        (Self::Limited(Box::new(Limited { body: self, limit, received: received.clone() })), received)
+    }
+
+    /// Timeout for pauses after the response has started. It applies if it is longer than the one before.
+    pub fn allow_pause_after_response(&mut self, pause: Duration) {
+        match self {
+            Self::Empty => {}
+            Self::Http1(body) => body.allow_pause_after_response(pause),
+            Self::Http2(body) => body.allow_pause_after_response(pause),
+            Self::Http3(body) => body.allow_pause_after_response(pause),
+            Self::Limited(limited) => limited.body.allow_pause_after_response(pause),
+            Self::Filtered(filtered) => filtered.body.allow_pause_after_response(pause),
+            Self::Copying(copying) => copying.body.allow_pause_after_response(pause),
+            Self::Copied(_) | Self::Buffered(_) => {}
+        }
+    }
+}
+
+impl From<StreamBody<http2::RequestStream>> for RequestBody {
+    fn from(body: StreamBody<http2::RequestStream>) -> Self {
+        Self::Http2(Box::new(body))
+    }
+}
+
+impl From<StreamBody<http3::RequestStream>> for RequestBody {
+    fn from(body: StreamBody<http3::RequestStream>) -> Self {
+        Self::Http3(Box::new(body))
+    }
+}
+
+impl Limited {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(Ok(frame)) = &frame {
+            let length = frame.data_ref().map_or(0, Bytes::len) as u64;
+            self.received.set(self.received.get().saturating_add(length));
+            if self.limit.is_some_and(|limit| self.received.get() > limit) {
+                return Poll::Ready(Some(Err(RequestBodyError::TooLarge)));
+            }
+        }
+        Poll::Ready(frame)
+    }
+}
+
+impl Filtered {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(trailers) = frame.as_mut().and_then(|frame| frame.as_mut().ok()?.trailers_mut()) {
+            let removed: Vec<_> = trailers.keys().filter(|name| (self.is_removed)(name)).cloned().collect();
+            removed.iter().for_each(|name| _ = trailers.remove(name));
+        }
+        Poll::Ready(frame)
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = RequestBodyError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        match self.get_mut() {
+            Self::Empty => Poll::Ready(None),
+            Self::Http1(body) => body.poll_frame(cx),
+            Self::Http2(body) => body.poll_frame(cx),
+            Self::Http3(body) => body.poll_frame(cx),
+            Self::Limited(limited) => limited.poll_frame(cx),
+            Self::Filtered(filtered) => filtered.poll_frame(cx),
+            Self::Copying(copying) => copying.poll_frame(cx),
+            Self::Copied(copied) => copied.poll_frame(cx),
+            Self::Buffered(buffered) => buffered.poll_frame(cx),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Empty => true,
+            Self::Http1(body) => body.is_end_stream(),
+            Self::Http2(body) => body.is_end_stream(),
+            Self::Http3(body) => body.is_end_stream(),
+            Self::Limited(limited) => limited.body.is_end_stream(),
+            Self::Filtered(filtered) => filtered.body.is_end_stream(),
+            Self::Copying(copying) => copying.body.is_end_stream(),
+            Self::Copied(copied) => copied.is_end_stream(),
+            Self::Buffered(buffered) => buffered.left() == 0,
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Empty => SizeHint::with_exact(0),
+            Self::Http1(body) => body.size_hint(),
+            Self::Http2(body) => body.size_hint(),
+            Self::Http3(body) => body.size_hint(),
+            Self::Limited(limited) => limited.body.size_hint(),
+            Self::Filtered(filtered) => filtered.body.size_hint(),
+            Self::Copying(copying) => copying.body.size_hint(),
+            Self::Copied(copied) => copied.size_hint(),
+            Self::Buffered(buffered) => SizeHint::with_exact(buffered.left()),
+        }
+    }
+}

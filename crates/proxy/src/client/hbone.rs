@@ -1,0 +1,364 @@
+//! The HBONE port: accepts tunnels from the node proxies of an ambient mesh (HTTP/2 CONNECT over TLS).
+//!
+//! `:authority` names a port of a pod or a Service. The gateway responds with 400 if it does not exist, with
+//! 401 if its policies deny the client, with 503 if it cannot connect, and with 200 when the tunnel is open. The
+//! identity of the client was verified in the TLS handshake. A tunnel is registered with
+//! [`ExchangeRegistry`](crate::exchange::guards::ExchangeRegistry) before its first authorization, so that a
+//! later policy change can close it.
+mod detect;
+mod refusal;
+mod target;
+mod tunnel;
+
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, Method, Request, StatusCode, Version};
+use portcullis_base::names::object::ObjectName;
+use portcullis_net::drain::DrainWatch;
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::mesh_services::AppProtocol;
+use portcullis_tls::mesh::MeshClient;
+use tokio::task::spawn_local;
+
+use self::detect::{Detected, detect};
+pub use self::refusal::TunnelRefusal;
+use self::target::{LocalPorts, PodTarget, ServiceTarget, TargetError, TunnelTarget};
+pub use self::tunnel::Backend;
+use self::tunnel::{Tunnel, TunnelError};
+use super::http1::head::HeadError;
+use super::http2::activity::Activity;
+use super::http2::connection::{StreamHandler, Timing, drive};
+use super::http2::limits::{Http2Limits, TUNNEL_WINDOWS};
+use super::http2::request::read_head;
+use super::service::ClientLimits;
+use super::stream::ClientStream;
+use super::tunnel_stream::TunnelStream;
+use crate::exchange::guards::{ExchangeGuard, Peer, ServiceTunnel};
+use crate::exchange::record::Record;
+use crate::exchange::worker_state::WorkerState;
+use crate::http2::{self, ErrorCode};
+
+/// How long protocol detection delays a client that waits for the server to speak first.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The parts of a worker that connect tunnels to pods and Services.
+pub trait Services: 'static {
+    type Backend: Backend;
+
+    /// The caller has authorized the client.
+    fn connect_pod(&self, address: SocketAddr) -> impl Future<Output = Result<Self::Backend, TunnelRefusal>>;
+
+    /// Connects to an endpoint that `guard` authorizes.
+    fn connect(
+        &self,
+        tunnel: &ServiceTunnel,
+        guard: &ExchangeGuard,
+    ) -> impl Future<Output = Result<Self::Backend, TunnelRefusal>>;
+
+    /// Serves the requests in a tunnel, each with its own authorization.
+    fn serve_http(
+        &self,
+        tunnel: Rc<ServiceTunnel>,
+        stream: ClientStream,
+        is_http2: bool,
+    ) -> impl Future<Output = ()>;
+}
+
+/// Connection from a node proxy.
+pub struct Hbone<S> {
+    services: Rc<S>,
+    worker: Rc<WorkerState>,
+    peer: SocketAddr,
+    /// Address on which the connection was accepted.
+    local: SocketAddr,
+    /// `None` without a client certificate: then the tunnels have no identity.
+    client: Option<Rc<MeshClient>>,
+    activity: Activity,
+}
+
+/// A CONNECT request.
+struct Connect {
+    stream: TunnelStream,
+    record: Record,
+    /// The client got 200.
+    is_accepted: bool,
+}
+
+impl Connect {
+    /// If the stream was reset, its next use fails.
+    fn accept(&mut self) {
+        if !std::mem::replace(&mut self.is_accepted, true)
+            && self.stream.send.send_head(StatusCode::OK, &HeaderMap::new(), false).is_ok()
+        {
+            self.record.status = StatusCode::OK;
+        }
+    }
+}
+
+impl<S: Services> Hbone<S> {
+    pub fn new(
+        services: Rc<S>,
+        worker: Rc<WorkerState>,
+        peer: SocketAddr,
+        local: SocketAddr,
+        client: Option<Rc<MeshClient>>,
+        drain: &DrainWatch,
+    ) -> Self {
+        let canonical = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+        let activity = Activity::new(drain.connection.clone());
+        Self { services, worker, peer: canonical(peer), local: canonical(local), client, activity }
+    }
+
+    /// Serves the connection until it closes. Tunnels stay open while the worker drains.
+    pub async fn serve(self: Rc<Self>, stream: ClientStream, limits: Http2Limits, drain: DrainWatch) {
+        let timing = Timing::from(ClientLimits::new(&self.worker.settings()));
+        let config = Http2Limits { extended_connect: false, ..limits }.config(TUNNEL_WINDOWS);
+        drive(&self.worker, stream, &config, timing, &self, drain).await;
+    }
+
+    async fn tunnel(&self, request: http2::Request) {
+        let http2::Request { head, body, mut response } = request;
+        let Ok(request) = read_head(head, Version::HTTP_2, false) else {
+            self.log_unread();
+            return response.reject();
+        };
+        let mut record = Record::new(&self.worker.journal, &request, self.peer.ip(), true);
+        record.tunnel = true;
+        if let Some(authority) = request.uri().authority() {
+            record.set_host(authority.as_str());
+        }
+        let connect = Connect { stream: TunnelStream::new(body, response), record, is_accepted: false };
+        match self.target(&request) {
+            Err(error) => self.refuse(connect, TunnelRefusal::bad_target(error)),
+            Ok(TunnelTarget::Pod(pod)) => {
+                let guard = self.register();
+                self.open(connect, &guard, self.connect_pod(pod, &guard)).await;
+            }
+            // Boxed, to keep tunnels to pods small.
+            Ok(TunnelTarget::Service(service)) => Box::pin(self.serve_service(connect, service)).await,
+        }
+    }
+
+    fn target(&self, request: &Request<()>) -> Result<TunnelTarget, TargetError> {
+        if request.method() != Method::CONNECT {
+            return Err(TargetError::Method);
+        }
+        let authority = request.uri().authority().map_or("", |authority| authority.as_str());
+        self.worker.with_snapshot(|snapshot| {
+            TunnelTarget::find(
+                authority,
+                snapshot,
+                LocalPorts { at: self.local, settings: &snapshot.settings },
+            )
+        })
+    }
+
+    fn register(&self) -> ExchangeGuard {
+        self.worker.exchanges.register(Peer {
+            source: self.peer.ip(),
+            client: self.client.clone(),
+            connection: None,
+        })
+    }
+
+    fn register_tcp(&self, tunnel: &Rc<ServiceTunnel>) -> ExchangeGuard {
+        let guard = self.register();
+        guard.set_service(tunnel, None);
+        guard
+    }
+
+    async fn connect_pod(
+        &self,
+        PodTarget { address, namespace }: PodTarget,
+        guard: &ExchangeGuard,
+    ) -> Result<S::Backend, TunnelRefusal> {
+        if let Err(denial) =
+            self.worker.with_snapshot(|snapshot| guard.authorize(snapshot, address, &namespace))
+        {
+            tracing::info!(client = %self.peer, %address, "tunnel denied: {}", denial.describe());
+            return Err(TunnelRefusal::denied(denial.reason));
+        }
+        let pod = ObjectName { namespace, name: address.ip().to_string().into() };
+        let backend = Arc::new(ClusterKey::default_of(&pod));
+        guard
+            .hold(|| self.worker.budgets.admit(&backend, self.worker.settings().max_connections))
+            .map_err(TunnelRefusal::exhausted)?;
+        // Boxed, so that an open tunnel does not keep the memory of a handshake.
+        Box::pin(self.services.connect_pod(address)).await
+    }
+
+    async fn serve_service(
+        &self,
+        mut connect: Connect,
+        ServiceTarget { name, address, protocol }: ServiceTarget,
+    ) {
+        let (peer, client, local) = (self.peer, self.client.clone(), self.local.ip());
+        let tunnel = Rc::new(ServiceTunnel { service: name, address, peer, client, local });
+        let detected = self.detect(&mut connect, &tunnel, protocol).await;
+        if detected == Detected::Tcp {
+            let guard = self.register_tcp(&tunnel);
+            return self.open(connect, &guard, self.services.connect(&tunnel, &guard)).await;
+        }
+        let stats = &self.worker.journal.stats.tunnels;
+        stats.opened.add_one();
+        stats.open.enter();
+        let stream = ClientStream::Tunnel(Box::new(connect.stream));
+        Box::pin(self.services.serve_http(tunnel, stream, detected == Detected::Http2)).await;
+        stats.open.leave();
+    }
+
+    /// Accepts the tunnel unless the port is for TCP, because the client sends nothing before.
+    async fn detect(
+        &self,
+        connect: &mut Connect,
+        tunnel: &Rc<ServiceTunnel>,
+        protocol: AppProtocol,
+    ) -> Detected {
+        let allows_tcp =
+            || self.worker.with_snapshot(|snapshot| self.register_tcp(tunnel).check(snapshot).is_ok());
+        let timeout = match protocol {
+            AppProtocol::Tcp => return Detected::Tcp,
+            AppProtocol::Detect if allows_tcp() => DETECTION_TIMEOUT,
+            // HTTP clients may open a connection long before they use it.
+            _ => self.worker.settings().hbone_idle_timeout,
+        };
+        connect.accept();
+        match self
+            .worker
+            .deadlines
+            .timeout(timeout, detect(&mut connect.stream))
+            .await
+            .unwrap_or(Detected::Tcp)
+        {
+            Detected::Tcp if protocol != AppProtocol::Detect => Detected::Http1,
+            detected => detected,
+        }
+    }
+
+    /// Connects to the workload, then relays until the tunnel closes.
+    async fn open<B: Backend>(
+        &self,
+        mut connect: Connect,
+        guard: &ExchangeGuard,
+        connecting: impl Future<Output = Result<B, TunnelRefusal>>,
+    ) {
+        let mut connecting = pin!(connecting);
+        let connected = poll_fn(|cx| {
+            if guard.poll_denied(cx).is_ready() {
+                return Poll::Ready(Some(Err(TunnelRefusal::policy_changed())));
+            }
+            if connect.stream.send.poll_reset(cx).is_ready() {
+                return Poll::Ready(None);
+            }
+            connecting.as_mut().poll(cx).map(Some)
+        })
+        .await;
+        connect.record.set_authorization(guard);
+        match connected {
+            // The client cancelled the request.
+            None => {
+                self.activity.count_cancelled(self.worker.deadlines.now());
+                connect
+                    .record
+                    .set_reason(self.activity.abuse().map_or("", |abuse| abuse.name(http::Version::HTTP_2)));
+            }
+            Some(Err(refusal)) => self.refuse(connect, refusal),
+            Some(Ok(backend)) => {
+                connect.accept();
+                let stats = &self.worker.journal.stats.tunnels;
+                stats.opened.add_one();
+                stats.open.enter();
+                self.relay(Tunnel::new(connect.stream, backend), guard, &mut connect.record).await;
+                stats.open.leave();
+            }
+        }
+    }
+
+    fn refuse(&self, Connect { mut stream, mut record, is_accepted }: Connect, refusal: TunnelRefusal) {
+        let stats = &self.worker.journal.stats.tunnels;
+        match refusal.status {
+            StatusCode::UNAUTHORIZED => stats.denied.add_one(),
+            StatusCode::SERVICE_UNAVAILABLE => stats.unavailable.add_one(),
+            _ => stats.refused.add_one(),
+        }
+        record.status = refusal.status;
+        record.set_reason(refusal.reason);
+        if is_accepted {
+            stream.send.reset(ErrorCode::CONNECT_ERROR);
+        } else {
+            record.sent = refusal.send(&mut stream.send);
+        }
+    }
+
+    fn log_unread(&self) {
+        let mut record = Record::unread(&self.worker.journal, Version::HTTP_2, self.peer.ip(), true);
+        record.tunnel = true;
+        record.status = HeadError::HeaderBlock.status();
+        record.set_reason(HeadError::HeaderBlock.name());
+        self.worker.journal.stats.tunnels.refused.add_one();
+    }
+
+    async fn relay(&self, mut tunnel: Tunnel<impl Backend>, guard: &ExchangeGuard, record: &mut Record) {
+        let idle = self.worker.settings().hbone_idle_timeout;
+        let started = Instant::now();
+        let mut idle_deadline = self.worker.deadlines.deadline(idle);
+        let ended = poll_fn(|cx| {
+            if guard.poll_denied(cx).is_ready() {
+                return Poll::Ready(Err(TunnelError::PolicyChanged));
+            }
+            let copied = tunnel.poll(cx)?;
+            if tunnel.take_copied() {
+                idle_deadline.reset(idle);
+            }
+            match copied {
+                Poll::Ready(()) => Poll::Ready(Ok(())),
+                Poll::Pending => idle_deadline.poll_passed(cx).map(|()| Err(TunnelError::Idle)),
+            }
+        })
+        .await;
+        record.upstream = Some(started.elapsed());
+        (record.received, record.sent) = (tunnel.received(), tunnel.sent());
+        if let Err(error) = ended {
+            record.set_reason(
+                self.activity.abuse().map_or(error.name(), |abuse| abuse.name(http::Version::HTTP_2)),
+            );
+            tunnel.abort(error);
+        }
+    }
+}
+
+impl<S: Services> StreamHandler for Rc<Hbone<S>> {
+    fn activity(&self) -> &Activity {
+        &self.activity
+    }
+
+    fn serve(&self, request: http2::Request) {
+        let open = OpenTunnel::enter(self.clone());
+        spawn_local(async move { open.0.tunnel(request).await });
+    }
+
+    fn log_invalid_head(&self) {
+        self.log_unread();
+    }
+}
+
+struct OpenTunnel<S>(Rc<Hbone<S>>);
+
+impl<S> OpenTunnel<S> {
+    fn enter(connection: Rc<Hbone<S>>) -> Self {
+        connection.activity.enter();
+        Self(connection)
+    }
+}
+
+impl<S> Drop for OpenTunnel<S> {
+    fn drop(&mut self) {
+        self.0.activity.leave();
+    }
+}

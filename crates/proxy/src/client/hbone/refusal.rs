@@ -1,0 +1,61 @@
+//! Responses to requests for which no tunnel is opened.
+
+use std::task::{Context, Waker};
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use portcullis_snapshot::policies::Reason;
+
+use super::target::TargetError;
+use crate::exchange::budgets::Exhausted;
+use crate::http2::ResponseStream;
+
+pub struct TunnelRefusal {
+    pub(super) status: StatusCode,
+    /// For the access log.
+    pub(super) reason: &'static str,
+    message: String,
+}
+
+impl TunnelRefusal {
+    pub fn denied(reason: Reason) -> Self {
+        Self {
+            status: StatusCode::UNAUTHORIZED,
+            reason: "policy_denied",
+            message: reason.to_client().to_owned(),
+        }
+    }
+
+    pub fn unavailable(message: impl Into<String>) -> Self {
+        let (status, reason) = (StatusCode::SERVICE_UNAVAILABLE, "upstream_unavailable");
+        Self { status, reason, message: message.into() }
+    }
+
+    pub fn exhausted(budget: Exhausted) -> Self {
+        Self {
+            reason: budget.name(),
+            ..Self::unavailable("the gateway has too many tunnels to this workload")
+        }
+    }
+
+    pub(super) fn policy_changed() -> Self {
+        let message = "a policy change of the workload denies this client".to_owned();
+        Self { status: StatusCode::UNAUTHORIZED, reason: "policy_changed", message }
+    }
+
+    pub(super) fn bad_target(error: TargetError) -> Self {
+        Self { status: StatusCode::BAD_REQUEST, reason: error.name(), message: error.to_string() }
+    }
+
+    /// Returns the length of the body.
+    pub(super) fn send(self, response: &mut ResponseStream) -> u64 {
+        let content_type = (CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+        let mut text = Bytes::from(self.message + "\n");
+        let length = text.len() as u64;
+        // If the client has closed the connection or has no window for one line, it gets no text.
+        let _ = response.send_head(self.status, &HeaderMap::from_iter([content_type]), false);
+        let _ = response.poll_send(&mut Context::from_waker(Waker::noop()), &mut text, true);
+        length
+    }
+}

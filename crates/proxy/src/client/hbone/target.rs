@@ -1,0 +1,237 @@
+//! Validates the destination that a client requests for a tunnel (`:authority`).
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::mesh_services::{AppProtocol, MeshServices, Waypoint};
+use portcullis_snapshot::workloads::{NODE_PROXY_PORTS, Workloads};
+
+pub enum TunnelTarget {
+    Pod(PodTarget),
+    Service(ServiceTarget),
+}
+
+pub struct ServiceTarget {
+    pub name: ObjectName,
+    /// With the unspecified address if the Service is headless.
+    pub address: SocketAddr,
+    /// Always TCP unless the gateway is the waypoint of the Service.
+    pub protocol: AppProtocol,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PodTarget {
+    pub address: SocketAddr,
+    /// Namespace of the workload.
+    pub namespace: Arc<str>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TargetError {
+    #[error("only CONNECT is allowed on this port")]
+    Method,
+    #[error("`:authority` must be an IP address or the host name of a Service, and a port")]
+    Authority,
+    #[error("ip mismatch: no known workload has this address")]
+    UnknownWorkload,
+    #[error("no known Service has this name and port")]
+    UnknownService,
+    #[error("the address belongs to a node, not to a workload")]
+    Node,
+    #[error("recursion: the port belongs to a proxy")]
+    Recursion,
+}
+
+impl TargetError {
+    /// Reason in the access log.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Method => "method_not_allowed",
+            Self::Authority => "bad_authority",
+            Self::UnknownWorkload => "ip_mismatch",
+            Self::UnknownService => "unknown_service",
+            Self::Node => "machine_address",
+            Self::Recursion => "recursion",
+        }
+    }
+}
+
+/// Addresses and ports on which the gateway listens.
+#[derive(Clone, Copy)]
+pub struct LocalPorts<'a> {
+    /// Address on which the connection was accepted.
+    pub at: SocketAddr,
+    pub settings: &'a Settings,
+}
+
+impl LocalPorts<'_> {
+    fn is_own(&self, address: SocketAddr) -> bool {
+        let here = address.ip() == self.at.ip() || address.ip().is_loopback();
+        let mut own = self.settings.listeners().map(|(_, port)| port).chain([self.at.port()]);
+        here && own.any(|port| port == address.port())
+    }
+}
+
+impl TunnelTarget {
+    pub fn find(
+        authority: &str,
+        snapshot: &Snapshot,
+        local_ports: LocalPorts<'_>,
+    ) -> Result<Self, TargetError> {
+        let (services, workloads) = (&snapshot.mesh_services, &snapshot.workloads);
+        let Some((name, address)) = service_of(authority, services) else {
+            return PodTarget::find(authority, workloads, local_ports).map(Self::Pod);
+        };
+        let port = services.port(&name, address.port()).ok_or(TargetError::UnknownService)?;
+        let is_waypoint =
+            workloads.waypoints.get(&name).is_some_and(|it| matches!(**it, Waypoint::Own { .. }));
+        check_endpoints(&port.cluster, is_waypoint, workloads, local_ports)?;
+        let protocol = if is_waypoint { port.protocol } else { AppProtocol::Tcp };
+        Ok(Self::Service(ServiceTarget { name, address, protocol }))
+    }
+}
+
+/// `authority` has a ClusterIP, or `NAME.NAMESPACE.svc` with any cluster domain.
+fn service_of(authority: &str, services: &MeshServices) -> Option<(ObjectName, SocketAddr)> {
+    if let Ok(address) = authority.parse::<SocketAddr>() {
+        let ip = address.ip().to_canonical();
+        return Some((services.by_address.get(&ip)?.clone(), SocketAddr::new(ip, address.port())));
+    }
+    let (host, port) = authority.rsplit_once(':')?;
+    let host = host.to_ascii_lowercase();
+    let mut labels = host.split('.');
+    let (name, namespace, "svc") = (labels.next()?, labels.next()?, labels.next()?) else { return None };
+    let name = ObjectName::new(namespace, name);
+    let ip = services.by_name.get(&name).and_then(|service| service.address);
+    Some((name, SocketAddr::new(ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), port.parse().ok()?)))
+}
+
+/// A Service never leads to a port of the gateway. Unless it chose the gateway as its waypoint, it must consist of
+/// pods. One known pod is enough, because the endpoint of a new pod can be known before the pod.
+fn check_endpoints(
+    cluster: &Cluster,
+    is_waypoint: bool,
+    workloads: &Workloads,
+    local_ports: LocalPorts<'_>,
+) -> Result<(), TargetError> {
+    let addresses = || {
+        cluster.endpoints.iter().filter_map(|endpoint| match **endpoint {
+            Endpoint::Address(address) => Some(address),
+            Endpoint::Name { .. } => None,
+        })
+    };
+    if addresses().any(|address| local_ports.is_own(address)) {
+        return Err(TargetError::Recursion);
+    }
+    let is_pod = |address: SocketAddr| workloads.only_at(address.ip()).is_some();
+    let is_allowed = is_waypoint || cluster.endpoints.is_empty() || addresses().any(is_pod);
+    if is_allowed { Ok(()) } else { Err(TargetError::UnknownWorkload) }
+}
+
+impl PodTarget {
+    fn find(
+        authority: &str,
+        workloads: &Workloads,
+        local_ports: LocalPorts<'_>,
+    ) -> Result<Self, TargetError> {
+        let address: SocketAddr = authority.parse().map_err(|_| TargetError::Authority)?;
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        if address.port() == 0 {
+            return Err(TargetError::Authority);
+        }
+        if NODE_PROXY_PORTS.contains(&address.port()) || local_ports.is_own(address) {
+            return Err(TargetError::Recursion);
+        }
+        let found = workloads.by_address.get(&address.ip()).ok_or(TargetError::UnknownWorkload)?;
+        if found.iter().any(|workload| workload.host_network) {
+            return Err(TargetError::Node);
+        }
+        let pod =
+            found.iter().find_map(|workload| workload.pod.as_ref()).ok_or(TargetError::UnknownWorkload)?;
+        Ok(Self { address, namespace: pod.namespace.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_snapshot::workloads::Workload;
+
+    use super::*;
+
+    fn workloads() -> Workloads {
+        let mut workloads = Workloads::default();
+        for (address, host_network) in [("10.0.0.1", false), ("fd00::1", false), ("192.0.2.7", true)] {
+            let workload = Workload {
+                pod: Some(ObjectName::new("app", "web-0")),
+                principal: None,
+                host_network,
+                hbone: false,
+                policies: Arc::default(),
+            };
+            workloads.by_address.insert(address.parse().unwrap(), [workload].into());
+        }
+        workloads
+    }
+
+    fn find(authority: &str) -> Result<SocketAddr, TargetError> {
+        let settings = Settings {
+            hbone_port: Some(15008),
+            ca: true,
+            validating_webhook: "0.0.0.0:9443".parse().ok(),
+            ..Settings::default()
+        };
+        let local_ports = LocalPorts { at: "10.0.0.1:25008".parse().unwrap(), settings: &settings };
+        PodTarget::find(authority, &workloads(), local_ports).map(|target| {
+            assert_eq!(&*target.namespace, "app");
+            target.address
+        })
+    }
+
+    #[test]
+    fn accepts_workload_addresses_in_any_notation() {
+        for (authority, address) in [
+            ("10.0.0.1:8081", "10.0.0.1:8081"),
+            ("[::ffff:10.0.0.1]:8081", "10.0.0.1:8081"),
+            ("[fd00::1]:80", "[fd00::1]:80"),
+            ("[fd00:0:0::1]:80", "[fd00::1]:80"),
+        ] {
+            assert_eq!(find(authority), Ok(address.parse().unwrap()), "{authority}");
+        }
+    }
+
+    #[test]
+    fn rejects_all_other_targets() {
+        use TargetError::*;
+        for (authority, error) in [
+            ("", Authority),
+            ("10.0.0.1", Authority),
+            ("web.app:80", Authority),
+            ("10.0.0.1:", Authority),
+            ("10.0.0.1:0", Authority),
+            ("10.0.0.1:65536", Authority),
+            ("a@10.0.0.1:80", Authority),
+            ("010.0.0.1:80", Authority),
+            ("fd00::1:80", Authority),
+            ("10.0.0.2:80", UnknownWorkload),
+            ("127.0.0.1:80", UnknownWorkload),
+            ("0.0.0.0:80", UnknownWorkload),
+            ("192.0.2.7:10250", Node),
+            ("10.0.0.1:15001", Recursion),
+            ("10.0.0.1:15006", Recursion),
+            ("10.0.0.1:15008", Recursion),
+            ("10.9.9.9:15008", Recursion),
+            ("10.0.0.1:25008", Recursion),
+            ("10.0.0.1:10254", Recursion),
+            ("127.0.0.1:10254", Recursion),
+            ("[::ffff:10.0.0.1]:8443", Recursion),
+            ("10.0.0.1:8060", Recursion),
+            ("10.0.0.1:9443", Recursion),
+        ] {
+            assert_eq!(find(authority), Err(error), "{authority}");
+        }
+    }
+}

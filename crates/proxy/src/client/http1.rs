@@ -1,0 +1,310 @@
+//! HTTP/1 server.
+//!
+//! The gateway has its own server because hyper accepts ambiguous framing and needs one system call per request for
+//! its timers (`docs/adr/0004-http1-server.md`). A connection runs in a single task without locks; its deadlines are
+//! coarse and shared.
+
+pub mod connection;
+pub(crate) mod head;
+mod respond;
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::FutureExt;
+use http::{Request, Response, Version};
+use portcullis_net::deadlines::{Deadline, Deadlines};
+use portcullis_net::drain::DrainWatch;
+use portcullis_net::send_queue::{SendQueue, UNTRACKED};
+use portcullis_net::stall::{MIN_PROGRESS, Stall};
+
+use self::connection::Http1Connection;
+use self::head::{Head, HeadError, take_head};
+use self::respond::{RequestInfo, respond};
+use super::body::RequestBody;
+use super::service::{ClientLimits, DownloadBody, Service};
+use super::stream::ClientStream;
+use crate::exchange::in_place::pin_in_place;
+
+/// Maximum size, in bytes, of an unread request body that is discarded to keep the connection open.
+const DISCARD: usize = 256 * 1024;
+/// How long, and how much, a client may continue to send after the last response on a connection.
+const LINGER: Duration = Duration::from_secs(2);
+const LINGER_BYTES: usize = 1024 * 1024;
+
+/// The start of the HTTP/2 connection preface (RFC 9113, section 3.4), which looks like an HTTP/1 head.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
+
+/// Serves one connection until it ends. Returns it, with the bytes that were read, if a client without TLS starts
+/// HTTP/2.
+pub async fn serve(
+    stream: ClientStream,
+    service: &impl Service,
+    deadlines: &Deadlines,
+    mut drain: DrainWatch,
+) -> Option<(ClientStream, BytesMut)> {
+    let connection = Http1Connection::new(stream, deadlines);
+    drain.connection.set_server(Rc::<Http1Connection>::downgrade(&connection));
+    let mut deadline = deadlines.deadline(Duration::ZERO);
+    let (mut first, mut is_sending) = (true, false);
+    loop {
+        let limits = service.limits();
+        let head = match next_head(&connection, &limits, first, &mut deadline, &mut drain).await {
+            Ok(Some(head)) => head,
+            Ok(None) if first && connection.starts_with(HTTP2_PREFACE) => return connection.into_parts(),
+            Ok(None) => break,
+            Err(error) => {
+                let response = service.refuse(error, Version::HTTP_11);
+                Box::pin(refuse(&connection, response, &limits, deadlines)).await;
+                is_sending = true;
+                break;
+            }
+        };
+        first = false;
+        drain.connection.set_busy();
+        // Boxed, so that an idle connection does not keep the memory of a request.
+        match pin_in_place(|| exchange(&connection, head, service, &limits, deadlines, &drain)).await {
+            Next::Request => {}
+            Next::Linger => {
+                is_sending = true;
+                break;
+            }
+            Next::Close => break,
+            // Close without a shutdown, so that the client detects the incomplete response.
+            Next::Abort => return None,
+            Next::Upgrade(tunnel) => {
+                if let Some((stream, read_ahead)) = connection.into_parts() {
+                    // The connection closes either way.
+                    let _ = Box::pin(service.upgraded(stream, read_ahead, tunnel)).await;
+                }
+                return None;
+            }
+        }
+    }
+    // The client may have closed the connection already.
+    let _ = deadlines.timeout(LINGER, connection.shutdown()).await;
+    // With pipelining, responses are not delivered one by one.
+    if is_sending || drain.started() || connection.written() > UNTRACKED && connection.unsent() > MIN_PROGRESS
+    {
+        // Boxed, to keep the future of an idle connection small.
+        Box::pin(linger(&connection, is_sending, &service.limits(), &drain, deadlines)).await;
+    }
+    None
+}
+
+enum Next<T> {
+    Request,
+    Close,
+    /// Wait until the client has finished sending, then close. Otherwise it could lose the response.
+    Linger,
+    Abort,
+    Upgrade(T),
+}
+
+/// Waits for a request head. Returns `None` if the connection must close without a response.
+async fn next_head(
+    connection: &Rc<Http1Connection>,
+    limits: &ClientLimits,
+    first: bool,
+    deadline: &mut Deadline,
+    drain: &mut DrainWatch,
+) -> Result<Option<Head>, HeadError> {
+    let mut scanned = 0;
+    let mut leaving = false;
+    let mut started = connection.with_input(|input| !input.is_empty());
+    if !started && !first {
+        drain.connection.set_idle();
+    }
+    deadline.reset(if started || first { limits.header_timeout } else { limits.keep_alive });
+    loop {
+        if first && connection.starts_with(HTTP2_PREFACE) {
+            return Ok(None);
+        }
+        if let Some(head) = connection.with_input(|input| take_head(input, &mut scanned, limits.head))? {
+            return Ok(Some(head));
+        }
+        let read = poll_fn(|cx| match connection.poll_read_head(cx) {
+            Poll::Ready(read) => Poll::Ready(Some(read)),
+            Poll::Pending if deadline.poll_passed(cx).is_ready() => Poll::Ready(None),
+            Poll::Pending if drain.connection.is_evicted() => Poll::Ready(None),
+            // A keep-alive connection stays open for a moment: if it closed at once, a request that is in transit
+            // would be lost. A new connection gets the usual time.
+            Poll::Pending if !started && !first && !leaving && drain.poll_started(cx).is_ready() => {
+                leaving = true;
+                deadline.reset(limits.keep_alive.min(drain.http1_idle_time()));
+                deadline.poll_passed(cx).map(|()| None)
+            }
+            Poll::Pending => Poll::Pending,
+        });
+        match read.await {
+            Some(Ok(n)) if n > 0 => {}
+            _ => return Ok(None),
+        }
+        if !started {
+            started = true;
+            deadline.reset(limits.header_timeout);
+            if !first {
+                drain.connection.set_busy();
+            }
+        }
+    }
+}
+
+async fn exchange<S: Service>(
+    connection: &Rc<Http1Connection>,
+    head: Head,
+    service: &S,
+    limits: &ClientLimits,
+    deadlines: &Deadlines,
+    drain: &DrainWatch,
+) -> Next<<S::Body as DownloadBody>::Tunnel> {
+    connection.expect_body(head.framing, head.expect_continue, limits.body_timeout);
+    // Data after a CONNECT is meant for a tunnel (RFC 9110, section 9.3.6).
+    let keep_alive = head.keep_alive && !limits.keep_alive.is_zero() && head.method != http::Method::CONNECT;
+    // The client may have sent the next request already.
+    let client_keep_alive = head.keep_alive;
+    let trailers = head.takes_trailers;
+    let mut info = RequestInfo {
+        method: head.method.clone(),
+        version: head.version,
+        keep_alive,
+        trailers,
+        keeps_case: limits.head.keeps_case,
+    };
+    let upgrade = head.upgrade;
+
+    let response = {
+        // Some HTTP/1.1 clients take any interim response except 100 for the final response.
+        let call = pin!(service.call(request(connection, head), None));
+        response_of(connection, call).await
+    };
+    let Some(mut response) = response else { return Next::Abort };
+    // An unread body must not be parsed as the next request.
+    let whole = connection.is_body_read() || discard_later(connection);
+    info.keep_alive &= whole && !drain.is_ending();
+    let tunnel = if upgrade { response.body_mut().take_tunnel() } else { None };
+    let responded = respond(connection, &info, &mut response, deadlines, limits.body_timeout).await;
+    drop(response);
+    connection.invalidate_body();
+    match responded {
+        Err(_) => Next::Abort,
+        Ok(_) if tunnel.is_some() => tunnel.map_or(Next::Close, Next::Upgrade),
+        Ok(true) if connection.is_body_read() || discard(connection).await => Next::Request,
+        Ok(_) if connection.is_body_read() && !client_keep_alive => Next::Close,
+        Ok(_) => Next::Linger,
+    }
+}
+
+fn request(connection: &Rc<Http1Connection>, head: Head) -> Request<RequestBody> {
+    let body = if connection.is_body_read() {
+        RequestBody::Empty
+    } else {
+        RequestBody::Http1(connection.request_body())
+    };
+    let mut request = Request::new(body);
+    *request.method_mut() = head.method;
+    *request.uri_mut() = head.target;
+    *request.version_mut() = head.version;
+    *request.headers_mut() = head.headers;
+    if let Some(original) = head.original_target {
+        request.extensions_mut().insert(original);
+    }
+    if let Some(received) = head.received {
+        request.extensions_mut().insert(*received);
+    }
+    request
+}
+
+/// Waits for the response. Returns `None` if the client closes the connection; this drops the request and cancels it
+/// at the backend.
+async fn response_of<B>(
+    connection: &Http1Connection,
+    mut call: Pin<&mut impl Future<Output = Response<B>>>,
+) -> Option<Response<B>> {
+    poll_fn(|cx| {
+        if let Poll::Ready(response) = call.as_mut().poll(cx) {
+            return Poll::Ready(Some(response));
+        }
+        connection.poll_closed(cx).map(|()| None)
+    })
+    .await
+}
+
+/// Whether the rest of the request body is small enough to be discarded.
+fn discard_later(connection: &Rc<Http1Connection>) -> bool {
+    let left = http_body::SizeHint::upper(&connection.request_body().size_hint());
+    !connection.is_continue_pending()
+        && !connection.is_body_broken()
+        && left.is_none_or(|left| left <= DISCARD as u64)
+}
+
+/// Discards the rest of the request body. Returns `false` if it is too large or invalid.
+async fn discard(connection: &Rc<Http1Connection>) -> bool {
+    let mut dropped = 0;
+    while !connection.is_body_read() {
+        match poll_fn(|cx| connection.poll_body(cx)).await {
+            Some(Ok(frame)) => dropped += frame.data_ref().map_or(0, |data| data.len()),
+            Some(Err(_)) => return false,
+            None => return true,
+        }
+        if dropped > DISCARD {
+            return false;
+        }
+    }
+    true
+}
+
+async fn refuse(
+    connection: &Rc<Http1Connection>,
+    mut response: Response<impl DownloadBody>,
+    limits: &ClientLimits,
+    deadlines: &Deadlines,
+) {
+    let info = RequestInfo {
+        method: http::Method::GET,
+        version: Version::HTTP_11,
+        keep_alive: false,
+        trailers: false,
+        keeps_case: limits.head.keeps_case,
+    };
+    // The connection closes either way.
+    let _ = respond(connection, &info, &mut response, deadlines, limits.body_timeout).await;
+}
+
+/// Discards input until the client has everything, and for a moment longer if it may still be sending. Otherwise the
+/// kernel would reset the connection, and the client could lose the response (RFC 9112, section 9.6).
+async fn linger(
+    connection: &Http1Connection,
+    is_sending: bool,
+    limits: &ClientLimits,
+    drain: &DrainWatch,
+    deadlines: &Deadlines,
+) {
+    let mut moment = is_sending.then(|| deadlines.deadline(LINGER));
+    let (mut stall, mut left) = (Stall::new(limits.body_timeout), LINGER_BYTES);
+    // A full socket has not taken `close_notify` yet.
+    let mut shutdown = pin!(connection.shutdown().fuse());
+    let lingering = poll_fn(|cx| {
+        let _ = shutdown.as_mut().poll(cx);
+        while left > 0 {
+            connection.with_input(|input| input.clear());
+            match connection.poll_read_head(cx) {
+                Poll::Ready(Ok(read @ 1..)) => left = left.saturating_sub(read),
+                Poll::Ready(_) => left = 0,
+                Poll::Pending => break,
+            }
+        }
+        if let Some(moment) = moment.as_mut().filter(|_| left > 0) {
+            ready!(moment.poll_passed(cx));
+        }
+        connection.poll_emptied(cx, SendQueue::unacknowledged, &mut stall, deadlines)
+    });
+    let _ = drain.connection.unless_evicted(lingering).await;
+}
+
+#[cfg(test)]
+mod tests;

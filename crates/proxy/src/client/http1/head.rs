@@ -1,0 +1,349 @@
+//! Strict parser for HTTP/1 request heads (RFC 9112). It rejects everything that a backend could parse differently,
+//! to prevent request smuggling.
+
+use bytes::{Bytes, BytesMut};
+use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
+use httparse::Status;
+use memchr::memchr;
+
+use crate::exchange::field_case::ReceivedHead;
+use crate::exchange::headers::takes_trailers;
+use crate::exchange::original_target::OriginalTarget;
+
+/// Upper bound for `client-max-header-count`.
+const MAX_FIELDS: usize = 256;
+/// In bytes. HTTP defines no limit.
+const MAX_TARGET: usize = 32 * 1024;
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Head {
+    pub method: Method,
+    pub target: Uri,
+    /// Set if the client sent the target in a form that `Uri` cannot hold.
+    pub original_target: Option<OriginalTarget>,
+    /// Set if the case of field names is kept.
+    pub received: Option<Box<ReceivedHead>>,
+    pub version: Version,
+    pub headers: HeaderMap,
+    pub framing: Framing,
+    pub keep_alive: bool,
+    /// The client waits for `100 Continue` before it sends the body.
+    pub expect_continue: bool,
+    /// The client requests a protocol upgrade.
+    pub upgrade: bool,
+    pub takes_trailers: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Framing {
+    Length(u64),
+    Chunked,
+}
+
+/// Error in a request head. The gateway closes the connection after the response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HeadError {
+    #[error("the request headers are too large")]
+    TooLarge,
+    #[error("the request has too many header fields")]
+    TooManyFields,
+    #[error("the request target contains a '#', which starts a fragment")]
+    Fragment,
+    #[error("the request target is too long")]
+    TargetTooLong,
+    #[error("a header line ends with LF instead of CRLF")]
+    BareLineFeed,
+    #[error("the request line is malformed")]
+    RequestLine,
+    #[error("a header field is malformed")]
+    Field,
+    #[error("unsupported HTTP version")]
+    Version,
+    #[error("invalid Content-Length, or Content-Length together with Transfer-Encoding")]
+    ContentLength,
+    #[error("Transfer-Encoding must be \"chunked\"")]
+    TransferEncoding,
+    #[error("the request must have exactly one valid Host header")]
+    Host,
+    #[error("unsupported Expect header: only 100-continue is supported")]
+    Expect,
+    #[error("the request has Content-Length 0 but did not end in time")]
+    BodyTimeout,
+    #[error("the HTTP/2 header block is malformed")]
+    HeaderBlock,
+    #[error("unsupported :protocol: only websocket is supported")]
+    Protocol,
+}
+
+impl HeadError {
+    /// Reason in the access log.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::TooLarge => "head_too_large",
+            Self::TooManyFields => "too_many_fields",
+            Self::Fragment => "ambiguous_path",
+            Self::TargetTooLong => "target_too_long",
+            Self::Version => "bad_version",
+            Self::Expect => "bad_expectation",
+            Self::BareLineFeed | Self::RequestLine | Self::Field => "malformed_head",
+            Self::ContentLength | Self::TransferEncoding => "bad_framing",
+            Self::Host => "bad_host",
+            Self::BodyTimeout => "client_body",
+            Self::HeaderBlock => "bad_header_block",
+            Self::Protocol => "unsupported_protocol",
+        }
+    }
+
+    pub fn status(self) -> StatusCode {
+        match self {
+            Self::TooLarge | Self::TooManyFields => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+            Self::TargetTooLong => StatusCode::URI_TOO_LONG,
+            Self::Version => StatusCode::HTTP_VERSION_NOT_SUPPORTED,
+            Self::Expect => StatusCode::EXPECTATION_FAILED,
+            Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
+            Self::Protocol => StatusCode::NOT_IMPLEMENTED,
+            _ => StatusCode::BAD_REQUEST,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct HeadLimits {
+    pub bytes: usize,
+    pub fields: usize,
+    pub keeps_case: bool,
+}
+
+/// Removes a complete head from the start of `input`. `scanned` is the number of bytes that earlier calls have
+/// searched, so that no byte is searched twice.
+pub fn take_head(
+    input: &mut BytesMut,
+    scanned: &mut usize,
+    limits: HeadLimits,
+) -> Result<Option<Head>, HeadError> {
+    skip_empty_lines(input, scanned);
+    let Some(end) = find_end(input, scanned)? else {
+        return if input.len() > limits.bytes { Err(HeadError::TooLarge) } else { Ok(None) };
+    };
+    if end > limits.bytes {
+        return Err(HeadError::TooLarge);
+    }
+    *scanned = 0;
+    parse(input.split_to(end).freeze(), limits).map(Some)
+}
+
+/// RFC 9112, section 2.2: empty lines before a request line are ignored.
+fn skip_empty_lines(input: &mut BytesMut, scanned: &mut usize) {
+    while input.starts_with(b"\r\n") {
+        let _ = input.split_to(2);
+        *scanned = 0;
+    }
+}
+
+fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize>, HeadError> {
+    while let Some(offset) = input.get(*scanned..).and_then(|rest| memchr(b'\n', rest)) {
+        let at = *scanned + offset;
+        if at == 0 || input.get(at - 1) != Some(&b'\r') {
+            return Err(HeadError::BareLineFeed);
+        }
+        match input.get(at + 1..at + 3) {
+            Some(b"\r\n") => return Ok(Some(at + 3)),
+            Some(_) => *scanned = at + 1,
+            // The next byte decides. A bare line feed is rejected at once.
+            None if input.get(at + 1) == Some(&b'\n') => return Err(HeadError::BareLineFeed),
+            None => {
+                *scanned = at;
+                return Ok(None);
+            }
+        }
+    }
+    *scanned = input.len();
+    Ok(None)
+}
+
+fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
+    let mut fields = [const { std::mem::MaybeUninit::uninit() }; MAX_FIELDS];
+    let mut request = httparse::Request::new(&mut []);
+    let fields = fields.get_mut(..limits.fields.min(MAX_FIELDS)).unwrap_or_default();
+    match httparse::ParserConfig::default().parse_request_with_uninit_headers(&mut request, &head, fields) {
+        Ok(Status::Complete(_)) => {}
+        // The head is complete, because its end was found.
+        Ok(Status::Partial) => return Err(HeadError::Field),
+        Err(httparse::Error::TooManyHeaders) => return Err(HeadError::TooManyFields),
+        Err(httparse::Error::Version) if names_http(&head) => return Err(HeadError::Version),
+        Err(httparse::Error::Version) => return Err(HeadError::RequestLine),
+        Err(httparse::Error::Token | httparse::Error::NewLine) => return Err(HeadError::RequestLine),
+        Err(_) => return Err(HeadError::Field),
+    }
+    let version = if request.version == Some(1) { Version::HTTP_11 } else { Version::HTTP_10 };
+    let method = request.method.unwrap_or_default();
+    let method = Method::from_bytes(method.as_bytes()).map_err(|_| HeadError::RequestLine)?;
+    let (target, original_target) = parse_target(&head, request.path.unwrap_or_default())?;
+    let mut headers = HeaderMap::with_capacity(request.headers.len() + 8);
+    let mut seen = SeenFields::default();
+    for field in request.headers.iter() {
+        let name = HeaderName::from_bytes(field.name.as_bytes()).map_err(|_| HeadError::Field)?;
+        let value =
+            HeaderValue::from_maybe_shared(head.slice_ref(field.value)).map_err(|_| HeadError::Field)?;
+        seen.add(&name);
+        headers.append(name, value);
+    }
+    let received = limits.keeps_case.then(|| Box::new(ReceivedHead(head.clone())));
+    Ok(Head { original_target, received, ..finish(method, target, version, headers, seen)? })
+}
+
+/// Whether the request line ends with an HTTP version, supported or not.
+fn names_http(head: &[u8]) -> bool {
+    let line = head.split(|byte| *byte == b'\r').next().unwrap_or_default();
+    line.rsplit(|byte| *byte == b' ').next().is_some_and(|version| version.starts_with(b"HTTP/"))
+}
+
+/// Parses `target`, which must be a slice of `head`. Also returns the original text if `Uri` cannot hold it.
+/// Fragments are rejected, because `Uri` would drop them silently.
+pub fn parse_target(head: &Bytes, target: &str) -> Result<(Uri, Option<OriginalTarget>), HeadError> {
+    if target.len() > MAX_TARGET {
+        return Err(HeadError::TargetTooLong);
+    }
+    if memchr(b'#', target.as_bytes()).is_some() {
+        return Err(HeadError::Fragment);
+    }
+    match Uri::from_maybe_shared(head.slice_ref(target.as_bytes())) {
+        Ok(uri) => Ok((uri, None)),
+        Err(_) => escaped(target).map(|uri| {
+            // Only the origin form (RFC 9112, section 3.2.1) can be forwarded unchanged.
+            let is_origin_form = target.starts_with('/');
+            (uri, is_origin_form.then(|| OriginalTarget(head.slice_ref(target.as_bytes()))))
+        }),
+    }
+}
+
+/// Percent-encodes characters that scripts send unencoded and that `Uri` rejects.
+fn escaped(target: &str) -> Result<Uri, HeadError> {
+    let mut escaped = String::with_capacity(target.len() + 32);
+    for character in target.chars() {
+        match character {
+            '"' => escaped.push_str("%22"),
+            '<' => escaped.push_str("%3C"),
+            '>' => escaped.push_str("%3E"),
+            '`' => escaped.push_str("%60"),
+            other => escaped.push(other),
+        }
+    }
+    if escaped.len() >= usize::from(u16::MAX) {
+        // Maximum length of a `Uri`.
+        return Err(HeadError::TargetTooLong);
+    }
+    Uri::try_from(escaped).map_err(|_| HeadError::RequestLine)
+}
+
+/// Fields that the server interprets. Noting them while parsing saves a lookup for each.
+#[derive(Clone, Copy, Default)]
+struct SeenFields {
+    hosts: usize,
+    framing: bool,
+    connection: bool,
+    expect: bool,
+    upgrade: bool,
+    te: bool,
+}
+
+impl SeenFields {
+    fn add(&mut self, name: &HeaderName) {
+        match *name {
+            HOST => self.hosts += 1,
+            CONTENT_LENGTH | TRANSFER_ENCODING => self.framing = true,
+            CONNECTION => self.connection = true,
+            EXPECT => self.expect = true,
+            UPGRADE => self.upgrade = true,
+            TE => self.te = true,
+            _ => {}
+        }
+    }
+}
+
+fn finish(
+    method: Method,
+    target: Uri,
+    version: Version,
+    headers: HeaderMap,
+    seen: SeenFields,
+) -> Result<Head, HeadError> {
+    let http11 = version == Version::HTTP_11;
+    if seen.hosts > 1 || (http11 && seen.hosts == 0) {
+        return Err(HeadError::Host);
+    }
+    let framing = if seen.framing { framing(&headers, http11)? } else { Framing::Length(0) };
+    let (close, keep) = if seen.connection { connection_options(&headers) } else { (false, false) };
+    let expect_continue = match seen.expect.then(|| headers.get(EXPECT)).flatten() {
+        Some(value) if value.as_bytes().eq_ignore_ascii_case(b"100-continue") => http11,
+        Some(_) => return Err(HeadError::Expect),
+        None => false,
+    };
+    let upgrade = http11 && seen.upgrade;
+    let keep_alive = !close && (http11 || keep);
+    let original_target = None;
+    Ok(Head {
+        takes_trailers: seen.te && takes_trailers(&headers),
+        method,
+        target,
+        original_target,
+        received: None,
+        version,
+        headers,
+        framing,
+        keep_alive,
+        expect_continue,
+        upgrade,
+    })
+}
+
+/// RFC 9112, section 6.3, but stricter: rejects both fields together, repeated fields and unusual values.
+fn framing(headers: &HeaderMap, http11: bool) -> Result<Framing, HeadError> {
+    let mut encodings = headers.get_all(TRANSFER_ENCODING).iter();
+    let mut lengths = headers.get_all(CONTENT_LENGTH).iter();
+    match (encodings.next(), lengths.next()) {
+        (None, None) => Ok(Framing::Length(0)),
+        (Some(_), Some(_)) => Err(HeadError::ContentLength),
+        (Some(encoding), None) => {
+            let chunked = encoding.as_bytes().eq_ignore_ascii_case(b"chunked");
+            if chunked && http11 && encodings.next().is_none() {
+                Ok(Framing::Chunked)
+            } else {
+                Err(HeadError::TransferEncoding)
+            }
+        }
+        (None, Some(length)) => match parse_length(length.as_bytes()) {
+            Some(length) if lengths.next().is_none() => Ok(Framing::Length(length)),
+            _ => Err(HeadError::ContentLength),
+        },
+    }
+}
+
+/// Accepts decimal digits only, without sign, spaces or leading zeros.
+fn parse_length(value: &[u8]) -> Option<u64> {
+    let canonical = !value.is_empty()
+        && value.len() <= 18
+        && value.iter().all(u8::is_ascii_digit)
+        && (value.len() == 1 || value.first() != Some(&b'0'));
+    if !canonical {
+        return None;
+    }
+    std::str::from_utf8(value).ok()?.parse().ok()
+}
+
+/// Returns whether `Connection` lists `close` and `keep-alive`.
+fn connection_options(headers: &HeaderMap) -> (bool, bool) {
+    let mut found = (false, false);
+    for value in headers.get_all(CONNECTION) {
+        for option in value.as_bytes().split(|b| *b == b',') {
+            let option = option.trim_ascii();
+            found.0 |= option.eq_ignore_ascii_case(b"close");
+            found.1 |= option.eq_ignore_ascii_case(b"keep-alive");
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,239 @@
+//! Drives an HTTP/2 connection with a client: accepts streams, and closes the connection on timeouts, errors and
+//! drain.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use portcullis_net::deadlines::Deadline;
+use portcullis_net::drain::{DrainWatch, LAST_REQUEST};
+use portcullis_net::send_queue::SendQueue;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::abuse::Abuse;
+use super::activity::Activity;
+use crate::client::service::ClientLimits;
+use crate::exchange::worker_state::WorkerState;
+use crate::http2::{self, Config, ErrorCode, Http2Connection, Request, Violation};
+
+/// Streams that a client may still open after the GOAWAY for too many cancelled requests.
+const LAST_REQUESTS: u64 = 1000;
+/// How long a client has to read the GOAWAY frame if the gateway closes the connection.
+const GOAWAY_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// For the connection preface, and for each header block.
+    pub header_timeout: Duration,
+    /// Without open streams.
+    pub keep_alive: Duration,
+    /// While the client does not read.
+    pub pause_limit: Duration,
+}
+
+impl From<ClientLimits> for Timing {
+    fn from(ClientLimits { header_timeout, keep_alive, body_timeout, .. }: ClientLimits) -> Self {
+        Self { header_timeout, keep_alive, pause_limit: body_timeout }
+    }
+}
+
+pub trait Transport: AsyncRead + AsyncWrite + SendQueue + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + SendQueue + Unpin> Transport for T {}
+
+/// Serves the streams of a connection.
+pub trait StreamHandler {
+    fn activity(&self) -> &Activity;
+
+    /// Starts to serve a stream. The stream must count as open in the [`Activity`].
+    fn serve(&self, request: Request);
+
+    /// Logs an invalid header block, which closes the connection.
+    fn log_invalid_head(&self);
+}
+
+pub async fn drive(
+    worker: &WorkerState,
+    stream: impl Transport,
+    config: &Config,
+    timing: Timing,
+    streams: &impl StreamHandler,
+    drain: DrainWatch,
+) {
+    let deadlines = &worker.deadlines;
+    let counted = drain.connection.clone();
+    let mut driver = Driver {
+        connection: Http2Connection::new(stream, config, deadlines),
+        streams,
+        worker,
+        timing,
+        drain,
+        // A client that sends no request gets the time of one header block.
+        idle: deadlines.deadline(timing.header_timeout),
+        block_deadline: deadlines.deadline(timing.header_timeout),
+        awaited_block: None,
+        state: State::Open,
+    };
+    counted.set_server(driver.connection.buffers());
+    let end = poll_fn(|cx| driver.poll(cx)).await;
+    let mut connection = driver.connection;
+    let closing = connection.linger(deadlines, timing.pause_limit, matches!(end, End::Finished));
+    match end {
+        // Can be evicted, because no stream is open.
+        End::Finished => _ = counted.unless_evicted(closing).await,
+        End::Closed => _ = deadlines.timeout(GOAWAY_TIMEOUT, closing).await,
+        End::Lost => {}
+    }
+}
+
+struct Driver<'a, T: Transport, S> {
+    connection: Http2Connection<T>,
+    streams: &'a S,
+    worker: &'a WorkerState,
+    timing: Timing,
+    drain: DrainWatch,
+    idle: Deadline,
+    /// Deadline for the header block number `awaited_block`.
+    block_deadline: Deadline,
+    awaited_block: Option<u64>,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Open,
+    /// The worker drains, and the GOAWAY waits for a request. Between two requests it would fail the one that the
+    /// client has queued but not sent, which Node does not retry.
+    Draining,
+    /// GOAWAY was sent, and streams are still open.
+    Ending,
+    /// Like `Ending`, but because the client cancelled too many requests. New streams are refused, up to this total
+    /// number.
+    Refusing {
+        requests: u64,
+    },
+}
+
+enum End {
+    /// The last stream ended, or the client closed the connection.
+    Finished,
+    /// Closed by the gateway.
+    Closed,
+    /// The client disappeared or never started.
+    Lost,
+}
+
+impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        if let Some(end) = self.check_end(cx) {
+            return Poll::Ready(end);
+        }
+        let streams = self.streams;
+        match self.connection.poll(cx, |request| streams.serve(request)) {
+            Poll::Ready(http2::End::Finished) => return Poll::Ready(End::Finished),
+            Poll::Ready(http2::End::Lost) => return Poll::Ready(End::Lost),
+            Poll::Ready(http2::End::Violation(violation)) => return Poll::Ready(self.explain(violation)),
+            Poll::Pending => {}
+        }
+        if let Some(abuse) = self.find_abuse(cx) {
+            self.record(abuse);
+            self.connection.close(abuse.code());
+            return Poll::Ready(End::Closed);
+        }
+        if self.state == State::Open {
+            return Poll::Pending;
+        }
+        let has_streams = self.streams.activity().is_open();
+        if self.state == State::Draining {
+            if has_streams || self.idle.poll_passed(cx).is_ready() {
+                self.end(State::Ending);
+                // The next poll sends the GOAWAY.
+                cx.waker().wake_by_ref();
+            }
+            return Poll::Pending;
+        }
+        if has_streams {
+            self.idle.reset(self.last_pause());
+            return Poll::Pending;
+        }
+        // The client has no open streams, but does not answer the GOAWAY. It may still be reading earlier responses.
+        ready!(self.idle.poll_passed(cx));
+        self.connection.close(ErrorCode::NO_ERROR);
+        Poll::Ready(End::Finished)
+    }
+
+    /// How long a client without open streams has to answer the GOAWAY.
+    fn last_pause(&self) -> Duration {
+        self.timing.keep_alive.min(self.timing.pause_limit).max(Duration::from_secs(1))
+    }
+
+    /// Sends a GOAWAY if the connection must end. Returns `Some` if it must close at once.
+    fn check_end(&mut self, cx: &mut Context<'_>) -> Option<End> {
+        let activity = self.streams.activity();
+        if self.drain.connection.is_evicted() {
+            self.connection.close(ErrorCode::NO_ERROR);
+            return Some(End::Closed);
+        }
+        if !matches!(self.state, State::Refusing { .. }) && activity.has_cancelled_too_many() {
+            self.connection.refuse_streams();
+            self.end(State::Refusing { requests: self.connection.requests() + LAST_REQUESTS });
+        }
+        if self.state != State::Open {
+            return None;
+        }
+        let is_draining = self.drain.poll_started(cx).is_ready();
+        let is_idle = activity.is_idle(&mut self.idle, self.timing.keep_alive, cx);
+        if is_idle && !self.connection.has_started() {
+            return Some(End::Lost);
+        }
+        if is_idle || activity.is_retired() {
+            self.end(State::Ending);
+        } else if is_draining {
+            self.state = State::Draining;
+            self.idle.reset(self.timing.keep_alive.min(LAST_REQUEST));
+        }
+        None
+    }
+
+    fn end(&mut self, state: State) {
+        self.state = state;
+        self.idle.reset(self.last_pause());
+        self.connection.finish();
+    }
+
+    fn explain(&self, violation: Violation) -> End {
+        tracing::debug!(%violation, "HTTP/2 connection closed");
+        if self.connection.ends_with_block() {
+            self.streams.log_invalid_head();
+        }
+        self.record(violation.into());
+        End::Closed
+    }
+
+    fn find_abuse(&mut self, cx: &mut Context<'_>) -> Option<Abuse> {
+        if let State::Refusing { requests } = self.state
+            && self.connection.requests() > requests
+        {
+            return Some(Abuse::Resets);
+        }
+        let open = self.connection.open_block();
+        if self.awaited_block != open {
+            self.awaited_block = open;
+            self.block_deadline.reset(self.timing.header_timeout);
+        }
+        let is_slow = open.is_some() && self.block_deadline.poll_passed(cx).is_ready();
+        is_slow.then_some(Abuse::SlowHead)
+    }
+
+    fn record(&self, abuse: Abuse) {
+        let closed = &self.worker.journal.stats.http2_closed;
+        match abuse {
+            Abuse::Flood => closed.flood.add_one(),
+            Abuse::Resets => closed.resets.add_one(),
+            Abuse::SlowHead => closed.header_timeout.add_one(),
+            Abuse::Protocol => closed.protocol_error.add_one(),
+            Abuse::Memory => {}
+        }
+        self.streams.activity().set_abuse(abuse);
+    }
+}

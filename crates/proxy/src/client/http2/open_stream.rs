@@ -1,0 +1,44 @@
+//! An open HTTP/2 stream.
+
+use std::rc::Rc;
+
+use super::activity::Activity;
+use super::websocket_count::WebSockets;
+use crate::client::service::Service;
+use crate::exchange::worker_state::WorkerState;
+
+/// Shared by the streams of a connection.
+pub struct ServedConnection<S> {
+    pub worker: Rc<WorkerState>,
+    pub service: S,
+    pub activity: Activity,
+    pub websockets: WebSockets,
+}
+
+/// Counts a stream as open until dropped.
+pub struct OpenStream<S: Service>(Rc<ServedConnection<S>>);
+
+impl<S: Service> OpenStream<S> {
+    pub fn enter(connection: &Rc<ServedConnection<S>>) -> Self {
+        connection.activity.enter();
+        Self(connection.clone())
+    }
+
+    pub fn connection(&self) -> &ServedConnection<S> {
+        &self.0
+    }
+
+    /// Counts a request that the client cancelled before the response started.
+    pub fn count_cancelled(&self) {
+        self.0.activity.count_cancelled(self.0.worker.deadlines.now());
+    }
+}
+
+impl<S: Service> Drop for OpenStream<S> {
+    fn drop(&mut self) {
+        self.0.activity.leave();
+        if std::thread::panicking() {
+            self.0.service.panicked();
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Converts HTTP/2 and HTTP/3 requests to the form of HTTP/1.1 requests.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONNECTION, HOST, SEC_WEBSOCKET_KEY, UPGRADE};
+use http::{HeaderValue, Method, Request, Uri, Version};
+use http_body::{Frame, SizeHint};
+use portcullis_base::names::canonical_host;
+use portcullis_net::deadlines::{Deadline, Deadlines};
+use portcullis_net::stall::MIN_PROGRESS;
+
+use crate::client::http1::head::{HeadError, parse_target};
+use crate::client::multiplexed::RequestStream;
+use crate::exchange::body_error::RequestBodyError;
+use crate::exchange::headers::websocket::{ExtendedConnect, new_key};
+use crate::http2::{HeadFault, RequestHead};
+
+/// The URI of the result is in origin form; for CONNECT it is the authority. An extended CONNECT becomes a GET with
+/// `Upgrade` if the connection `has_websockets`, and is malformed otherwise (RFC 8441, section 3).
+#[inline]
+pub fn read_head(
+    head: Result<RequestHead, HeadFault>,
+    version: Version,
+    has_websockets: bool,
+) -> Result<Request<()>, HeadError> {
+    let head = head.map_err(|fault| match fault {
+        HeadFault::Malformed => HeadError::HeaderBlock,
+        HeadFault::TooLarge => HeadError::TooLarge,
+    })?;
+    let host = head.headers.get(HOST).and_then(|host| host.to_str().ok());
+    if let Some(second) = &head.second_host {
+        let second = second.to_str().ok().and_then(|host| canonical_host(host).ok());
+        if second.is_none() || second != host.and_then(|host| canonical_host(host).ok()) {
+            return Err(HeadError::Host);
+        }
+    }
+    let (mut request, is_extended_connect) = (Request::new(()), head.is_extended_connect());
+    *request.uri_mut() = if head.method == Method::CONNECT && !is_extended_connect {
+        host.and_then(|host| Uri::try_from(host).ok()).ok_or(HeadError::Host)?
+    } else {
+        let path = std::str::from_utf8(&head.path).map_err(|_| HeadError::RequestLine)?;
+        // RFC 9113, section 8.3.1.
+        if !path.starts_with('/') && path != "*" {
+            return Err(HeadError::RequestLine);
+        }
+        let (target, original) = parse_target(&head.path, path)?;
+        if let Some(original) = original {
+            request.extensions_mut().insert(original);
+        }
+        target
+    };
+    *request.method_mut() = head.method;
+    *request.version_mut() = version;
+    *request.headers_mut() = head.headers;
+    if is_extended_connect {
+        if !has_websockets {
+            return Err(HeadError::HeaderBlock);
+        }
+        to_upgrade(&mut request)?;
+    }
+    Ok(request)
+}
+
+/// Turns an extended CONNECT into the handshake of HTTP/1.1 (RFC 8441, section 5).
+#[cold]
+fn to_upgrade(request: &mut Request<()>) -> Result<(), HeadError> {
+    let headers = request.headers_mut();
+    if !headers.get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket")) {
+        return Err(HeadError::Protocol);
+    }
+    for (name, value) in [
+        (UPGRADE, HeaderValue::from_static("websocket")),
+        // Spelled as by browsers, for snippets that compare `$http_connection`.
+        (CONNECTION, HeaderValue::from_static("Upgrade")),
+        (SEC_WEBSOCKET_KEY, new_key().ok_or(HeadError::Protocol)?),
+    ] {
+        headers.try_insert(name, value).map_err(|_| HeadError::TooLarge)?;
+    }
+    *request.method_mut() = Method::GET;
+    request.extensions_mut().insert(ExtendedConnect);
+    Ok(())
+}
+
+/// Request body of a stream. It fails if the client pauses for too long or resets the stream, so that a backend never
+/// takes an incomplete body for a complete one.
+pub struct StreamBody<S> {
+    stream: S,
+    /// Remaining bytes, if the client sent a Content-Length.
+    left: Option<u64>,
+    data_ended: bool,
+    pause: Deadline,
+    /// Progress of the stream when `pause` started. It does not run while the gateway takes no data.
+    waiting_since: Option<u64>,
+    pause_limit: Duration,
+    /// The same, after the response has started.
+    pause_limit_after_response: Duration,
+    progress: Rc<Progress>,
+}
+
+/// Shared by the request body and the task that serves the stream.
+#[derive(Default)]
+pub struct Progress {
+    /// Response data was sent since the body was last polled. This resets the body timeout, because a client may wait
+    /// for response data before it continues its request.
+    pub response_progress: Cell<bool>,
+    /// The backend waits for the body.
+    pub body_requested: Cell<bool>,
+}
+
+impl<S: RequestStream> StreamBody<S> {
+    pub fn new(stream: S, left: Option<u64>, deadlines: &Deadlines, pause_limit: Duration) -> Self {
+        Self {
+            stream,
+            left,
+            data_ended: false,
+            pause: deadlines.deadline(pause_limit),
+            waiting_since: None,
+            pause_limit,
+            pause_limit_after_response: pause_limit,
+            progress: Rc::default(),
+        }
+    }
+
+    pub fn progress(&self) -> &Rc<Progress> {
+        &self.progress
+    }
+
+    /// Timeout for pauses after the response has started. It applies if it is longer than the one before.
+    pub fn allow_pause_after_response(&mut self, pause: Duration) {
+        self.pause_limit_after_response = self.pause_limit.max(pause);
+    }
+
+    pub fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        if let Poll::Ready(frame) = self.poll_next(cx) {
+            self.waiting_since = None;
+            return Poll::Ready(frame);
+        }
+        self.progress.body_requested.set(true);
+        if self.progress.response_progress.take() {
+            self.pause_limit = self.pause_limit_after_response;
+            self.waiting_since = None;
+        }
+        // A client cannot send while its credit waits behind the responses of other streams.
+        let position = self.stream.progress();
+        if self.waiting_since.is_none_or(|since| position >= since + MIN_PROGRESS) {
+            self.waiting_since = Some(position);
+            self.pause.reset(self.pause_limit);
+        }
+        ready!(self.pause.poll_passed(cx));
+        Poll::Ready(Some(Err(RequestBodyError::TimedOut)))
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        if !self.data_ended {
+            if let Some(data) = ready!(self.stream.poll_data(cx)?) {
+                self.left = self.left.map(|left| left.saturating_sub(data.len() as u64));
+                return Poll::Ready(Some(Ok(Frame::data(data))));
+            }
+            self.data_ended = true;
+        }
+        Poll::Ready(self.stream.take_trailers().map(|trailers| Ok(Frame::trailers(trailers))))
+    }
+
+    pub fn is_end_stream(&self) -> bool {
+        self.stream.is_end()
+    }
+
+    pub fn size_hint(&self) -> SizeHint {
+        self.left.map_or_else(SizeHint::default, SizeHint::with_exact)
+    }
+}

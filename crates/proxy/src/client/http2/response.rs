@@ -1,0 +1,132 @@
+//! Sends a response body on a stream of HTTP/2 or HTTP/3, and keeps its log record until it is delivered.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body::Frame;
+use portcullis_net::deadlines::Deadlines;
+use portcullis_net::stall::Stall;
+
+use super::request::Progress;
+use crate::client::multiplexed::{Reset, ResponseStream};
+use crate::client::service::DownloadBody;
+
+pub enum SendError<E> {
+    /// The client reset the stream or closed the connection.
+    ByClient,
+    /// The client did not read for too long.
+    Stalled,
+    /// The backend did not send the whole response.
+    Broken(E),
+}
+
+impl<E> From<Reset> for SendError<E> {
+    fn from(_: Reset) -> Self {
+        Self::ByClient
+    }
+}
+
+type Outcome<T, B> = Result<T, SendError<<B as http_body::Body>::Error>>;
+
+/// Dropping it records the bytes that were not delivered.
+pub struct ResponseSender<'a, B: DownloadBody, R: ResponseStream> {
+    response: &'a mut R,
+    body: B,
+    /// The rest of the current frame of `body`.
+    data: Bytes,
+    stall: Stall,
+    deadlines: &'a Deadlines,
+    /// `None` if the request has no body.
+    progress: Option<Rc<Progress>>,
+}
+
+impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
+    /// `pause_limit` is how long the client may not read.
+    pub fn new(
+        response: &'a mut R,
+        body: B,
+        progress: Option<Rc<Progress>>,
+        deadlines: &'a Deadlines,
+        pause_limit: Duration,
+    ) -> Self {
+        Self { response, body, data: Bytes::new(), stall: Stall::new(pause_limit), deadlines, progress }
+    }
+
+    pub async fn send(&mut self) -> Outcome<(), B> {
+        self.moved();
+        loop {
+            match poll_fn(|cx| self.poll_frame(cx)).await?.map(Frame::into_data) {
+                // An empty frame can end the body, which the next poll shows.
+                Some(Ok(data)) if data.is_empty() => {}
+                Some(Ok(data)) => {
+                    let last = self.body.is_end_stream();
+                    self.data = data;
+                    self.stall.reset();
+                    poll_fn(|cx| self.poll_send(cx, last)).await?;
+                    if last {
+                        break;
+                    }
+                }
+                Some(Err(frame)) => {
+                    break self.response.send_trailers(&frame.into_trailers().unwrap_or_default())?;
+                }
+                None => break poll_fn(|cx| self.poll_send(cx, true)).await?,
+            }
+        }
+        self.stall.reset();
+        poll_fn(|cx| self.poll_delivered(cx)).await
+    }
+
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Outcome<Option<Frame<Bytes>>, B>> {
+        match Pin::new(&mut self.body).poll_frame(cx) {
+            Poll::Ready(frame) => Poll::Ready(frame.transpose().map_err(SendError::Broken)),
+            Poll::Pending => self.response.poll_reset(cx).map(|_| Err(SendError::ByClient)),
+        }
+    }
+
+    /// Sends all of `data`.
+    fn poll_send(&mut self, cx: &mut Context<'_>, last: bool) -> Poll<Outcome<(), B>> {
+        while let Poll::Ready(sent) = self.response.poll_send(cx, &mut self.data, last) {
+            sent?;
+            self.moved();
+            if self.data.is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+        }
+        // The client may wait for this data before it continues its request.
+        self.moved();
+        self.body.drive_upload(cx);
+        self.poll_stalled(cx)
+    }
+
+    fn poll_delivered(&mut self, cx: &mut Context<'_>) -> Poll<Outcome<(), B>> {
+        if self.response.poll_delivered(cx).is_ready() {
+            return Poll::Ready(Ok(()));
+        }
+        self.body.set_queued();
+        self.poll_stalled(cx)
+    }
+
+    fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<Outcome<(), B>> {
+        ready!(self.stall.poll(cx, self.deadlines, || self.response.progress()));
+        Poll::Ready(Err(SendError::Stalled))
+    }
+
+    fn moved(&self) {
+        if let Some(progress) = &self.progress {
+            progress.response_progress.set(true);
+        }
+    }
+}
+
+impl<B: DownloadBody, R: ResponseStream> Drop for ResponseSender<'_, B, R> {
+    fn drop(&mut self) {
+        if let missing @ 1.. = self.data.len() as u64 + self.response.undelivered() {
+            self.body.set_undelivered(missing);
+        }
+    }
+}

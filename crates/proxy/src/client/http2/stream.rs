@@ -1,0 +1,211 @@
+//! Serves one stream of HTTP/2 or HTTP/3. While the client does not read the response, its request body is still sent
+//! to the backend.
+
+use std::future::poll_fn;
+use std::mem;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use http::header::{CONTENT_LENGTH, DATE, EXPECT, Entry};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use portcullis_net::deadlines::Deadlines;
+use portcullis_net::stall::Stall;
+
+use super::open_stream::{OpenStream, ServedConnection};
+use super::request::{Progress, StreamBody, read_head};
+use super::response::{ResponseSender, SendError};
+use super::websocket;
+use crate::client::body::RequestBody;
+use crate::client::date;
+use crate::client::http1::head::HeadError;
+use crate::client::multiplexed::{Abort, RequestStream, ResponseStream};
+use crate::client::service::{DownloadBody, Service};
+use crate::exchange::body_error::RequestBodyError;
+use crate::exchange::in_place::pin_in_place;
+use crate::exchange::interim::Interim;
+use crate::http2::{self, HeadFault, RequestHead};
+
+/// Serves the stream in a task of its own.
+#[inline]
+pub fn spawn<S: Service + 'static, B: RequestStream + 'static, R: ResponseStream + 'static>(
+    connection: &Rc<ServedConnection<S>>,
+    mut request: http2::Request<B, R>,
+) where
+    StreamBody<B>: Into<RequestBody>,
+{
+    let (open, connection) = (OpenStream::enter(connection), connection.clone());
+    // Boxed, because the runtime moves the future several times and it is several kilobytes.
+    let mut serving = Some(pin_in_place(|| async move { serve(&open, &mut request).await }));
+    tokio::task::spawn_local(poll_fn(move |cx| match (connection.activity.abuse(), &mut serving) {
+        (None, Some(stream)) => stream.as_mut().poll(cx),
+        (Some(abuse), stream) => {
+            connection.worker.journal.abort(stream.take(), abuse.name(R::VERSION));
+            Poll::Ready(())
+        }
+        (None, None) => Poll::Ready(()),
+    }));
+}
+
+/// Takes head and body. The request is passed by reference, because an `async fn` stores a value twice.
+async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
+    open: &OpenStream<S>,
+    http2::Request { head, body, response }: &mut http2::Request<B, R>,
+) where
+    StreamBody<B>: Into<RequestBody>,
+{
+    let connection = open.connection();
+    let (service, deadlines) = (&connection.service, &connection.worker.deadlines);
+    // A request that the client has cancelled must not reach a backend.
+    if response.is_reset() {
+        return open.count_cancelled();
+    }
+    let pause_limit = service.limits().body_timeout;
+    let (mut progress, mut bodiless, mut malformed) = (None, false, false);
+    let length = head.as_ref().ok().and_then(|head| head.length);
+    let is_websocket = head.as_ref().is_ok_and(RequestHead::is_extended_connect);
+    let body = {
+        let answer = match read_head(
+            mem::replace(head, Err(HeadFault::Malformed)),
+            R::VERSION,
+            connection.websockets.are_allowed,
+        ) {
+            Ok(head) => {
+                bodiless = *head.method() == Method::HEAD;
+                // The data of a WebSocket stays in its stream until the backend has accepted the handshake.
+                let body = match body.take_if(|_| !is_websocket) {
+                    Some(body) => {
+                        let body = StreamBody::new(body, length, deadlines, pause_limit);
+                        progress = Some(body.progress().clone());
+                        if length == Some(0) { read_empty_body(body).await } else { Ok(body.into()) }
+                    }
+                    // `Empty` can be sent again on a retry.
+                    None => Ok(RequestBody::Empty),
+                };
+                match (body, expects_continue(head.headers())) {
+                    (Ok(body), Ok(expects)) => {
+                        let interim = Interim::default();
+                        let call =
+                            pin!(service.call(head.map(|()| body), (!is_websocket).then_some(&interim)));
+                        let awaited = progress.as_deref().filter(|_| expects);
+                        match response_of(call, &interim, response, awaited).await {
+                            Some(answer) => answer,
+                            None => return open.count_cancelled(),
+                        }
+                    }
+                    (Ok(_), Err(error)) => service.refuse(error, R::VERSION),
+                    (Err(RequestBodyError::TimedOut), _) => {
+                        service.refuse(HeadError::BodyTimeout, R::VERSION)
+                    }
+                    // The client reset the stream.
+                    (Err(_), _) => return,
+                }
+            }
+            Err(error) => {
+                malformed = error != HeadError::Protocol;
+                service.refuse(error, R::VERSION)
+            }
+        };
+        if is_websocket {
+            if websocket::takes_stream(&answer) {
+                return websocket::serve(open, answer, body.take(), response).await;
+            }
+            *body = None;
+        }
+        let (status, headers, body) = finish_head(answer, bodiless);
+        if response.send_head(status, &headers, body.is_none()).is_err() {
+            return open.count_cancelled();
+        }
+        body
+    };
+    if let Some(body) = body {
+        let sent = ResponseSender::new(response, body, progress, deadlines, pause_limit).send().await;
+        match sent {
+            Ok(()) => {}
+            Err(SendError::ByClient) => return,
+            Err(SendError::Stalled) => return response.abort(Abort::Stalled),
+            Err(SendError::Broken(error)) => {
+                tracing::debug!(%error, "response aborted");
+                return response.abort(Abort::Broken);
+            }
+        }
+    }
+    if malformed {
+        response.abort(Abort::Malformed);
+    }
+    linger(response, deadlines, R::close_timeout(pause_limit)).await;
+}
+
+/// Whether the client waits for `100 Continue` before it sends the body.
+#[inline]
+fn expects_continue(headers: &HeaderMap) -> Result<bool, HeadError> {
+    match headers.get(EXPECT) {
+        Some(value) if value.as_bytes().eq_ignore_ascii_case(b"100-continue") => Ok(true),
+        Some(_) => Err(HeadError::Expect),
+        None => Ok(false),
+    }
+}
+
+/// Waits for the response and forwards interim responses. Returns `None` if the client cancels the request. `awaited`
+/// is set if the client waits for `100 Continue`.
+async fn response_of<B>(
+    mut call: Pin<&mut impl Future<Output = Response<B>>>,
+    interim: &Interim,
+    response: &mut impl ResponseStream,
+    mut awaited: Option<&Progress>,
+) -> Option<Response<B>> {
+    poll_fn(|cx| {
+        let called = call.as_mut().poll(cx);
+        while let Some(early) = interim.take() {
+            // Fails only if the stream has ended, which `poll_reset` reports.
+            let _ = response.send_head(early.status(), early.headers(), false);
+        }
+        // A backend may accept the request before it reads the body.
+        let is_refused = || matches!(&called, Poll::Ready(answer) if !answer.status().is_success());
+        if awaited.take_if(|progress| progress.body_requested.get() && !is_refused()).is_some() {
+            // Like above.
+            let _ = response.send_head(StatusCode::CONTINUE, &HeaderMap::new(), false);
+        }
+        if let Poll::Ready(answer) = called {
+            return Poll::Ready(Some(answer));
+        }
+        response.poll_reset(cx).map(|_| None)
+    })
+    .await
+}
+
+/// Waits until the stream has closed, because it is reset when this task ends.
+async fn linger(response: &mut impl ResponseStream, deadlines: &Deadlines, timeout: Duration) {
+    let mut stall = Stall::new(timeout);
+    poll_fn(|cx| {
+        if response.poll_closed(cx).is_ready() {
+            return Poll::Ready(());
+        }
+        stall.poll(cx, deadlines, || response.progress())
+    })
+    .await;
+}
+
+/// Waits for the end of a body with Content-Length 0. Invalid data is then detected before the request is forwarded.
+async fn read_empty_body<B: RequestStream>(mut body: StreamBody<B>) -> Result<RequestBody, RequestBodyError> {
+    while poll_fn(|cx| body.poll_frame(cx)).await.transpose()?.is_some() {}
+    Ok(RequestBody::Empty)
+}
+
+/// Returns no body if the stream ends with the head.
+#[inline]
+fn finish_head<B: DownloadBody>(response: Response<B>, bodiless: bool) -> (StatusCode, HeaderMap, Option<B>) {
+    let (http::response::Parts { status, mut headers, .. }, body) = response.into_parts();
+    let bodiless = bodiless || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+    if let Some(length @ 1..) = body.size_hint().exact()
+        && let Entry::Vacant(entry) = headers.entry(CONTENT_LENGTH)
+    {
+        entry.insert(HeaderValue::from(length));
+    }
+    if let Entry::Vacant(entry) = headers.entry(DATE) {
+        entry.insert(date::now());
+    }
+    let ends = bodiless || body.is_end_stream();
+    (status, headers, (!ends).then_some(body))
+}

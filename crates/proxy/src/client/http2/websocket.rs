@@ -1,0 +1,79 @@
+//! WebSockets over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). The pipeline gets the request of an HTTP/1.1 client and
+//! returns the 101 for one, so that no rule depends on the version.
+
+mod bytestream;
+
+use std::future::poll_fn;
+use std::io::ErrorKind;
+use std::pin::Pin;
+
+use bytes::BytesMut;
+use http::header::{CONTENT_LENGTH, DATE, SEC_WEBSOCKET_ACCEPT, UPGRADE};
+use http::{Response, StatusCode};
+use tokio::io::AsyncWrite;
+
+use self::bytestream::ByteStream;
+use super::open_stream::OpenStream;
+use crate::client::date;
+use crate::client::multiplexed::{Abort, RequestStream, ResponseStream};
+use crate::client::service::{DownloadBody, Service};
+
+/// Whether [`serve`] handles this response to a handshake. Any other is sent like that to an ordinary request.
+pub fn takes_stream<B>(answer: &Response<B>) -> bool {
+    matches!(answer.status(), StatusCode::SWITCHING_PROTOCOLS | StatusCode::MISDIRECTED_REQUEST)
+}
+
+/// Boxed, to keep the future of ordinary requests small.
+#[inline(never)]
+pub fn serve<'a, S: Service>(
+    open: &'a OpenStream<S>,
+    answer: Response<S::Body>,
+    receive: Option<impl RequestStream + 'a>,
+    send: &'a mut impl ResponseStream,
+) -> Pin<Box<impl Future<Output = ()> + 'a>> {
+    let (mut head, mut body) = answer.into_parts();
+    let accepted = body.take_tunnel().map(|tunnel| {
+        for name in [UPGRADE, SEC_WEBSOCKET_ACCEPT, CONTENT_LENGTH] {
+            head.headers.remove(name);
+        }
+        head.headers.entry(DATE).or_insert_with(date::now);
+        send.send_head(StatusCode::OK, &head.headers, false).map(|()| tunnel)
+    });
+    Box::pin(async move {
+        match accepted {
+            Some(Ok(tunnel)) => relay(open, ByteStream::new(receive, send), tunnel).await,
+            Some(Err(_)) => open.count_cancelled(),
+            None => redirect_to_new_connection(open, send).await,
+        }
+    })
+}
+
+/// Unless it ends in order, the stream is reset with CANCEL or H3_REQUEST_CANCELLED when its task drops it.
+async fn relay<S: Service>(
+    open: &OpenStream<S>,
+    mut client: ByteStream<'_, impl RequestStream, impl ResponseStream>,
+    tunnel: <S::Body as DownloadBody>::Tunnel,
+) {
+    let connection = open.connection();
+    connection.websockets.enter();
+    if connection.websockets.have_their_share() {
+        connection.activity.retire();
+    }
+    let relayed = connection.service.upgraded(&mut client, BytesMut::new(), tunnel).await;
+    // Many backends close TLS without `close_notify`. A reset could discard their last messages.
+    if relayed.is_err_and(|error| error.kind() == ErrorKind::UnexpectedEof) {
+        let timeout = connection.service.limits().body_timeout;
+        let closing = poll_fn(|cx| Pin::new(&mut client).poll_shutdown(cx));
+        let _ = connection.worker.deadlines.timeout(timeout, closing).await;
+    }
+    connection.websockets.leave();
+}
+
+/// Replaces a 421, after which Chromium repeats any request except a WebSocket handshake. It does repeat a refused
+/// stream, and after GOAWAY it needs a new connection for that.
+async fn redirect_to_new_connection<S: Service>(open: &OpenStream<S>, send: &mut impl ResponseStream) {
+    open.connection().activity.retire();
+    // The task of the connection sends GOAWAY first.
+    tokio::task::yield_now().await;
+    send.abort(Abort::Refused);
+}

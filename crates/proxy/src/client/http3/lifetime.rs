@@ -1,0 +1,117 @@
+//! Keeps an HTTP/3 connection alive while it has requests, and ends it when it is idle, drained or abused.
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use portcullis_net::deadlines::{Deadline, Deadlines};
+use portcullis_net::drain::DrainWatch;
+use portcullis_net::send_queue::reading_time;
+
+use crate::client::http2::activity::Activity;
+use crate::client::service::ClientLimits;
+use crate::http3::{ErrorCode, Http3Connection, Violation};
+
+/// Interval of PING frames while requests are open. Clients and NAT devices forget a silent connection after 30 s.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a request may be in transit: after the handshake, and after the first GOAWAY.
+const TRANSIT: Duration = Duration::from_secs(3);
+/// The shortest time that a client has to close the connection after it has acknowledged the last response. On
+/// CONNECTION_CLOSE, clients discard the data that their application has not read.
+const LINGER: Duration = Duration::from_secs(10);
+/// Requests that a client may still send after the final GOAWAY.
+const LAST_REQUESTS: u64 = 1000;
+
+pub const TOO_MANY_REJECTED: Violation = ErrorCode::ExcessiveLoad.because("too many requests after GOAWAY");
+
+pub struct Lifetime {
+    drain: DrainWatch,
+    keep_alive: Duration,
+    delivery_timeout: Duration,
+    /// `None` before the first GOAWAY.
+    awaited: Option<Awaited>,
+    /// For an idle connection, and later for what is `awaited`.
+    deadline: Deadline,
+    /// Progress of the client when `deadline` was last set for what is `awaited`.
+    progress: u64,
+    transit: Deadline,
+    ping: Deadline,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Awaited {
+    Responses,
+    Acknowledgments,
+    Close,
+}
+
+impl Lifetime {
+    pub fn new(limits: &ClientLimits, drain: DrainWatch, deadlines: &Deadlines) -> Self {
+        Self {
+            drain,
+            keep_alive: limits.keep_alive,
+            delivery_timeout: limits.body_timeout.max(LINGER),
+            awaited: None,
+            // A client that sends no request gets the time of one header block.
+            deadline: deadlines.deadline(limits.header_timeout),
+            progress: 0,
+            transit: deadlines.deadline(TRANSIT),
+            ping: deadlines.deadline(PING_INTERVAL),
+        }
+    }
+
+    /// Ready when the connection must be closed.
+    pub fn poll_over(
+        &mut self,
+        connection: &mut Http3Connection,
+        activity: &Activity,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), Violation>> {
+        if self.drain.connection.is_evicted() {
+            connection.reject_requests();
+            return Poll::Ready(Ok(()));
+        }
+        while connection.has_open_streams() && self.ping.poll_passed(cx).is_ready() {
+            connection.quic.ping();
+            self.ping.reset(PING_INTERVAL);
+        }
+        if self.awaited.is_none() {
+            if !self.must_end(connection, activity, cx) {
+                return Poll::Pending;
+            }
+            connection.announce_end();
+            self.transit.reset(TRANSIT);
+        }
+        if activity.has_cancelled_too_many() || self.transit.poll_passed(cx).is_ready() {
+            connection.reject_requests();
+        }
+        if connection.rejected() > LAST_REQUESTS {
+            return Poll::Ready(Err(TOO_MANY_REJECTED));
+        }
+        let (awaited, timeout) = match (activity.is_open(), connection.has_open_streams()) {
+            // Each request has its own timeouts.
+            (true, _) => (Awaited::Responses, Duration::MAX),
+            (false, true) => (Awaited::Acknowledgments, self.delivery_timeout),
+            (false, false) => {
+                (Awaited::Close, reading_time(connection.quic.written()).clamp(LINGER, self.delivery_timeout))
+            }
+        };
+        let is_new = self.awaited.replace(awaited) != Some(awaited);
+        if is_new || self.deadline.poll_passed(cx).is_ready() {
+            let progress = connection.quic.progress();
+            if std::mem::replace(&mut self.progress, progress) != progress || is_new {
+                self.deadline.reset(timeout);
+            }
+        }
+        self.deadline.poll_passed(cx).map(Ok)
+    }
+
+    fn must_end(&mut self, connection: &Http3Connection, activity: &Activity, cx: &mut Context<'_>) -> bool {
+        // Clients may not retry a request if the connection that they have opened for it starts with GOAWAY.
+        let is_draining = self.drain.poll_started(cx).is_ready()
+            && (connection.has_had_requests() || self.transit.poll_passed(cx).is_ready());
+        is_draining
+            || activity.is_retired()
+            || activity.has_cancelled_too_many()
+            || activity.is_idle(&mut self.deadline, self.keep_alive, cx)
+    }
+}

@@ -1,0 +1,146 @@
+//! HTTP/3 with quinn as the client. QUIC runs on a socket and the system clock, so the plans are faster, the network is
+//! not slow, and only the outcome of the streams is checked.
+
+use std::cell::Cell;
+use std::net::UdpSocket;
+
+use bytes::Bytes;
+use portcullis_net::quic::{EndpointSocket, GroupSecret, QuicEndpoint};
+use portcullis_settings::Settings;
+use portcullis_tls::testing::quic::{client_tls, server_tls};
+use quinn::{ClientConfig, Connection, Endpoint, RecvStream, SendStream, TransportConfig};
+use tokio::task::spawn_local;
+
+use super::plan::Plan;
+use super::{Client, Download, Upload, World, for_seeds};
+use crate::client::http3::{Server, transport_limits};
+use crate::http2::hpack::encode_integer;
+use crate::http3::ErrorCode;
+use crate::http3::frame::{self, DATA, FrameReader, HEADERS, Piece};
+
+#[test]
+fn streams_are_independent() {
+    for_seeds(0..12, false, simulate);
+}
+
+async fn simulate(seed: u64) -> Vec<String> {
+    let world = World::new(Plan::new(seed, 30));
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap();
+    listen(&world, socket);
+
+    let mut transport = TransportConfig::default();
+    transport.stream_receive_window(world.plan.stream_window.into());
+    transport.receive_window(world.plan.connection_window.into());
+    let mut config = ClientConfig::new(client_tls());
+    config.transport_config(transport.into());
+    let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
+    let quic = endpoint.connect_with(config, address, "a.example").unwrap().await.unwrap();
+    world.run(&Http3 { plan: &world.plan, quic }).await;
+    world.backend.take_faults()
+}
+
+/// Serves the first connection.
+fn listen(world: &World, socket: UdpSocket) {
+    let socket = EndpointSocket { socket, number: 0, secret: GroupSecret::generate().unwrap() };
+    let mut endpoint = QuicEndpoint::new(socket, server_tls()).unwrap();
+    let parts = Cell::new(Some((world.worker.clone(), world.backend.clone(), world.drain.watch())));
+    spawn_local(async move {
+        loop {
+            let received = endpoint.receive(|attempt| {
+                let Some((worker, backend, drain)) = parts.take() else { return attempt.ignore() };
+                let mut quic = attempt.accept(&transport_limits(&Settings::default())).unwrap();
+                spawn_local(async move {
+                    quic.handshake().await.unwrap();
+                    Server::new(&worker, quic, backend, drain).serve().await;
+                });
+            });
+            received.await.unwrap();
+        }
+    });
+}
+
+struct Http3<'a> {
+    plan: &'a Plan,
+    quic: Connection,
+}
+
+impl Client for Http3<'_> {
+    type Upload = Request;
+    type Download = Response;
+
+    async fn open(&self, index: usize) -> Result<(Request, Response), String> {
+        let (stream, path) = (&self.plan.streams[index], format!("/{index}"));
+        let fields =
+            [(":method", "POST"), (":scheme", "https"), (":authority", "a.example"), (":path", &path)];
+        let mut block = vec![0, 0];
+        for (name, value) in
+            fields.into_iter().chain(stream.priority.as_deref().map(|value| ("priority", value)))
+        {
+            for (form, prefix, text) in [(0x20, 3, name), (0, 7, value)] {
+                encode_integer(form, prefix, text.len(), &mut block);
+                block.extend(text.as_bytes());
+            }
+        }
+        let (request, response) = self.quic.open_bi().await.map_err(text)?;
+        let mut request = Request { stream: request, is_finished: false };
+        request.write(HEADERS, &block, stream.upload.length == 0).await?;
+        Ok((request, Response { stream: response, frames: FrameReader::default() }))
+    }
+}
+
+fn text(error: impl std::error::Error) -> String {
+    error.to_string()
+}
+
+struct Request {
+    stream: SendStream,
+    is_finished: bool,
+}
+
+impl Request {
+    async fn write(&mut self, kind: u64, payload: &[u8], last: bool) -> Result<(), String> {
+        let mut bytes = Vec::new();
+        frame::write(kind, &mut bytes, |output| output.extend(payload));
+        self.stream.write_all(&bytes).await.map_err(text)?;
+        self.is_finished = last;
+        if last { self.stream.finish().map_err(text) } else { Ok(()) }
+    }
+}
+
+impl Upload for Request {
+    async fn send(&mut self, data: Bytes, last: bool) -> Result<(), String> {
+        self.write(DATA, &data, last).await
+    }
+}
+
+impl Drop for Request {
+    /// quinn would end the stream, possibly inside a frame.
+    fn drop(&mut self) {
+        if !self.is_finished {
+            let _ = self.stream.reset(u32::from(ErrorCode::RequestCancelled).into());
+        }
+    }
+}
+
+struct Response {
+    stream: RecvStream,
+    frames: FrameReader,
+}
+
+impl Download for Response {
+    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+        let mut data = Vec::new();
+        while data.is_empty() {
+            let mut buffer = vec![0; 32 * 1024];
+            let Some(length) = self.stream.read(&mut buffer).await.map_err(text)? else { return Ok(None) };
+            let mut input = Bytes::from(buffer).slice(..length);
+            while let Some(piece) = self.frames.read(&mut input) {
+                if let Piece::Payload { kind: DATA, bytes, .. } = piece {
+                    data.extend_from_slice(&bytes);
+                }
+            }
+        }
+        Ok(Some(data.into()))
+    }
+}

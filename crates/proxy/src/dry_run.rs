@@ -1,0 +1,103 @@
+//! Passes a request through the decisions of a worker, up to the choice of the backend, for `explain`.
+//!
+//! The request gets a pipeline of its own. It opens no connection, uses up no rate limit and appears in no log,
+//! metric or trace.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use http::Request;
+use portcullis_base::clock;
+use portcullis_certs::map::Certificate;
+use portcullis_net::deadlines::Deadlines;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::hosts::PassedHost;
+use portcullis_snapshot::shared::Shared;
+use portcullis_telemetry::access_log::{AccessLogs, LoggedProtocol};
+use portcullis_tls::accept::{HandshakeError, Hello, HelloAction, TlsPort};
+use portcullis_tls::client::ClientTls;
+
+use super::exchange::journal::Journal;
+use super::exchange::record::Record;
+use super::exchange::worker_state::WorkerState;
+use super::layer4::passthrough;
+use super::pipeline::connection::ClientConnection;
+pub use super::pipeline::dry_run::{Forwarding, LocalResponse, Routing};
+use super::pipeline::shared::Pipeline;
+use super::upstream::Upstream;
+use super::upstream::pool::PoolLimits;
+
+/// The connection on which the request arrives.
+#[derive(Clone, Copy)]
+pub struct Arrival<'a> {
+    pub site: SiteKey,
+    /// Canonical; `None` for plain HTTP.
+    pub server_name: Option<&'a str>,
+    pub client: IpAddr,
+}
+
+pub enum DryRun {
+    HandshakeRejected(HandshakeError),
+    /// Without a certificate, the gateway does not terminate TLS.
+    Routed(Option<Arc<Certificate>>, Routing),
+}
+
+/// # Errors
+/// The server name is invalid, or a thread could not be started.
+pub fn run(snapshot: &Arc<Snapshot>, arrival: Arrival<'_>, request: Request<()>) -> io::Result<DryRun> {
+    // Canaries and weighted backends are drawn at random, but the same question should get the same answer.
+    let seed = fastrand::get_seed();
+    fastrand::seed(0);
+    let result = pipeline(snapshot).and_then(|pipeline| accept(&pipeline, snapshot, arrival, request));
+    fastrand::seed(seed);
+    result
+}
+
+fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
+    let (settings, deadlines) = (&snapshot.settings, Deadlines::new());
+    let log = AccessLogs::start(io::sink())?.for_worker();
+    let journal = Journal::new(Arc::default(), log, deadlines.clone(), settings);
+    let upstream = Upstream::new(PoolLimits::new(settings), ClientTls::unverified(), deadlines.clone());
+    let worker = WorkerState::new(Shared::new(snapshot.clone()).reader(), deadlines, journal);
+    Ok(Pipeline::new(worker, upstream, Arc::default(), Arc::default(), Arc::default(), Arc::default()))
+}
+
+fn accept(
+    pipeline: &Rc<Pipeline>,
+    snapshot: &Snapshot,
+    Arrival { site, server_name, client }: Arrival<'_>,
+    request: Request<()>,
+) -> io::Result<DryRun> {
+    let peer = SocketAddr::new(client, 0);
+    let route = |tls| ClientConnection::new(pipeline.clone(), peer, None, tls).at(site).dry_run(request);
+    let Some(name) = server_name else { return Ok(DryRun::Routed(None, route(None))) };
+    let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
+        Some(passed) => Ok(HelloAction::Passthrough(passed)),
+        None => snapshot.answer(TlsPort::Https, site, hello, clock::seconds()).map(HelloAction::Handshake),
+    });
+    Ok(match answer.ok_or_else(|| io::Error::other("the host is not a valid TLS server name"))? {
+        Err(error) => DryRun::HandshakeRejected(error),
+        Ok(HelloAction::Challenge(_)) => DryRun::HandshakeRejected(HandshakeError::NoRoute),
+        Ok(HelloAction::Passthrough(passed)) => DryRun::Routed(None, relay(pipeline, &passed, client)),
+        Ok(HelloAction::Handshake(decision)) => {
+            let certificate = Some(decision.identity.certificate.clone());
+            let listener = snapshot.listener(site, server_name);
+            let listener = listener.filter(|listener| listener.mode == ListenerMode::TlsTerminate);
+            match listener.and_then(|listener| listener.backend(server_name)) {
+                Some(passed) => DryRun::Routed(certificate, relay(pipeline, &passed, client)),
+                None => DryRun::Routed(certificate, route(Some(decision.identity))),
+            }
+        }
+    })
+}
+
+fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
+    let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tls, client);
+    let outcome = passthrough::admit(pipeline, &passed.passthrough, None, client, &mut record)
+        .map(|(cluster, _)| Forwarding { cluster, target: None, authenticates: false })
+        .map_err(|(status, reason)| LocalResponse { status, reason, location: None });
+    Routing { route: Some(passed.passthrough.route.clone()), outcome }
+}

@@ -1,0 +1,21 @@
+//! Types that both the client side and the backend side of an exchange use. An exchange is a request with its
+//! response.
+
+pub mod body_error;
+pub mod budgets;
+pub mod chunked;
+pub mod field_case;
+pub mod field_line;
+pub mod guards;
+pub mod headers;
+pub mod in_place;
+pub mod interim;
+pub mod journal;
+pub mod limiter;
+pub mod matcher;
+pub mod original_target;
+pub mod password_cache;
+pub mod record;
+pub mod spool;
+pub mod trace;
+pub mod worker_state;

@@ -1,0 +1,124 @@
+//! Counts the requests in flight of one worker, by backend and by namespace.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ahash::AHashMap;
+use portcullis_snapshot::clusters::ClusterKey;
+
+/// A namespace may have this many requests for each free slot, and a backend as many as its namespace has left.
+const HELD_PER_FREE: usize = 16;
+/// This fraction of the slots is not free in that sense. It is for backends with few requests, so that it lasts however
+/// many others hang.
+const RESERVE: usize = 8;
+/// Few is up to this fraction of the free slots.
+const FEW: usize = 16;
+const HELD_PER_FREE_IF_FEW: usize = 12;
+/// Up to this many slots are not worth dividing.
+const UNDIVIDED: usize = 32;
+
+#[derive(Default)]
+pub struct Backends {
+    backends: RefCell<AHashMap<Arc<ClusterKey>, Rc<Backend>>>,
+    namespaces: RefCell<AHashMap<Arc<str>, Rc<Cell<usize>>>>,
+    total: Rc<Cell<usize>>,
+}
+
+pub struct Backend {
+    requests: Cell<usize>,
+    of_namespace: Rc<Cell<usize>>,
+    total: Rc<Cell<usize>>,
+    held: Cell<usize>,
+    /// Since the last sweep.
+    is_used: Cell<bool>,
+    is_refused: Cell<bool>,
+}
+
+/// Counts a request until dropped.
+pub struct InFlight(Rc<Backend>);
+
+impl Backends {
+    pub fn total(&self) -> usize {
+        self.total.get()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.backends.borrow().is_empty()
+    }
+
+    #[inline]
+    pub fn get(&self, key: &Arc<ClusterKey>) -> Rc<Backend> {
+        let known = self.backends.borrow().get(&**key).cloned();
+        known.unwrap_or_else(|| self.add(key))
+    }
+
+    #[cold]
+    fn add(&self, key: &Arc<ClusterKey>) -> Rc<Backend> {
+        let of_namespace =
+            self.namespaces.borrow_mut().entry(key.service.namespace.clone()).or_default().clone();
+        let (requests, held, is_used, is_refused) = Default::default();
+        let backend =
+            Rc::new(Backend { requests, of_namespace, total: self.total.clone(), held, is_used, is_refused });
+        self.backends.borrow_mut().insert(key.clone(), backend.clone());
+        backend
+    }
+
+    /// Replaces the estimates of memory with the sums of `requests`.
+    pub fn set_held<'a>(&self, requests: impl Iterator<Item = (&'a InFlight, usize)>) {
+        self.backends.borrow().values().for_each(|backend| backend.held.set(0));
+        requests.for_each(|(InFlight(backend), bytes)| backend.held.set(backend.held.get() + bytes));
+    }
+
+    /// Forgets unused backends. Calls `report` for those that were refused a request, with their requests in flight.
+    pub fn sweep(&self, mut report: impl FnMut(&ClusterKey, usize)) {
+        self.backends.borrow_mut().retain(|key, backend| {
+            if backend.is_refused.take() {
+                report(key, backend.requests());
+            }
+            backend.is_used.take() || backend.requests() > 0
+        });
+        self.namespaces.borrow_mut().retain(|_, count| Rc::strong_count(count) > 1);
+    }
+}
+
+impl Backend {
+    pub fn requests(&self) -> usize {
+        self.requests.get()
+    }
+
+    /// Whether another request may take one of the slots of the worker.
+    #[inline]
+    pub fn has_room(&self, free: usize, slots: usize) -> bool {
+        let (own, of_namespace) = (self.requests.get(), self.of_namespace.get());
+        own + of_namespace < free.saturating_sub(slots / RESERVE) * HELD_PER_FREE
+            || own <= free / FEW && of_namespace < free * HELD_PER_FREE_IF_FEW
+            || slots <= UNDIVIDED && of_namespace < 4 * UNDIVIDED
+    }
+
+    /// Estimated bytes, as of the last survey under memory pressure.
+    pub fn held(&self) -> usize {
+        self.held.get()
+    }
+
+    pub fn set_refused(&self) {
+        self.is_refused.set(true);
+    }
+
+    #[inline]
+    pub fn enter(self: Rc<Self>) -> InFlight {
+        self.is_used.set(true);
+        self.counts().into_iter().for_each(|count| count.set(count.get() + 1));
+        InFlight(self)
+    }
+
+    fn counts(&self) -> [&Cell<usize>; 3] {
+        [&self.requests, &self.of_namespace, &self.total]
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        self.0.counts().into_iter().for_each(|count| count.set(count.get() - 1));
+    }
+}

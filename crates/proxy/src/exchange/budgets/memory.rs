@@ -1,0 +1,97 @@
+//! A measurement of the gateway's memory, and the steps of load shedding that follow from it.
+
+use std::time::Instant;
+
+/// Each step includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Pressure {
+    None,
+    NoCompression,
+    NoMirrors,
+    SmallBuffers,
+    FewIdleConnections,
+    FewRequests,
+    ClosingConnections,
+}
+
+impl Pressure {
+    /// With the percentage of the limit at which each starts. The rest is for what arrives between two measurements.
+    const STEPS: [(Self, u64); 6] = [
+        (Self::NoCompression, 50),
+        (Self::NoMirrors, 55),
+        (Self::SmallBuffers, 60),
+        (Self::FewIdleConnections, 65),
+        (Self::FewRequests, 70),
+        (Self::ClosingConnections, 80),
+    ];
+
+    pub fn of(used: u64, limit: u64) -> Self {
+        let reached = Self::STEPS.into_iter().rfind(|(step, _)| used >= step.starts_at(limit));
+        reached.map_or(Self::None, |(step, _)| step)
+    }
+
+    /// In bytes.
+    pub fn starts_at(self, limit: u64) -> u64 {
+        Self::STEPS
+            .into_iter()
+            .find(|(step, _)| *step == self)
+            .map_or(0, |(_, percent)| limit / 100 * percent)
+    }
+
+    /// For the log.
+    pub fn effect(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::NoCompression => "responses are not compressed",
+            Self::NoMirrors => "requests are not mirrored",
+            Self::SmallBuffers => "buffers are small",
+            Self::FewIdleConnections => "idle connections may be closed",
+            Self::FewRequests => "requests for the busiest backends may get 503",
+            Self::ClosingConnections => "the connections that hold the most memory may be closed",
+        }
+    }
+}
+
+/// Sizes are in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Reading {
+    pub limit: u64,
+    /// Under pressure, including what is expected to arrive before the workers have acted.
+    pub used: u64,
+    /// What closing client connections could free, by the estimates of all workers.
+    pub of_connections: u64,
+    pub workers: u64,
+    /// Memory that was freed before this time is not in `used`.
+    pub released: Instant,
+}
+
+impl Reading {
+    /// Before the first measurement, and for a worker without one.
+    pub fn unlimited() -> Self {
+        Self { limit: u64::MAX >> 16, used: 0, of_connections: 0, workers: 1, released: Instant::now() }
+    }
+
+    pub fn pressure(&self) -> Pressure {
+        Pressure::of(self.used, self.limit)
+    }
+
+    /// One worker's part of the limit.
+    pub fn share(&self) -> usize {
+        self.per_worker(self.limit)
+    }
+
+    /// What the connections of a worker, or of a backend, may always hold. If they hold less, the memory is that of the
+    /// configuration or of others, and ending them would not help.
+    pub fn kept(&self) -> usize {
+        self.share() / 16
+    }
+
+    /// One worker's part of what is left until connections are closed.
+    pub fn room(&self) -> usize {
+        self.per_worker(Pressure::ClosingConnections.starts_at(self.limit).saturating_sub(self.used))
+    }
+
+    fn per_worker(&self, bytes: u64) -> usize {
+        usize::try_from(bytes / self.workers.max(1)).unwrap_or(usize::MAX)
+    }
+}

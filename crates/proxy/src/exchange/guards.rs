@@ -1,0 +1,390 @@
+//! Authorization of the open exchanges on one worker.
+//!
+//! An exchange is a request, a tunnel or a mesh connection. It must be registered before its first authorization:
+//! otherwise a policy change between the two could leave a denied exchange open. Always authorize against the newest
+//! snapshot, even if the request started under an older one.
+
+mod service;
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use portcullis_base::clock;
+use portcullis_base::names::object::ObjectName;
+use portcullis_net::connections::OpenConnection;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::policies::{
+    Authorization, ConnectionAttributes, Decision, Reason, RequestAttributes,
+};
+use portcullis_telemetry::policy_stats::{DryRunResult, PolicyStats};
+use portcullis_tls::mesh::{ChainStatus, MeshClient};
+use portcullis_tls::spiffe::SpiffeId;
+use slab::Slab;
+
+use self::service::ServiceExchange;
+pub use self::service::ServiceTunnel;
+use super::budgets::{Budgets, Exhausted, InFlight};
+
+/// Clones share their state.
+#[derive(Clone, Default)]
+pub struct ExchangeRegistry(Rc<Inner>);
+
+struct Inner {
+    exchanges: RefCell<Slab<Exchange>>,
+    /// Change count of the workloads at the last [`ExchangeRegistry::reauthorize`].
+    change_count: Cell<u64>,
+    /// Earliest expiry of a client certificate, in Unix seconds. Closed exchanges do not update it, so it can be too
+    /// early but never too late.
+    next_expiry: Cell<u64>,
+    decisions: RefCell<HashMap<PolicyDecision, u64>>,
+    dry_run_results: RefCell<HashMap<DryRunResult, u64>>,
+}
+
+impl Default for Inner {
+    fn default() -> Self {
+        Self {
+            exchanges: RefCell::default(),
+            change_count: Cell::default(),
+            next_expiry: Cell::new(u64::MAX),
+            decisions: RefCell::default(),
+            dry_run_results: RefCell::default(),
+        }
+    }
+}
+
+struct Exchange {
+    peer: Peer,
+    /// `None` for mesh connections, and for requests until an endpoint is selected.
+    destination: Option<Destination>,
+    service: Option<Box<ServiceExchange>>,
+    authorization: AuthorizationRecord,
+    in_flight: Option<InFlight>,
+    denied: bool,
+    waker: Option<Waker>,
+}
+
+#[derive(Clone)]
+pub struct Peer {
+    pub source: IpAddr,
+    /// From the client certificate that was verified on this connection.
+    pub client: Option<Rc<MeshClient>>,
+    /// Its memory counts for the backend. `None` for relays and tunnels.
+    pub connection: Option<Rc<OpenConnection>>,
+}
+
+impl Peer {
+    fn principal(&self) -> Option<&SpiffeId> {
+        self.client.as_ref().map(|client| &client.id)
+    }
+}
+
+struct Destination {
+    address: SocketAddr,
+    service_namespace: Arc<str>,
+}
+
+/// The last authorization of an exchange, for the access log.
+#[derive(Clone, Debug, Default)]
+pub struct AuthorizationRecord {
+    pub endpoint: Option<SocketAddr>,
+    pub source: Option<SpiffeId>,
+    pub destination: Option<SpiffeId>,
+    pub policy: Option<ObjectName>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct PolicyDecision {
+    /// `None` if no policy applies.
+    pub policy: Option<ObjectName>,
+    pub reason: Reason,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Denial {
+    pub policy: Option<ObjectName>,
+    pub reason: Reason,
+}
+
+impl Denial {
+    pub fn describe(&self) -> String {
+        match &self.policy {
+            Some(policy) => format!("{}: {policy}", self.reason),
+            None => self.reason.to_string(),
+        }
+    }
+}
+
+impl Exchange {
+    /// In Unix seconds; `u64::MAX` without a client certificate.
+    fn certificate_expiry(&self) -> u64 {
+        self.peer.client.as_ref().map_or(u64::MAX, |client| client.not_after())
+    }
+
+    fn verify_certificate(&self, snapshot: &Snapshot, now: impl Fn() -> u64) -> Result<(), Reason> {
+        let Some(client) = &self.peer.client else { return Ok(()) };
+        if now() > client.not_after() {
+            return Err(Reason::Untrusted);
+        }
+        match snapshot.trust.as_ref().map(|trust| client.chain_status(trust)) {
+            None | Some(ChainStatus::Valid) => Ok(()),
+            Some(ChainStatus::Revoked) => Err(Reason::Revoked),
+            Some(ChainStatus::Untrusted) => Err(Reason::Untrusted),
+        }
+    }
+
+    fn authorize(&self, snapshot: &Snapshot, now: impl Fn() -> u64) -> Result<PolicyDecision, Denial> {
+        self.verify_certificate(snapshot, now).map_err(|reason| Denial { policy: None, reason })?;
+        let at_waypoint = self.authorize_at_waypoint(snapshot)?;
+        let Some(destination) = &self.destination else { return Ok(at_waypoint) };
+        if snapshot.workloads.is_undecidable(destination.address.ip(), &snapshot.settings.mesh_root_namespace)
+        {
+            return Err(Denial { policy: None, reason: Reason::Undecidable });
+        }
+        let connection = self.connection(snapshot, destination);
+        let at_pod = outcome(snapshot.workloads.decide(&destination.service_namespace, &connection))?;
+        Ok(if at_waypoint.policy.is_some() { at_waypoint } else { at_pod })
+    }
+
+    fn authorize_at_waypoint(&self, snapshot: &Snapshot) -> Result<PolicyDecision, Denial> {
+        if let Some(service) = &self.service
+            && let Some(policies) =
+                service.policies(snapshot).map_err(|reason| Denial { policy: None, reason })?
+        {
+            return outcome(policies.decide_request(&service.to_service(), service.request.as_ref()));
+        }
+        Ok(PolicyDecision { policy: None, reason: Reason::NoAllowPolicy })
+    }
+
+    fn connection<'a>(
+        &'a self,
+        snapshot: &'a Snapshot,
+        destination: &Destination,
+    ) -> ConnectionAttributes<'a> {
+        let from_client = ConnectionAttributes {
+            principal: self.peer.principal(),
+            source: self.peer.source,
+            destination: destination.address.ip(),
+            port: destination.address.port(),
+        };
+        self.service.as_ref().map_or(from_client, |service| service.to_pod(snapshot, from_client))
+    }
+}
+
+fn outcome(Decision { allowed, policy, reason }: Decision<'_>) -> Result<PolicyDecision, Denial> {
+    let policy = policy.cloned();
+    if allowed { Ok(PolicyDecision { policy, reason }) } else { Err(Denial { policy, reason }) }
+}
+
+impl ExchangeRegistry {
+    pub fn register(&self, peer: Peer) -> ExchangeGuard {
+        let exchange = Exchange {
+            peer,
+            destination: None,
+            service: None,
+            authorization: AuthorizationRecord::default(),
+            in_flight: None,
+            denied: false,
+            waker: None,
+        };
+        self.0.next_expiry.set(self.0.next_expiry.get().min(exchange.certificate_expiry()));
+        ExchangeGuard { registry: self.clone(), key: self.0.exchanges.borrow_mut().insert(exchange) }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.exchanges.borrow().is_empty()
+    }
+
+    /// `now` is in Unix seconds.
+    pub fn time_to_next_expiry(&self, now: u64) -> Option<Duration> {
+        let expiry = self.0.next_expiry.get();
+        // `notAfter` is inclusive (RFC 5280, section 4.1.2.5).
+        (expiry < u64::MAX).then(|| Duration::from_secs(expiry.saturating_sub(now).saturating_add(1)))
+    }
+
+    /// Closes exchanges that are no longer allowed, after a change of policies or an expired client certificate. `now`
+    /// is in Unix seconds.
+    pub fn reauthorize(&self, snapshot: &Snapshot, now: u64) {
+        let unchanged =
+            self.0.change_count.replace(snapshot.workloads.change_count) == snapshot.workloads.change_count;
+        if unchanged && now <= self.0.next_expiry.get() {
+            return;
+        }
+        let mut next_expiry = u64::MAX;
+        let mut wakers = Vec::new();
+        for (_, exchange) in self.0.exchanges.borrow_mut().iter_mut().filter(|(_, exchange)| !exchange.denied)
+        {
+            if let Err(denial) = exchange.authorize(snapshot, || now) {
+                tracing::info!(
+                    source = %exchange.peer.source,
+                    reason = denial.reason.label(),
+                    policy = denial.policy.as_ref().map(tracing::field::display),
+                    "connection closed due to policy change"
+                );
+                exchange.denied = true;
+                wakers.extend(exchange.waker.take());
+                self.count(PolicyDecision { policy: denial.policy, reason: denial.reason });
+            } else {
+                next_expiry = next_expiry.min(exchange.certificate_expiry());
+            }
+        }
+        self.0.next_expiry.set(next_expiry);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Divides the memory of each connection among the backends of its requests.
+    pub fn divide_memory(&self, budgets: &Budgets) {
+        let exchanges = self.0.exchanges.borrow();
+        let requests =
+            exchanges.iter().filter_map(|(_, it)| it.in_flight.as_ref().zip(it.peer.connection.as_ref()));
+        let mut counts = HashMap::<_, usize>::new();
+        requests.clone().for_each(|(_, connection)| *counts.entry(Rc::as_ptr(connection)).or_default() += 1);
+        let part = |connection: &Rc<OpenConnection>| {
+            connection.held() / counts.get(&Rc::as_ptr(connection)).unwrap_or(&1)
+        };
+        budgets.set_held(requests.map(|(in_flight, connection)| (in_flight, part(connection))));
+    }
+
+    pub fn flush(&self, stats: &PolicyStats) {
+        let mut decisions = self.0.decisions.borrow_mut();
+        let mut dry_run_results = self.0.dry_run_results.borrow_mut();
+        if !decisions.is_empty() {
+            let decisions = decisions.drain();
+            stats.add(
+                decisions.map(|(PolicyDecision { policy, reason }, count)| (policy, reason.label(), count)),
+            );
+        }
+        if !dry_run_results.is_empty() {
+            stats.add_dry_run(dry_run_results.drain());
+        }
+    }
+
+    fn count_dry_run<'a>(&self, results: impl Iterator<Item = (&'a Authorization, bool)>) {
+        for (policy, matches) in results {
+            let result =
+                DryRunResult { policy: policy.name.clone(), action: policy.action.as_str(), matches };
+            *self.0.dry_run_results.borrow_mut().entry(result).or_default() += 1;
+        }
+    }
+
+    fn count(&self, decision: PolicyDecision) {
+        *self.0.decisions.borrow_mut().entry(decision).or_default() += 1;
+    }
+}
+
+/// Keeps an exchange registered until dropped.
+pub struct ExchangeGuard {
+    registry: ExchangeRegistry,
+    key: usize,
+}
+
+impl ExchangeGuard {
+    /// Makes later authorizations include the waypoint of the Service. `request` is `None` without HTTP.
+    pub fn set_service(&self, tunnel: &Rc<ServiceTunnel>, request: Option<RequestAttributes>) {
+        if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
+            exchange.service = Some(Box::new(ServiceExchange { tunnel: tunnel.clone(), request }));
+        }
+    }
+
+    /// Must be called for each endpoint that is tried, before anything is sent to it.
+    pub fn authorize(
+        &self,
+        snapshot: &Snapshot,
+        address: SocketAddr,
+        service_namespace: &Arc<str>,
+    ) -> Result<PolicyDecision, Denial> {
+        let mut exchanges = self.registry.0.exchanges.borrow_mut();
+        let Some(exchange) = exchanges.get_mut(self.key) else {
+            return Err(Denial { policy: None, reason: Reason::DanglingPolicy });
+        };
+        exchange.destination = Some(Destination { address, service_namespace: service_namespace.clone() });
+        // ExternalName endpoints have the unspecified address until DNS resolution.
+        let endpoint = Some(address).filter(|address| !address.ip().is_unspecified());
+        if exchange.peer.client.is_none() && exchange.service.is_none() && snapshot.workloads.is_empty() {
+            exchange.authorization = AuthorizationRecord { endpoint, ..AuthorizationRecord::default() };
+            return Ok(PolicyDecision { policy: None, reason: Reason::NoAllowPolicy });
+        }
+        let result = exchange.authorize(snapshot, clock::seconds);
+        let workloads = snapshot.workloads.at(address.ip(), service_namespace);
+        exchange.authorization = AuthorizationRecord {
+            endpoint,
+            source: exchange.peer.principal().cloned(),
+            destination: workloads.first().and_then(|workload| workload.principal.clone()),
+            policy: match &result {
+                Ok(decision) => decision.policy.clone(),
+                Err(denial) => denial.policy.clone(),
+            },
+        };
+        let waypoint =
+            exchange.service.as_ref().and_then(|service| Some((service, service.policies(snapshot).ok()??)));
+        let has_policies = workloads.iter().any(|workload| workload.policies.any())
+            || waypoint.is_some_and(|(_, policies)| policies.any());
+        // Where no policy applies, only denials are worth a metric.
+        if result.is_err() || has_policies {
+            let decision = match &result {
+                Ok(decision) => decision.clone(),
+                Err(denial) => PolicyDecision { policy: denial.policy.clone(), reason: denial.reason },
+            };
+            self.registry.count(decision);
+        }
+        if let Some(destination) = exchange.destination.as_ref().filter(|_| has_policies) {
+            let connection = exchange.connection(snapshot, destination);
+            self.registry
+                .count_dry_run(workloads.iter().flat_map(|workload| workload.policies.dry_run(&connection)));
+        }
+        if let Some((service, policies)) = waypoint {
+            self.registry
+                .count_dry_run(policies.dry_run_request(&service.to_service(), service.request.as_ref()));
+        }
+        result
+    }
+
+    /// Counts the exchange at its backend until it ends. Calls `admit` only for the first attempt.
+    #[inline]
+    pub fn hold(&self, admit: impl FnOnce() -> Result<InFlight, Exhausted>) -> Result<(), Exhausted> {
+        let mut exchanges = self.registry.0.exchanges.borrow_mut();
+        if let Some(exchange) = exchanges.get_mut(self.key).filter(|exchange| exchange.in_flight.is_none()) {
+            exchange.in_flight = Some(admit()?);
+        }
+        Ok(())
+    }
+
+    pub fn check(&self, snapshot: &Snapshot) -> Result<(), Denial> {
+        let exchanges = self.registry.0.exchanges.borrow();
+        exchanges
+            .get(self.key)
+            .map_or(Ok(()), |exchange| exchange.authorize(snapshot, clock::seconds).map(drop))
+    }
+
+    pub fn authorization(&self) -> AuthorizationRecord {
+        let exchanges = self.registry.0.exchanges.borrow();
+        exchanges.get(self.key).map(|exchange| exchange.authorization.clone()).unwrap_or_default()
+    }
+
+    /// Ready when the exchange is no longer allowed. The caller must then close it.
+    pub fn poll_denied(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut exchanges = self.registry.0.exchanges.borrow_mut();
+        let Some(exchange) = exchanges.get_mut(self.key) else { return Poll::Ready(()) };
+        if exchange.denied {
+            return Poll::Ready(());
+        }
+        match &mut exchange.waker {
+            Some(waker) => waker.clone_from(cx.waker()),
+            None => exchange.waker = Some(cx.waker().clone()),
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for ExchangeGuard {
+    fn drop(&mut self) {
+        self.registry.0.exchanges.borrow_mut().try_remove(self.key);
+    }
+}
+
+#[cfg(test)]
+mod tests;

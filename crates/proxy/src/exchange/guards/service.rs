@@ -1,0 +1,66 @@
+//! Authorization of exchanges in a tunnel to a Service.
+
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::mesh_services::Waypoint;
+use portcullis_snapshot::policies::{ConnectionAttributes, Reason, RequestAttributes, WorkloadPolicies};
+use portcullis_tls::mesh::MeshClient;
+
+/// An HBONE tunnel to a Service.
+pub struct ServiceTunnel {
+    pub service: ObjectName,
+    /// ClusterIP and port of the Service.
+    pub address: SocketAddr,
+    pub peer: SocketAddr,
+    /// From the client certificate of the tunnel, the only source of an identity.
+    pub client: Option<Rc<MeshClient>>,
+    /// Address of the gateway.
+    pub local: IpAddr,
+}
+
+pub(super) struct ServiceExchange {
+    pub tunnel: Rc<ServiceTunnel>,
+    /// `None` for a connection without HTTP.
+    pub request: Option<RequestAttributes>,
+}
+
+impl ServiceExchange {
+    /// `None` if the Service has no waypoint.
+    pub fn policies<'s>(&self, snapshot: &'s Snapshot) -> Result<Option<&'s WorkloadPolicies>, Reason> {
+        match snapshot.workloads.waypoints.get(&self.tunnel.service).map(|waypoint| &**waypoint) {
+            None => Ok(None),
+            Some(Waypoint::Other) => Err(Reason::OtherWaypoint),
+            Some(Waypoint::Own { http, tcp }) => Ok(Some(if self.request.is_some() { http } else { tcp })),
+        }
+    }
+
+    pub fn to_service(&self) -> ConnectionAttributes<'_> {
+        let ServiceTunnel { address, peer, client, .. } = &*self.tunnel;
+        let principal = client.as_ref().map(|client| &client.id);
+        ConnectionAttributes { principal, source: peer.ip(), destination: address.ip(), port: address.port() }
+    }
+
+    /// The connection that the policies of a pod see. Behind a waypoint it comes from the gateway, with two
+    /// exceptions: a client without an identity gets none, and a Service cannot vouch for clients towards the pods of
+    /// another namespace.
+    pub fn to_pod<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        from_client: ConnectionAttributes<'a>,
+    ) -> ConnectionAttributes<'a> {
+        let namespace = &self.tunnel.service.namespace;
+        let mut pods =
+            snapshot.workloads.at(from_client.destination, namespace).iter().filter_map(|it| it.pod.as_ref());
+        let vouches = from_client.principal.is_some()
+            && matches!(self.policies(snapshot), Ok(Some(_)))
+            && pods.all(|pod| pod.namespace == *namespace);
+        if !vouches {
+            return from_client;
+        }
+        let principal = snapshot.hbone.as_ref().and_then(|own| own.identity.as_ref());
+        ConnectionAttributes { principal, source: self.tunnel.local, ..from_client }
+    }
+}

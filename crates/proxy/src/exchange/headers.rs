@@ -1,0 +1,267 @@
+//! Header fields of forwarded requests and responses. Hop-by-hop fields are removed. Fields about the client are set
+//! by the gateway, and taken from the client only if its address is trusted.
+
+pub mod client_fields;
+pub mod forwarded;
+pub mod request_id;
+pub mod upgrade;
+mod via;
+pub mod websocket;
+
+use std::borrow::Cow;
+
+use http::header::{CONNECTION, COOKIE, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+
+pub use via::ViaEntry;
+
+const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+const PROXY: HeaderName = HeaderName::from_static("proxy");
+const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
+const X_ORIGINAL_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-original-forwarded-for");
+const X_ORIGINAL_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-original-forwarded-host");
+pub const FORWARDED: HeaderName = HeaderName::from_static("forwarded");
+pub const SSL_CLIENT_CERT: HeaderName = HeaderName::from_static("ssl-client-cert");
+pub const SSL_CLIENT_ISSUER_DN: HeaderName = HeaderName::from_static("ssl-client-issuer-dn");
+pub const SSL_CLIENT_SUBJECT_DN: HeaderName = HeaderName::from_static("ssl-client-subject-dn");
+pub const SSL_CLIENT_VERIFY: HeaderName = HeaderName::from_static("ssl-client-verify");
+pub const X_ACCEL_REDIRECT: HeaderName = HeaderName::from_static("x-accel-redirect");
+pub const X_FORWARDED_CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+pub const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
+pub const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+pub const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub const X_FORWARDED_SCHEME: HeaderName = HeaderName::from_static("x-forwarded-scheme");
+pub const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+pub const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub const X_SCHEME: HeaderName = HeaderName::from_static("x-scheme");
+
+/// What happens if a client sends a field that the gateway sets itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Handling {
+    /// Removed.
+    Dropped,
+    /// Forwarded under this name, like in ingress-nginx.
+    Renamed(HeaderName),
+    /// Handled where the field is set.
+    Decided,
+}
+
+/// Fields that the gateway sets. Variants of their names with `_` or `.` are removed, and they are not allowed in
+/// trailers. The new name of a renamed field must be listed before the field.
+const MANAGED: [(HeaderName, Handling); 18] = [
+    (X_ORIGINAL_FORWARDED_FOR, Handling::Dropped),
+    (X_ORIGINAL_FORWARDED_HOST, Handling::Dropped),
+    (X_FORWARDED_FOR, Handling::Renamed(X_ORIGINAL_FORWARDED_FOR)),
+    (X_FORWARDED_HOST, Handling::Renamed(X_ORIGINAL_FORWARDED_HOST)),
+    (X_FORWARDED_PORT, Handling::Dropped),
+    (X_FORWARDED_PROTO, Handling::Dropped),
+    (X_FORWARDED_SCHEME, Handling::Dropped),
+    (X_REAL_IP, Handling::Dropped),
+    (X_SCHEME, Handling::Dropped),
+    (FORWARDED, Handling::Dropped),
+    (SSL_CLIENT_CERT, Handling::Dropped),
+    (SSL_CLIENT_ISSUER_DN, Handling::Dropped),
+    (SSL_CLIENT_SUBJECT_DN, Handling::Dropped),
+    (SSL_CLIENT_VERIFY, Handling::Dropped),
+    (X_FORWARDED_CLIENT_CERT, Handling::Decided),
+    (X_FORWARDED_PREFIX, Handling::Decided),
+    (X_REQUEST_ID, Handling::Decided),
+    (HOST, Handling::Decided),
+];
+
+/// Removes hop-by-hop fields (RFC 9110, section 7.6.1) and fields that only the gateway may set. Returns the protocol
+/// if the client requests an upgrade.
+pub fn strip_request(headers: &mut HeaderMap, underscores: bool) -> Option<HeaderValue> {
+    // Most requests have few of these fields, and one pass over the names is faster than a lookup for each field.
+    let (mut has_hop_by_hop, mut has_aliases, mut has_claims) = (false, false, false);
+    for name in headers.keys() {
+        // gRPC clients send `TE: trailers`, which is forwarded.
+        has_hop_by_hop |=
+            stays_here(name.as_str()) && !(name == TE && headers.get_all(TE).iter().eq(["trailers"]));
+        has_aliases |= is_odd(name);
+        has_claims |= is_claim(name);
+    }
+    let upgrade = if has_hop_by_hop { strip_hop_by_hop(headers) } else { None };
+    if has_aliases {
+        strip_aliases(headers, underscores);
+    }
+    if has_claims {
+        strip_claims(headers);
+    }
+    upgrade
+}
+
+/// Whether [`strip_request`] removes or renames a field that is not hop-by-hop, or may do so.
+pub fn has_reserved_names(headers: &HeaderMap) -> bool {
+    headers.keys().any(|name| is_claim(name) || is_odd(name))
+}
+
+fn strip_hop_by_hop(headers: &mut HeaderMap) -> Option<HeaderValue> {
+    let upgrade = wanted_upgrade(headers);
+    let trailers = takes_trailers(headers);
+    strip_connection(headers);
+    for name in [TE, PROXY, HTTP2_SETTINGS] {
+        headers.remove(name);
+    }
+    if trailers {
+        headers.insert(TE, HeaderValue::from_static("trailers"));
+    }
+    upgrade
+}
+
+/// Whether the field is hop-by-hop.
+pub fn stays_here(name: &str) -> bool {
+    matches!(
+        name,
+        "connection"
+            | "keep-alive"
+            | "proxy-connection"
+            | "transfer-encoding"
+            | "upgrade"
+            | "te"
+            | "proxy"
+            | "http2-settings"
+    )
+}
+
+/// Whether the gateway removes or renames the field if a client sends it.
+fn is_claim(name: &HeaderName) -> bool {
+    // Excludes nearly all fields without a search.
+    matches!(name.as_str().as_bytes(), [b'x', b'-', ..] | [b'f', ..] | [b's', b's', ..])
+        && MANAGED.iter().any(|(managed, handling)| *handling != Handling::Decided && managed == name)
+}
+
+pub fn is_managed(name: &str) -> bool {
+    MANAGED.iter().any(|(managed, _)| managed == name)
+}
+
+/// Normalizes a name for backends that treat `_` and `.` like `-`.
+pub fn dashed(name: &str) -> Cow<'_, str> {
+    if has_odd_letter(name) { name.replace(['_', '.'], "-").into() } else { name.into() }
+}
+
+/// Whether a backend could take two lower-case names for the same: CGI variables have `_` for all punctuation.
+pub fn is_spelling_of(name: &str, other: &str) -> bool {
+    let is_alike = |(a, b): (u8, u8)| a == b || !(a.is_ascii_alphanumeric() || b.is_ascii_alphanumeric());
+    name.len() == other.len() && name.bytes().zip(other.bytes()).all(is_alike)
+}
+
+/// Whether a backend could take the name for a different one.
+fn is_odd(name: &HeaderName) -> bool {
+    has_odd_letter(name.as_str())
+}
+
+fn has_odd_letter(name: &str) -> bool {
+    memchr::memchr2(b'_', b'.', name.as_bytes()).is_some()
+}
+
+fn strip_claims(headers: &mut HeaderMap) {
+    for (name, handling) in &MANAGED {
+        if *handling == Handling::Decided {
+            continue;
+        }
+        if let Handling::Renamed(other) = handling
+            && let Some(value) = joined(headers, name, b", ")
+        {
+            headers.insert(other, value);
+        }
+        headers.remove(name);
+    }
+}
+
+/// Joins the lines of a field (RFC 9110, section 5.3). Returns `None` if it is missing or empty.
+pub fn joined(headers: &HeaderMap, name: &HeaderName, separator: &[u8]) -> Option<HeaderValue> {
+    let lines: Vec<&[u8]> = headers.get_all(name).iter().map(HeaderValue::as_bytes).collect();
+    // Valid values joined by a separator are valid.
+    HeaderValue::from_bytes(&lines.join(separator)).ok().filter(|value| !value.is_empty())
+}
+
+/// Joins `Cookie` fields, which HTTP/2 clients may split (RFC 9113, section 8.2.3).
+pub fn join_cookies(headers: &mut HeaderMap) {
+    let mut crumbs = headers.get_all(COOKIE).iter();
+    if crumbs.next().is_none() || crumbs.next().is_none() {
+        return;
+    }
+    if let Some(cookie) = joined(headers, &COOKIE, b"; ") {
+        headers.insert(COOKIE, cookie);
+    }
+}
+
+/// Removes hop-by-hop fields. `Upgrade` is kept in 101 and 426 responses, where it is meant for the client (RFC 9110,
+/// sections 15.2.2 and 15.5.22).
+pub fn strip_response(headers: &mut HeaderMap, status: StatusCode) {
+    if !headers.keys().any(|name| stays_here(name.as_str())) {
+        return;
+    }
+    let names_protocols = matches!(status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED);
+    let protocol = headers.remove(UPGRADE).filter(|_| names_protocols);
+    strip_connection(headers);
+    if let Some(protocol) = protocol {
+        headers.insert(UPGRADE, protocol);
+    }
+}
+
+/// Removes the fields that `Connection` names (RFC 9110, section 7.6.1), except those that are always hop-by-hop.
+pub fn strip_named_by_connection(headers: &mut HeaderMap) {
+    let is_usual =
+        |name: &[u8]| [&b"keep-alive"[..], b"close"].iter().any(|usual| name.eq_ignore_ascii_case(usual));
+    let names =
+        headers.get_all(CONNECTION).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    let named: Vec<HeaderName> = names
+        .filter(|name| !is_usual(name))
+        .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
+        .filter(|name| *name != HOST && !stays_here(name.as_str()))
+        .collect();
+    for name in named {
+        headers.remove(name);
+    }
+}
+
+fn strip_connection(headers: &mut HeaderMap) {
+    strip_named_by_connection(headers);
+    for name in [CONNECTION, KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING, UPGRADE] {
+        headers.remove(name);
+    }
+}
+
+/// Returns the protocol of an upgrade request. Upgrades that carry HTTP are ignored.
+fn wanted_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
+    let listed = headers.get_all(CONNECTION).iter().any(|value| has_token(value, "upgrade"));
+    listed.then(|| upgrade::offer(headers))?
+}
+
+/// Whether the client sent `TE: trailers`.
+pub fn takes_trailers(headers: &HeaderMap) -> bool {
+    headers.get_all(TE).iter().any(|te| has_token(te, "trailers"))
+}
+
+fn has_token(value: &HeaderValue, token: &str) -> bool {
+    value
+        .as_bytes()
+        .split(|b| *b == b',')
+        .any(|part| part.trim_ascii().eq_ignore_ascii_case(token.as_bytes()))
+}
+
+/// Removes fields that backends could take for a field of the gateway: in CGI variables, `x_real_ip` equals
+/// `x-real-ip`.
+fn strip_aliases(headers: &mut HeaderMap, underscores: bool) {
+    let is_alias = |name: &HeaderName| {
+        is_managed(&dashed(name.as_str())) || (!underscores && name.as_str().contains('_'))
+    };
+    let aliases: Vec<_> = headers.keys().filter(|name| is_odd(name) && is_alias(name)).cloned().collect();
+    for name in aliases {
+        headers.remove(name);
+    }
+}
+
+/// Whether a request has more than `limit` fields. All `Cookie` fields count as one, because browsers split them in
+/// HTTP/2 (RFC 9113, section 8.2.3).
+pub fn exceeds(headers: &HeaderMap, limit: usize) -> bool {
+    headers.len() > limit && headers.len() + 1 > limit + headers.get_all(COOKIE).iter().count().max(1)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,75 @@
+//! Header fields about the client, such as `X-Forwarded-For`. They are the same for most requests of a connection.
+//! They are therefore encoded once and are not copied into the header map of each request.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+use super::{X_FORWARDED_FOR, X_FORWARDED_PORT, X_FORWARDED_PROTO, X_FORWARDED_SCHEME, X_REAL_IP, X_SCHEME};
+use crate::exchange::field_line::write_field;
+
+#[derive(Default)]
+pub struct ClientFields {
+    fields: Vec<(HeaderName, HeaderValue)>,
+    /// Encoded for HTTP/1.1.
+    lines: Vec<u8>,
+    /// The request comes from a trusted proxy.
+    pub(super) is_proxied: bool,
+}
+
+impl ClientFields {
+    pub fn new(client: &HeaderValue, chain: &HeaderValue, port: HeaderValue, https: bool) -> Self {
+        let scheme = HeaderValue::from_static(if https { "https" } else { "http" });
+        let fields = vec![
+            (X_REAL_IP, client.clone()),
+            (X_FORWARDED_FOR, chain.clone()),
+            (X_FORWARDED_PORT, port),
+            (X_FORWARDED_PROTO, scheme.clone()),
+            (X_FORWARDED_SCHEME, scheme.clone()),
+            (X_SCHEME, scheme),
+        ];
+        Self::of(fields)
+    }
+
+    fn of(fields: Vec<(HeaderName, HeaderValue)>) -> Self {
+        let length = fields.iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum();
+        let mut lines = Vec::with_capacity(length);
+        for (name, value) in &fields {
+            write_field(&mut lines, name.as_str(), value.as_bytes());
+        }
+        Self { fields, lines, is_proxied: false }
+    }
+
+    /// Returns a copy with a different value for a field, or without the field. `None` if `name` is not one of the
+    /// fields.
+    pub fn with(&self, name: &HeaderName, value: Option<&HeaderValue>) -> Option<Self> {
+        let position = self.fields.iter().position(|(known, _)| known == name)?;
+        let mut fields = self.fields.clone();
+        match value {
+            Some(value) => fields.get_mut(position)?.1 = value.clone(),
+            None => _ = fields.remove(position),
+        }
+        Some(Self { is_proxied: self.is_proxied, ..Self::of(fields) })
+    }
+
+    /// Returns a copy with one more value in the list of a field. `None` if `name` is not one of the fields.
+    pub fn extended(&self, name: &HeaderName, value: &HeaderValue) -> Option<Self> {
+        let (_, first) = self.fields.iter().find(|(known, _)| known == name)?;
+        let joined = HeaderValue::from_bytes(&[first.as_bytes(), b", ", value.as_bytes()].concat()).ok()?;
+        self.with(name, Some(&joined))
+    }
+
+    pub fn is_https(&self) -> bool {
+        self.fields.iter().any(|(name, value)| name == X_FORWARDED_PROTO && value == "https")
+    }
+
+    pub fn lines(&self) -> &[u8] {
+        &self.lines
+    }
+
+    /// Replaces fields with the same names.
+    pub fn insert_into(&self, headers: &mut HeaderMap) {
+        headers.reserve(self.fields.len());
+        for (name, value) in &self.fields {
+            headers.insert(name, value.clone());
+        }
+    }
+}

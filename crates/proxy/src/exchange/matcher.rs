@@ -1,0 +1,76 @@
+//! Matches header values and targets of requests against lists of patterns in the settings.
+
+use portcullis_base::regex::{BoundedRegex, Bounds, Options};
+use portcullis_settings::map_pattern::{Compared, MapPattern};
+
+/// Larger than for Ingresses, because only administrators change the settings.
+const BOUNDS: Bounds = Bounds { text: 16 << 10, automaton: 2 << 20 };
+
+/// Matches if any of the patterns does.
+pub struct Matcher {
+    /// In lower case.
+    texts: Vec<Vec<u8>>,
+    expressions: Vec<BoundedRegex>,
+    /// A pattern is too large to compile, so that every text counts as a match.
+    matches_all: bool,
+}
+
+impl Matcher {
+    /// Returns `None` for an empty list.
+    pub fn new(patterns: &[MapPattern]) -> Option<Self> {
+        let mut matcher = Self { texts: Vec::new(), expressions: Vec::new(), matches_all: false };
+        for pattern in patterns {
+            let (text, ignores_case) = match pattern.compared() {
+                Compared::Text(text) => {
+                    matcher.texts.push(text.to_ascii_lowercase().into_bytes());
+                    continue;
+                }
+                Compared::Expression { text, ignores_case } => (text, ignores_case),
+            };
+            match BoundedRegex::with(text, Options { ignores_case, ..Options::default() }, BOUNDS) {
+                Ok(expression) => {
+                    expression.compile();
+                    matcher.expressions.push(expression);
+                }
+                Err(_) => matcher.matches_all = true,
+            }
+        }
+        (!patterns.is_empty()).then_some(matcher)
+    }
+
+    pub fn matches(&self, text: &[u8]) -> bool {
+        self.matches_all
+            || self.texts.iter().any(|known| known.eq_ignore_ascii_case(text))
+            || self.expressions.iter().any(|expression| expression.is_match(text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_settings::field::Unit;
+    use portcullis_settings::value::{Raw, Value};
+
+    use super::*;
+
+    fn matcher(list: &str) -> Option<Matcher> {
+        Matcher::new(&Vec::parse(&Raw::Text(list.into()), Unit::None).unwrap())
+    }
+
+    #[test]
+    fn texts_must_match_completely_and_expressions_partially() {
+        let list = matcher("Some Bot/1.0, ~scan, ~*^evil").unwrap();
+        for (text, expected) in [
+            ("some bot/1.0", true),
+            ("Some Bot/1.0 beta", false),
+            ("a scanner", true),
+            ("a Scanner", false),
+            ("EVIL", true),
+            ("no evil", false),
+            ("", false),
+        ] {
+            assert_eq!(list.matches(text.as_bytes()), expected, "{text}");
+        }
+        assert!(matcher("").is_none());
+        assert!(matcher("~a{1000}{1000}").unwrap().matches(b""));
+    }
+}

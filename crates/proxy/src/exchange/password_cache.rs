@@ -1,0 +1,102 @@
+//! Cache of verified passwords, because many password hashes are slow by design. All workers share it. A restarted
+//! gateway receives it from the previous process; otherwise all clients would wait for slow checks at the same time.
+//!
+//! Entries are a keyed hash of the password and its hash in the Secret, so the cache contains no passwords.
+
+use std::collections::HashSet;
+use std::sync::OnceLock;
+
+use arc_swap::ArcSwap;
+use aws_lc_rs::{hmac, rand};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use portcullis_base::text::SecretText;
+use portcullis_snapshot::passwords::PasswordHash;
+use zeroize::Zeroizing;
+
+/// When full, the cache is cleared.
+const MAX_ENTRIES: usize = 4096;
+
+#[derive(Default)]
+pub struct PasswordCache {
+    /// Generated on first use. `None` if the system has no random numbers; then nothing is cached.
+    key: OnceLock<Option<Key>>,
+    entries: ArcSwap<HashSet<PasswordDigest>>,
+}
+
+pub type PasswordDigest = [u8; 32];
+
+struct Key {
+    bytes: Zeroizing<[u8; 32]>,
+    hmac: hmac::Key,
+}
+
+impl Key {
+    fn new(bytes: [u8; 32]) -> Self {
+        Self { bytes: Zeroizing::new(bytes), hmac: hmac::Key::new(hmac::HMAC_SHA256, &bytes) }
+    }
+
+    fn random() -> Option<Self> {
+        let mut bytes = [0; 32];
+        rand::fill(&mut bytes).ok()?;
+        Some(Self::new(bytes))
+    }
+}
+
+impl PasswordCache {
+    /// Returns the cache in base64 for the next process. Empty if there are no entries.
+    pub fn save_state(&self) -> SecretText {
+        let (Some(Some(key)), entries) = (self.key.get(), self.entries.load()) else {
+            return SecretText::default();
+        };
+        if entries.is_empty() {
+            return SecretText::default();
+        }
+        let bytes = key.bytes.iter().chain(entries.iter().flatten());
+        STANDARD.encode(Zeroizing::new(bytes.copied().collect::<Vec<_>>())).into()
+    }
+
+    /// Restores the result of [`Self::save_state`].
+    pub fn restore_state(text: &str) -> Self {
+        let bytes = Zeroizing::new(STANDARD.decode(text).unwrap_or_default());
+        let (parts, _) = bytes.as_chunks::<32>();
+        let Some((key, entries)) = parts.split_first() else { return Self::default() };
+        Self {
+            key: OnceLock::from(Some(Key::new(*key))),
+            entries: ArcSwap::from_pointee(entries.iter().copied().collect()),
+        }
+    }
+
+    pub fn entry(&self, hash: &PasswordHash, password: &[u8]) -> Option<PasswordDigest> {
+        // The hash contains no line break, so the input is unambiguous.
+        self.sign([hash.identity(), b"\n", password])
+    }
+
+    /// Authenticates a nonce of digest authentication. It differs from all entries, because no hash is empty.
+    pub fn sign_nonce(&self, nonce: &str) -> Option<[u8; 32]> {
+        self.sign([b"", b"\n", nonce.as_bytes()])
+    }
+
+    fn sign(&self, parts: [&[u8]; 3]) -> Option<[u8; 32]> {
+        let key = self.key.get_or_init(Key::random).as_ref()?;
+        let mut context = hmac::Context::with_key(&key.hmac);
+        for part in parts {
+            context.update(part);
+        }
+        context.sign().as_ref().try_into().ok()
+    }
+
+    pub fn contains(&self, entry: &PasswordDigest) -> bool {
+        self.entries.load().contains(entry)
+    }
+
+    /// Copies the whole set, which is much faster than a password check.
+    pub fn insert(&self, entry: PasswordDigest) {
+        self.entries.rcu(|entries| {
+            let mut entries =
+                if entries.len() < MAX_ENTRIES { HashSet::clone(entries) } else { HashSet::new() };
+            entries.insert(entry);
+            entries
+        });
+    }
+}

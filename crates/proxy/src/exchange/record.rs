@@ -1,0 +1,258 @@
+//! Per-request record: counted and logged when the response ends, however it ends.
+
+use std::cell::Cell;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::header::USER_AGENT;
+use http::{HeaderValue, Method, Request, StatusCode, Uri, Version};
+use portcullis_snapshot::endpoint_load::OpenRequest;
+use portcullis_snapshot::hosts::Route;
+use portcullis_telemetry::access_log::{Lines, LoggedProtocol};
+use portcullis_telemetry::host_events::HostError;
+use portcullis_telemetry::route_stats::Observation;
+use portcullis_tls::accept::ServedIdentity;
+
+use super::guards::{AuthorizationRecord, ExchangeGuard};
+use super::journal::{CustomFields, EndedRequest, Journal, LogFields};
+use super::limiter::Slot;
+use super::trace::Trace;
+
+/// Counts and logs the request when dropped.
+pub struct Record {
+    journal: Rc<Journal>,
+    started: Instant,
+    /// Set once the request is counted.
+    duration: Option<Duration>,
+    is_broken: bool,
+    method: Method,
+    pub status: StatusCode,
+    pub route: Option<Arc<Route>>,
+    pub upstream: Option<Duration>,
+    /// Bytes of the request body, from Content-Length if available.
+    pub received: u64,
+    /// Bytes received so far, for requests without Content-Length.
+    pub counted: Option<Rc<Cell<u64>>>,
+    pub sent: u64,
+    /// Closes the exchange if a policy change denies it.
+    pub guard: Option<ExchangeGuard>,
+    /// In-flight request slot of the client, if its concurrent requests are limited.
+    pub slot: Option<Slot>,
+    /// Counts the request as in flight at its endpoint, for load-based balancing.
+    pub open: Option<OpenRequest>,
+    pub trace: Option<Box<Trace>>,
+    /// Tunnels are logged, but do not count as requests of a route.
+    pub tunnel: bool,
+    log: Option<Box<LogFields>>,
+}
+
+impl Record {
+    /// Starts the record when the request head has arrived.
+    pub fn new<B>(journal: &Rc<Journal>, request: &Request<B>, client: IpAddr, tls: bool) -> Self {
+        let log = journal.logging(request.uri()).map(|logging| {
+            Box::new(LogFields {
+                client,
+                tls,
+                protocol: LoggedProtocol::Http(request.version()),
+                host: String::new(),
+                target: request.uri().clone(),
+                user_agent: request.headers().get(USER_AGENT).cloned(),
+                request_id: None,
+                reason: "",
+                authorization: AuthorizationRecord::default(),
+                custom_fields: match &logging.lines {
+                    Lines::Custom(form, _) => Some(CustomFields::new(form, request.headers())),
+                    Lines::Text | Lines::Json => None,
+                },
+            })
+        });
+        journal.stats.requests.add_one();
+        journal.stats.requests_in_flight.enter();
+        Self {
+            journal: journal.clone(),
+            started: Instant::now(),
+            duration: None,
+            is_broken: false,
+            method: request.method().clone(),
+            // 499, like in nginx, if the client cancels the request before the response starts.
+            status: StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
+            route: None,
+            upstream: None,
+            received: 0,
+            counted: None,
+            sent: 0,
+            guard: None,
+            slot: None,
+            open: None,
+            trace: None,
+            tunnel: false,
+            log,
+        }
+    }
+
+    /// For an invalid request head.
+    pub fn unread(journal: &Rc<Journal>, version: Version, client: IpAddr, tls: bool) -> Self {
+        let mut nothing = Request::new(());
+        *nothing.version_mut() = version;
+        // Not a valid method, so that it cannot be mistaken for one that a client sent.
+        *nothing.method_mut() = Method::from_bytes(b"-").unwrap_or_default();
+        *nothing.uri_mut() = Uri::from_static("*");
+        Self::new(journal, &nothing, client, tls)
+    }
+
+    /// For a connection that is relayed without HTTP.
+    pub fn relayed(journal: &Rc<Journal>, protocol: LoggedProtocol, client: IpAddr) -> Self {
+        let mut nothing = Request::new(());
+        *nothing.method_mut() = Method::CONNECT;
+        // Has no path, so that none is logged.
+        *nothing.uri_mut() = Uri::from_static("relayed");
+        let mut record = Self::new(journal, &nothing, client, protocol == LoggedProtocol::Tls);
+        record.tunnel = true;
+        if let Some(log) = &mut record.log {
+            log.protocol = protocol;
+        }
+        record
+    }
+
+    pub fn started(&self) -> Instant {
+        self.started
+    }
+
+    /// Records the TLS version and the requested server name, if the log has them.
+    pub fn set_tls(&mut self, identity: &ServedIdentity) {
+        if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_fields.as_mut()) {
+            (fields.tls_version, fields.sni) = (identity.version, identity.sni.clone());
+        }
+    }
+
+    /// Records variables of snippets, if the request is logged in a custom format.
+    pub fn set_variables(&mut self, variables: Vec<(Box<str>, Vec<u8>)>) {
+        if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_fields.as_mut()) {
+            fields.variables = variables.into();
+        }
+    }
+
+    /// `host` must be canonical.
+    pub fn set_host(&mut self, host: &str) {
+        if let Some(log) = &mut self.log {
+            host.clone_into(&mut log.host);
+        }
+    }
+
+    /// Replaces the peer address with the client address that a trusted proxy reported.
+    pub fn set_client(&mut self, client: IpAddr) {
+        if let Some(log) = &mut self.log {
+            log.client = client;
+        }
+    }
+
+    pub fn set_request_id(&mut self, id: &HeaderValue) {
+        if let Some(log) = &mut self.log {
+            log.request_id = Some(id.clone());
+        }
+    }
+
+    pub fn set_authorization(&mut self, guard: &ExchangeGuard) {
+        if let Some(log) = &mut self.log {
+            log.authorization = guard.authorization();
+        }
+    }
+
+    /// `took` is the time at the backend. The guard is kept while the response is sent.
+    pub fn set_forwarded(&mut self, took: Duration, guard: ExchangeGuard, responds: bool) {
+        self.upstream = Some(took);
+        self.set_authorization(&guard);
+        self.guard = responds.then_some(guard);
+    }
+
+    pub fn is_without_body(&self) -> bool {
+        self.method == Method::HEAD
+            || matches!(self.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
+    }
+
+    pub fn is_broken(&self) -> bool {
+        self.is_broken
+    }
+
+    /// Records that the client did not get the whole response. The first reason stays.
+    pub fn set_broken(&mut self, reason: &'static str) {
+        if std::mem::replace(&mut self.is_broken, true) {
+            return;
+        }
+        self.journal.stats.responses_broken.add_one();
+        if let Some(trace) = &mut self.trace {
+            trace.is_broken = true;
+        }
+        self.set_reason(self.journal.aborting().unwrap_or(reason));
+    }
+
+    /// Ends the request, except for its log line, which waits until the response is delivered.
+    pub fn finish(&mut self) {
+        (self.guard, self.slot, self.open) = (None, None, None);
+        if self.duration.is_none() {
+            self.duration = Some(self.count());
+        }
+    }
+
+    /// Adds the request to the metrics, and returns its duration.
+    #[inline]
+    fn count(&mut self) -> Duration {
+        self.journal.stats.requests_in_flight.leave();
+        let duration = self.started.elapsed();
+        if let Some(trace) = &mut self.trace {
+            trace.finish(self.status, duration);
+        }
+        let stats = self.route.as_ref().map_or(&self.journal.stats.unrouted, |route| &route.stats);
+        if !self.tunnel {
+            stats.observe(&Observation {
+                method: &self.method,
+                status: self.status,
+                duration,
+                upstream: self.upstream,
+                received: self.counted.as_ref().map_or(self.received, |counted| counted.get()),
+                sent: self.sent,
+            });
+        }
+        duration
+    }
+
+    /// Counts an error for the host of the route.
+    pub fn count_error(&self, error: HostError) {
+        if let Some(route) = &self.route {
+            self.journal.host_events().add_errors(route.host.clone(), error, 1);
+        }
+    }
+
+    pub fn set_reason(&mut self, reason: &'static str) {
+        if let Some(log) = &mut self.log {
+            log.reason = reason;
+        }
+        if let Some(trace) = &mut self.trace {
+            trace.reason = reason;
+        }
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        let duration = self.duration.unwrap_or_else(|| self.count());
+        let is_logged = self.route.as_ref().is_none_or(|route| route.policy.is_logged);
+        if let Some(log) = self.log.as_mut().filter(|_| is_logged) {
+            self.journal.log(
+                log,
+                EndedRequest {
+                    method: &self.method,
+                    status: self.status,
+                    route: &self.route,
+                    duration,
+                    upstream: &self.upstream,
+                    received: self.received,
+                    counted: &self.counted,
+                    sent: self.sent,
+                },
+            );
+        }
+    }
+}

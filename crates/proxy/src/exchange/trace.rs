@@ -1,0 +1,61 @@
+//! The span of a request, until its response ends.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use portcullis_base::clock;
+use portcullis_settings::Settings;
+use portcullis_telemetry::traces::context::TraceContext;
+use portcullis_telemetry::traces::export::SpanQueue;
+use portcullis_telemetry::traces::otlp::{KeyValue, STATUS_CODE_ERROR, Span, Status};
+
+pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+pub const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
+
+pub struct Trace {
+    pub context: TraceContext,
+    pub has_parent: bool,
+    /// `None` if the request is not sampled.
+    pub recording: Option<Recording>,
+    /// As in the access log.
+    pub reason: &'static str,
+    pub is_broken: bool,
+}
+
+pub struct Recording {
+    pub span: Span,
+    pub queue: Arc<SpanQueue>,
+    pub settings: Arc<Settings>,
+}
+
+impl Trace {
+    /// Makes this span the parent of the backend's.
+    #[cold]
+    pub fn propagate(&self, headers: &mut HeaderMap) {
+        if !self.has_parent {
+            headers.remove(TRACESTATE);
+        }
+        if let Ok(value) = HeaderValue::try_from(self.context.to_string()) {
+            headers.insert(TRACEPARENT, value);
+        }
+    }
+
+    #[cold]
+    pub fn finish(&mut self, status: StatusCode, duration: Duration) {
+        let Some(Recording { mut span, queue, settings }) = self.recording.take() else { return };
+        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        span.end_time_unix_nano = nanos(clock::since_epoch());
+        span.start_time_unix_nano = span.end_time_unix_nano.saturating_sub(nanos(duration));
+        span.attributes.push(KeyValue::integer("http.response.status_code", status.as_u16().into()));
+        if !self.reason.is_empty() {
+            span.attributes.push(KeyValue::text("portcullis.reason", self.reason));
+        }
+        if status.is_server_error() || self.is_broken {
+            let kind = if self.is_broken { self.reason } else { status.as_str() };
+            span.attributes.push(KeyValue::text("error.type", kind));
+            span.status = Some(Status { code: STATUS_CODE_ERROR });
+        }
+        queue.push(span, &settings);
+    }
+}

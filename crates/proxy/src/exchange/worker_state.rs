@@ -1,0 +1,48 @@
+//! State that all exchanges of a worker share.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use portcullis_net::deadlines::Deadlines;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::shared::Reader;
+
+use super::budgets::Budgets;
+use super::guards::ExchangeRegistry;
+use super::journal::Journal;
+
+pub struct WorkerState {
+    snapshots: RefCell<Reader>,
+    pub budgets: Budgets,
+    pub deadlines: Deadlines,
+    pub exchanges: ExchangeRegistry,
+    pub journal: Rc<Journal>,
+}
+
+impl WorkerState {
+    pub fn new(snapshots: Reader, deadlines: Deadlines, journal: Rc<Journal>) -> Rc<Self> {
+        Rc::new(Self {
+            snapshots: RefCell::new(snapshots),
+            budgets: Budgets::new(journal.stats.clone(), deadlines.clone()),
+            deadlines,
+            exchanges: ExchangeRegistry::default(),
+            journal,
+        })
+    }
+
+    /// Releases the snapshot after `read`.
+    pub fn with_snapshot<T>(&self, read: impl FnOnce(&Snapshot) -> T) -> T {
+        read(self.snapshots.borrow_mut().current())
+    }
+
+    /// Keeps the snapshot alive. Prefer [`Self::with_snapshot`] for short reads.
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        self.snapshots.borrow_mut().current().clone()
+    }
+
+    pub fn settings(&self) -> Arc<Settings> {
+        self.with_snapshot(|snapshot| snapshot.settings.clone())
+    }
+}

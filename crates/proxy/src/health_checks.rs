@@ -1,0 +1,188 @@
+//! Active health checks, for sources that do not report the readiness of endpoints.
+//!
+//! [`run`] follows the snapshots. Each endpoint of a cluster with a [`HealthCheck`] has a task that sends requests and
+//! updates the [`EndpointHealth`] that workers read.
+
+use std::collections::HashMap;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONNECTION, HOST, USER_AGENT};
+use http::{Request, StatusCode};
+use http_body_util::Full;
+use portcullis_base::clock;
+use portcullis_base::counter::Counter;
+use portcullis_base::http_exchange::{self, ExchangeError};
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
+use portcullis_snapshot::endpoint_health::{EndpointHealth, HealthCheck};
+use portcullis_snapshot::shared::Shared;
+use portcullis_tls::client::{Alpn, ClientTls, ClientTlsError};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, spawn_local};
+use tokio::time::{sleep, timeout};
+
+/// Consecutive failed checks after which an endpoint is unhealthy.
+const FAILURES: u32 = 3;
+/// Timeout of a check.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay that combines several snapshots.
+const SETTLE: Duration = Duration::from_secs(1);
+/// Maximum number of concurrent checks.
+const MAX_CHECKS: usize = 64;
+
+#[derive(Debug, thiserror::Error)]
+enum CheckError {
+    #[error("cannot connect: {0}")]
+    Connect(#[from] io::Error),
+    #[error("TLS: {0}")]
+    Tls(#[from] ClientTlsError),
+    #[error(transparent)]
+    Http(#[from] ExchangeError),
+    #[error("HTTP status {0}")]
+    Status(StatusCode),
+    #[error("no response within {} seconds", TIMEOUT.as_secs())]
+    Timeout,
+}
+
+struct Checked {
+    backend: Arc<ClusterKey>,
+    endpoint: Arc<Endpoint>,
+    health: Arc<EndpointHealth>,
+    failures: Arc<Counter>,
+    check: Arc<HealthCheck>,
+}
+
+/// Stops the checks on drop.
+struct Running {
+    check: Arc<HealthCheck>,
+    /// Keeps the address unique, which identifies the endpoint.
+    health: Arc<EndpointHealth>,
+    task: AbortHandle,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Checks the endpoints in the current snapshot until `shared` is dropped.
+pub async fn run(shared: Shared) {
+    let mut published = shared.published();
+    let places = Rc::new(Semaphore::new(MAX_CHECKS));
+    let mut running = HashMap::new();
+    loop {
+        running = follow(&shared.load().clusters, running, &places);
+        if published.changed().await.is_err() {
+            return;
+        }
+        sleep(SETTLE).await;
+    }
+}
+
+/// Starts and stops checks. Unchanged ones continue.
+fn follow(
+    clusters: &ClusterMap,
+    mut running: HashMap<usize, Running>,
+    places: &Rc<Semaphore>,
+) -> HashMap<usize, Running> {
+    let mut wanted = HashMap::new();
+    for checked in clusters.0.values().flat_map(checked) {
+        let identity = Arc::as_ptr(&checked.health).addr();
+        let goes_on = running.remove(&identity).filter(|running| running.check == checked.check);
+        let start = || {
+            let (check, health) = (checked.check.clone(), checked.health.clone());
+            Running { check, health, task: spawn_local(checked.watch(places.clone())).abort_handle() }
+        };
+        wanted.insert(identity, goes_on.unwrap_or_else(start));
+    }
+    for ended in running.into_values() {
+        // Without checks, the endpoint could not recover.
+        ended.health.check_passed();
+    }
+    wanted
+}
+
+fn checked(cluster: &Arc<Cluster>) -> impl Iterator<Item = Checked> {
+    let endpoints = cluster.check.iter().flat_map(|check| {
+        cluster.endpoints.iter().enumerate().map(move |(at, endpoint)| (check, at, endpoint))
+    });
+    endpoints.filter_map(|(check, at, endpoint)| {
+        Some(Checked {
+            backend: cluster.key.clone(),
+            endpoint: endpoint.clone(),
+            health: cluster.health(at)?.clone(),
+            failures: cluster.failures.clone(),
+            check: check.clone(),
+        })
+    })
+}
+
+impl Checked {
+    async fn watch(self, places: Rc<Semaphore>) {
+        // Spreads the checks of endpoints that start together.
+        sleep(self.check.interval.min(SETTLE).mul_f64(fastrand::f64())).await;
+        let mut failed = 0;
+        loop {
+            let outcome = {
+                // The semaphore is never closed.
+                let _place = places.acquire().await;
+                timeout(TIMEOUT, self.check()).await.unwrap_or(Err(CheckError::Timeout))
+            };
+            match outcome {
+                Ok(()) => {
+                    failed = 0;
+                    self.passed();
+                }
+                Err(error) => {
+                    failed += 1;
+                    if failed >= FAILURES {
+                        self.failed(&error);
+                    }
+                }
+            }
+            sleep(self.check.interval).await;
+        }
+    }
+
+    fn passed(&self) {
+        if self.health.check_passed() {
+            tracing::info!(backend = %self.backend, endpoint = %self.endpoint, "endpoint is healthy again");
+        }
+    }
+
+    fn failed(&self, error: &CheckError) {
+        if self.health.check_failed(clock::now()) {
+            self.failures.add_one();
+            let (backend, endpoint) = (&self.backend, &self.endpoint);
+            tracing::warn!(%backend, %endpoint, %error, "endpoint is unhealthy");
+        }
+    }
+
+    async fn check(&self) -> Result<(), CheckError> {
+        let tcp = match &*self.endpoint {
+            Endpoint::Address(address) => TcpStream::connect(address).await?,
+            Endpoint::Name { host, port } => TcpStream::connect((&**host, *port)).await?,
+        };
+        let authority = self.endpoint.to_string();
+        let mut request = Request::new(Full::<Bytes>::default());
+        *request.uri_mut() = self.check.path.clone().into();
+        let fields = request.headers_mut();
+        fields.insert(HOST, authority.parse().map_err(|_| ExchangeError::Http)?);
+        fields.insert(USER_AGENT, http::HeaderValue::from_static("portcullis-health-check"));
+        fields.insert(CONNECTION, http::HeaderValue::from_static("close"));
+        let status = if self.check.tls {
+            let address = tcp.peer_addr()?.ip();
+            let tls =
+                ClientTls::unverified().connect(tcp, &address.to_string(), address, Alpn::Http1).await?;
+            http_exchange::status(tls, request).await?
+        } else {
+            http_exchange::status(tcp, request).await?
+        };
+        if status.is_success() || status.is_redirection() { Ok(()) } else { Err(CheckError::Status(status)) }
+    }
+}

@@ -1,0 +1,32 @@
+//! HTTP/2 server (RFC 9113) for a single thread. A [`Http2Connection`] reads frames and returns requests. The handles of a
+//! stream write frames directly into the output buffer of the connection.
+//!
+//! Malformed requests are returned as [`HeadFault`] or reset the stream. Flow-control windows and the [`budget`] for
+//! control frames limit the resources that a client can use.
+
+mod budget;
+mod config;
+mod connection;
+mod delivery;
+mod flow;
+mod frame;
+mod handles;
+pub mod hpack;
+mod inbox;
+mod output;
+pub(crate) mod priority;
+mod receive;
+mod request;
+mod settings;
+mod state;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use budget::Budget;
+pub use config::{Config, ReceiveLimits, Windows};
+pub use connection::{End, Http2Connection, Request};
+pub use frame::{ErrorCode, Reset, Violation};
+pub use handles::{RequestStream, ResponseStream};
+pub(crate) use request::{FieldCollector, Kind as BlockKind};
+pub use request::{HeadFault, RequestHead};

@@ -1,0 +1,326 @@
+//! Drives an HTTP/2 connection: reads frames from the client and writes those of the streams.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use portcullis_net::connections::HoldsMemory;
+use portcullis_net::deadlines::Deadlines;
+use portcullis_net::scratch::with_scratch;
+use portcullis_net::send_queue::{SendQueue, UNTRACKED, poll_emptied, reading_time};
+use portcullis_net::stall::Stall;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::config::Config;
+use super::frame::{self, ErrorCode, Violation};
+use super::handles::{RequestStream, ResponseStream};
+use super::receive::{Receiver, SHUTDOWN_PING};
+use super::request::{HeadFault, RequestHead};
+use super::settings;
+use super::state::{Http2State, MAX_QUEUED};
+
+/// Bytes that are read before the streams run.
+const READ: usize = 64 * 1024;
+/// If the client has not read this much output, the server stops reading. Larger than what streams may buffer.
+const UNREAD: usize = 128 * 1024;
+/// After the last response: the shortest pause in which a client must close the connection, and how many pauses it
+/// can make.
+const LINGER: Duration = Duration::from_secs(5);
+const LINGER_PAUSES: u32 = 6;
+/// How long a client that may still be reading can send the first FIN.
+const FIN_DELAY: Duration = Duration::from_secs(10);
+
+/// New stream with its request.
+pub struct Request<B = RequestStream, R = ResponseStream> {
+    pub head: Result<RequestHead, HeadFault>,
+    /// `None` if the request has no body.
+    pub body: Option<B>,
+    pub response: R,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// The client closed the connection, or all streams ended after GOAWAY.
+    Finished,
+    /// The client violated the protocol. A GOAWAY was sent.
+    Violation(Violation),
+    /// Reading or writing failed.
+    Lost,
+}
+
+/// Server side of a connection. Dropping it aborts all streams.
+pub struct Http2Connection<S: SendQueue> {
+    stream: S,
+    state: Rc<RefCell<Http2State>>,
+    receiver: Receiver,
+    /// `stream` may buffer data that was not sent yet.
+    unflushed: bool,
+    /// Bytes in the queue of `stream`, as of the last measurement.
+    unsent: u64,
+    shutdown: Shutdown,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shutdown {
+    None,
+    /// A GOAWAY that allows all streams was sent, with a PING whose reply shows that the client has read it.
+    Announced,
+    /// The GOAWAY with the last stream was sent.
+    Final,
+}
+
+impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
+    pub fn new(stream: S, config: &Config, deadlines: &Deadlines) -> Self {
+        let mut state = Http2State::new(config, deadlines);
+        settings::announce(config, &mut state);
+        stream.shorten();
+        Self {
+            stream,
+            state: Rc::new(RefCell::new(state)),
+            receiver: Receiver::new(config.limits),
+            unflushed: false,
+            unsent: 0,
+            shutdown: Shutdown::None,
+        }
+    }
+
+    pub fn buffers(&self) -> Weak<dyn HoldsMemory> {
+        Rc::<RefCell<Http2State>>::downgrade(&self.state)
+    }
+
+    /// Drives the connection. Calls `accept` for each request.
+    pub fn poll(&mut self, cx: &mut Context<'_>, mut accept: impl FnMut(Request)) -> Poll<End> {
+        self.state.borrow_mut().watch(cx);
+        let mut end = match self.poll_flush(cx) {
+            Poll::Ready(Err(_)) => Poll::Ready(End::Lost),
+            // The client does not read, so no more requests are accepted.
+            Poll::Pending if self.state.borrow().output.len() >= UNREAD => Poll::Pending,
+            // Continue to read while some output is unsent. Otherwise both sides could wait for each other.
+            _ => with_scratch(|buffer| self.poll_receive(cx, buffer, &mut accept)),
+        };
+        if let Poll::Ready(End::Violation(violation)) = end {
+            self.close(violation.code);
+        } else if end.is_pending() {
+            self.continue_shutdown();
+            if let Poll::Ready(Err(_)) = self.poll_flush(cx) {
+                end = Poll::Ready(End::Lost);
+            } else if self.shutdown == Shutdown::Final && !self.state.borrow().has_streams() {
+                end = Poll::Ready(End::Finished);
+            }
+        }
+        if end.is_ready() {
+            self.abort_streams();
+        } else {
+            self.schedule(cx);
+        }
+        self.state.borrow_mut().end_poll();
+        end
+    }
+
+    /// Lets the streams fill what the queues of the connection have passed on.
+    fn schedule(&mut self, cx: &Context<'_>) {
+        let mut state = self.state.borrow_mut();
+        if self.unsent > 0 || state.delivery.needs_measurement() || state.scheduler.has_deliveries() {
+            self.unsent = self.stream.unsent();
+            state.measure(self.unsent);
+        }
+        // Only a write that blocks makes the socket report when it has room again, so one frame is always allowed.
+        let room = MAX_QUEUED.saturating_sub(self.unsent as usize).max(frame::MAX_PAYLOAD);
+        state.scheduler.capacity = if self.unflushed { 0 } else { room };
+        if state.next_round() {
+            cx.waker().wake_by_ref();
+        } else if !state.has_streams() {
+            state.output.release();
+        }
+    }
+
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        accept: &mut impl FnMut(Request),
+    ) -> Poll<End> {
+        let mut budget = READ.min(buffer.len());
+        while budget > 0 {
+            let mut room = ReadBuf::new(&mut buffer[..budget]);
+            match ready!(Pin::new(&mut self.stream).poll_read(cx, &mut room)) {
+                Ok(()) if room.filled().is_empty() => return Poll::Ready(End::Finished),
+                Ok(()) => {}
+                Err(_) => return Poll::Ready(End::Lost),
+            }
+            let mut input = room.filled();
+            budget -= input.len();
+            loop {
+                let opened = self.receiver.read(&mut input, &mut self.state.borrow_mut());
+                match opened {
+                    Ok(Some(opened)) => accept(Request {
+                        head: opened.head,
+                        body: (!opened.is_complete).then(|| RequestStream::new(&self.state, opened.key)),
+                        response: ResponseStream::new(&self.state, opened.key),
+                    }),
+                    Ok(None) => break,
+                    Err(violation) => return Poll::Ready(End::Violation(violation)),
+                }
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    /// Sends buffered output.
+    fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.state.borrow_mut();
+        if state.output.len() > 0 {
+            self.unflushed = true;
+            ready!(state.output.poll_write(cx, &mut self.stream))?;
+        }
+        if self.unflushed {
+            ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+            self.unflushed = false;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Whether the client has sent its connection preface.
+    pub fn has_started(&self) -> bool {
+        self.receiver.has_started()
+    }
+
+    /// Number of streams that the client has opened.
+    pub fn requests(&self) -> u64 {
+        self.receiver.requests
+    }
+
+    /// Returns the number of the header block that is incomplete, if any.
+    pub fn open_block(&self) -> Option<u64> {
+        self.receiver.open_block()
+    }
+
+    pub fn ends_with_block(&self) -> bool {
+        self.receiver.ends_with_block()
+    }
+
+    /// Graceful shutdown: closes the connection after its streams. Streams that the client opens before it has read
+    /// the GOAWAY are served.
+    pub fn finish(&mut self) {
+        if self.shutdown == Shutdown::None {
+            self.shutdown = Shutdown::Announced;
+            self.goaway(u32::MAX >> 1, ErrorCode::NO_ERROR);
+            self.state.borrow_mut().output.frame(frame::PING, 0, 0, &SHUTDOWN_PING);
+        }
+    }
+
+    /// Refuses new streams with REFUSED_STREAM.
+    pub fn refuse_streams(&mut self) {
+        self.receiver.refusing = true;
+    }
+
+    fn continue_shutdown(&mut self) {
+        if self.shutdown == Shutdown::Announced && self.receiver.shutdown_acknowledged {
+            self.shutdown = Shutdown::Final;
+            self.receiver.refusing = true;
+            self.goaway(self.receiver.newest, ErrorCode::NO_ERROR);
+        }
+    }
+
+    /// Sends a GOAWAY and aborts all streams.
+    pub fn close(&mut self, code: ErrorCode) {
+        self.goaway(self.receiver.newest, code);
+        self.abort_streams();
+    }
+
+    fn goaway(&mut self, last: u32, code: ErrorCode) {
+        let payload = [last.to_be_bytes(), code.0.to_be_bytes()].concat();
+        self.state.borrow_mut().output.frame(frame::GOAWAY, 0, 0, &payload);
+    }
+
+    /// Sends the remaining output, then discards input until the client closes the connection. Without this, late
+    /// frames would cause a TCP reset, and the client could lose responses or the GOAWAY. Ends early if the client does
+    /// not read for `pause_limit`.
+    ///
+    /// A graceful end leaves the first FIN to a client that may still be reading, because Node discards the data that
+    /// its application has not taken when the connection closes.
+    pub async fn linger(&mut self, deadlines: &Deadlines, pause_limit: Duration, is_graceful: bool) {
+        let (sent, mut left) = {
+            let state = self.state.borrow();
+            (state.delivery.queued, state.receive_window.size() as usize)
+        };
+        let pause = reading_time(sent).min(pause_limit).max(LINGER);
+        let mut stays_open = is_graceful && sent > UNTRACKED;
+        let (mut stall, mut is_written, mut delivered) = (Stall::new(pause_limit), false, None);
+        poll_fn(|cx| {
+            if !is_written {
+                match if stays_open { self.poll_flush(cx) } else { self.poll_shutdown(cx) } {
+                    Poll::Ready(Err(_)) => return Poll::Ready(()),
+                    written => is_written = written.is_ready(),
+                }
+            }
+            let before = left;
+            if self.poll_discard(cx, &mut left).is_ready() {
+                return Poll::Ready(());
+            }
+            if delivered.is_none() {
+                let queued = self.state.borrow().output.len() as u64 + self.stream.unacknowledged();
+                if !ready!(poll_emptied(cx, &self.stream, queued, &mut stall, deadlines)) {
+                    return Poll::Ready(());
+                }
+            }
+            let [fin, quiet, total] = delivered.get_or_insert_with(|| {
+                [FIN_DELAY, pause, pause.saturating_mul(LINGER_PAUSES)].map(|time| deadlines.deadline(time))
+            });
+            if stays_open && fin.poll_passed(cx).is_ready() {
+                (stays_open, is_written) = (false, false);
+                cx.waker().wake_by_ref();
+            }
+            if left < before {
+                quiet.reset(pause);
+            }
+            if quiet.poll_passed(cx).is_ready() { Poll::Ready(()) } else { total.poll_passed(cx) }
+        })
+        .await;
+        if stays_open {
+            // One attempt, for a client that is still there.
+            let _ = poll_fn(|cx| Poll::Ready(self.poll_shutdown(cx))).await;
+        }
+    }
+
+    /// Ready when the client has closed the connection, or has sent more than `left` bytes.
+    fn poll_discard(&mut self, cx: &mut Context<'_>, left: &mut usize) -> Poll<()> {
+        loop {
+            let mut room = [const { MaybeUninit::uninit() }; 4096];
+            let mut room = ReadBuf::uninit(&mut room);
+            let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut room));
+            match room.filled().len() {
+                length @ 1.. if read.is_ok() && length <= *left => *left -= length,
+                _ => return Poll::Ready(()),
+            }
+        }
+    }
+
+    fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_flush(cx))?;
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+impl<S: SendQueue> Http2Connection<S> {
+    fn abort_streams(&mut self) {
+        let mut state = self.state.borrow_mut();
+        if state.has_streams() && !state.delivery.has_ended {
+            state.delivery.has_ended = true;
+            state.measure(self.stream.unsent());
+            state.abort_all(ErrorCode::CANCEL);
+        }
+    }
+}
+
+impl<S: SendQueue> Drop for Http2Connection<S> {
+    fn drop(&mut self) {
+        self.abort_streams();
+    }
+}

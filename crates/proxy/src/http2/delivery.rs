@@ -1,0 +1,49 @@
+//! Tracks how much of the DATA of a connection has left the gateway. Positions count the DATA bytes of all streams.
+
+use portcullis_net::send_queue::UNTRACKED;
+use portcullis_net::stall::MIN_PROGRESS;
+
+#[derive(Default)]
+pub struct Delivery {
+    /// Written to the output buffer.
+    pub queued: u64,
+    /// Sent by the kernel, as of the last measurement. A lower bound, because the queue has frame headers too.
+    sent: u64,
+    /// Returned by the client as credit of the connection, which shows that it reads.
+    credited: u64,
+    /// `queued` at the last measurement.
+    measured: u64,
+    is_requested: bool,
+    /// No further measurement follows.
+    pub has_ended: bool,
+}
+
+impl Delivery {
+    pub fn request_measurement(&mut self) {
+        self.is_requested = true;
+    }
+
+    pub fn needs_measurement(&self) -> bool {
+        self.is_requested || self.queued - self.measured > UNTRACKED
+    }
+
+    /// `unsent` is the length of all queues between the streams and the network.
+    pub fn measure(&mut self, unsent: u64) {
+        self.sent = self.sent.max(self.queued.saturating_sub(unsent));
+        (self.measured, self.is_requested) = (self.queued, false);
+    }
+
+    pub fn add_credit(&mut self, credit: u32) {
+        self.credited = self.queued.min(self.credited + u64::from(credit));
+    }
+
+    /// Grows while the client takes the data before `position`.
+    pub fn progress(&self, position: u64) -> u64 {
+        self.sent.min(position) + self.credited.min(position)
+    }
+
+    /// Bytes before `position` that were not sent. A few may be the headers of later frames, and do not count.
+    pub fn missing(&self, position: u64) -> u64 {
+        Some(position.saturating_sub(self.sent)).filter(|missing| *missing >= MIN_PROGRESS).unwrap_or(0)
+    }
+}

@@ -1,0 +1,499 @@
+//! Processes frames from the client.
+
+use super::config::ReceiveLimits;
+use super::frame::{self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, Violation};
+use super::hpack::Decoder;
+use super::priority::{self, Updates};
+use super::request::{FieldCollector, HeadFault, Kind, RequestHead};
+use super::settings;
+use super::state::Http2State;
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// Payload of the PING that follows the first GOAWAY of a graceful shutdown.
+pub const SHUTDOWN_PING: [u8; 8] = *b"farewell";
+
+/// Frame reader of a connection.
+pub struct Receiver {
+    config: ReceiveLimits,
+    decoder: Decoder,
+    /// Incomplete frame or connection preface.
+    partial: Vec<u8>,
+    /// The client has sent its preface and SETTINGS.
+    started: bool,
+    greeted: bool,
+    /// Header block that continues in CONTINUATION frames.
+    block: Option<Block>,
+    /// Number of complete header blocks.
+    blocks: u64,
+    /// The last frame was part of a header block.
+    ends_with_block: bool,
+    /// Highest stream ID that the client has opened.
+    pub newest: u32,
+    /// Number of streams that the client has opened.
+    pub requests: u64,
+    /// Refuse new streams.
+    pub refusing: bool,
+    /// The client has replied to the PING after the first GOAWAY.
+    pub shutdown_acknowledged: bool,
+    /// For streams that are not open yet.
+    priorities: Updates,
+}
+
+struct Block {
+    stream: u32,
+    ends_stream: bool,
+    fragments: Vec<u8>,
+}
+
+pub struct Opened {
+    pub key: usize,
+    pub head: Result<RequestHead, HeadFault>,
+    /// The request has no body.
+    pub is_complete: bool,
+}
+
+impl Receiver {
+    pub fn new(config: ReceiveLimits) -> Self {
+        Self {
+            config,
+            decoder: Decoder::default(),
+            partial: Vec::new(),
+            started: false,
+            greeted: false,
+            block: None,
+            blocks: 0,
+            ends_with_block: false,
+            newest: 0,
+            requests: 0,
+            refusing: false,
+            shutdown_acknowledged: false,
+            priorities: Updates::default(),
+        }
+    }
+
+    pub fn has_started(&self) -> bool {
+        self.started
+    }
+
+    pub fn ends_with_block(&self) -> bool {
+        self.ends_with_block
+    }
+
+    /// Returns the number of the header block that is incomplete, if any.
+    pub fn open_block(&self) -> Option<u64> {
+        let in_headers =
+            || matches!(self.partial.first_chunk(), Some([_, _, _, frame::HEADERS, _, _, _, _, _]));
+        let is_open = self.block.is_some() || self.started && in_headers();
+        is_open.then_some(self.blocks)
+    }
+
+    /// Processes frames from `input` until one opens a stream. Removes them from `input`.
+    pub fn read(&mut self, input: &mut &[u8], state: &mut Http2State) -> Result<Option<Opened>, Violation> {
+        while !input.is_empty() {
+            let whole = if self.greeted && self.partial.is_empty() { split_frame(input)? } else { None };
+            let opened = match whole {
+                Some((head, payload, rest)) => {
+                    *input = rest;
+                    self.frame(head, payload, state)?
+                }
+                None => self.read_partial(input, state)?,
+            };
+            state.check_errors()?;
+            if opened.is_some() {
+                return Ok(opened);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads a frame or the preface from several parts.
+    fn read_partial(
+        &mut self,
+        input: &mut &[u8],
+        state: &mut Http2State,
+    ) -> Result<Option<Opened>, Violation> {
+        if !self.greeted {
+            self.greeted = self.fill(input, PREFACE.len());
+            if !PREFACE.starts_with(&self.partial) {
+                return Err(Violation::protocol("invalid connection preface"));
+            }
+            if self.greeted {
+                self.partial = Vec::new();
+            }
+            return Ok(None);
+        }
+        if !self.fill(input, HEAD) {
+            return Ok(None);
+        }
+        let Some(head) = self.partial.first_chunk() else { return Ok(None) };
+        let head = checked(FrameHeader::parse(*head))?;
+        if !self.fill(input, HEAD + head.length) {
+            return Ok(None);
+        }
+        let frame = std::mem::take(&mut self.partial);
+        self.frame(head, frame.get(HEAD..).unwrap_or_default(), state)
+    }
+
+    /// Moves bytes from `input` to `partial` up to this length. Returns `false` if more input is needed.
+    fn fill(&mut self, input: &mut &[u8], length: usize) -> bool {
+        let missing = length.saturating_sub(self.partial.len());
+        let (piece, rest) = input.split_at_checked(missing).unwrap_or((input, &[]));
+        self.partial.reserve_exact(missing);
+        self.partial.extend_from_slice(piece);
+        *input = rest;
+        piece.len() == missing
+    }
+
+    fn frame(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<Option<Opened>, Violation> {
+        if !self.started {
+            // RFC 9113, section 3.4.
+            if head.kind != frame::SETTINGS || head.has(frame::ACK) {
+                return Err(Violation::protocol("the first frame must be SETTINGS"));
+            }
+            self.started = true;
+            settings::apply(head, payload, state)?;
+            return Ok(None);
+        }
+        let in_block = self.block.is_some();
+        self.ends_with_block = matches!(head.kind, frame::HEADERS | frame::CONTINUATION);
+        if in_block && head.kind != frame::CONTINUATION {
+            return Err(Violation::protocol("expected a CONTINUATION frame"));
+        }
+        match head.kind {
+            frame::HEADERS => {
+                state.budget.add_request();
+                return self.headers(head, payload, state);
+            }
+            frame::DATA if !payload.is_empty() || head.has(frame::END_STREAM) => {
+                state.budget.add_data();
+                self.data(head, payload, state)?;
+                return Ok(None);
+            }
+            _ => state.budget.charge()?,
+        }
+        match head.kind {
+            frame::DATA => self.data(head, payload, state)?,
+            frame::PRIORITY => check_priority(head, payload, state)?,
+            frame::PRIORITY_UPDATE => self.update_priority(head, payload, state)?,
+            frame::RST_STREAM => self.reset(head, payload, state)?,
+            frame::SETTINGS => settings::apply(head, payload, state)?,
+            frame::PUSH_PROMISE => return Err(Violation::protocol("PUSH_PROMISE from a client")),
+            frame::PING => self.ping(head, payload, state)?,
+            frame::GOAWAY if head.stream != 0 => {
+                return Err(Violation::protocol("GOAWAY with a stream ID"));
+            }
+            frame::WINDOW_UPDATE => self.window_update(head, payload, state)?,
+            frame::CONTINUATION => return self.continuation(head, payload, state),
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    fn headers(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<Option<Opened>, Violation> {
+        if head.stream.is_multiple_of(2) {
+            return Err(Violation::protocol("invalid stream ID: must be odd"));
+        }
+        let mut fragment = unpadded(head, payload)?;
+        let mut depends_on = None;
+        if head.has(frame::WITH_PRIORITY) {
+            let (priority, rest) = fragment
+                .split_at_checked(5)
+                .ok_or(Violation::size("HEADERS frame too short for its priority"))?;
+            depends_on = stream_id(priority);
+            fragment = rest;
+        }
+        let ends_stream = head.has(frame::END_STREAM);
+        let opened = if head.has(frame::END_HEADERS) {
+            self.finish_block(head.stream, ends_stream, fragment, state)?
+        } else {
+            self.block = Some(Block { stream: head.stream, ends_stream, fragments: fragment.to_vec() });
+            None
+        };
+        if depends_on == Some(head.stream) {
+            state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
+        }
+        Ok(opened)
+    }
+
+    fn continuation(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<Option<Opened>, Violation> {
+        let Some(mut block) = self.block.take().filter(|block| block.stream == head.stream) else {
+            return Err(Violation::protocol("CONTINUATION without a header block"));
+        };
+        block.fragments.extend_from_slice(payload);
+        state.open_block = if head.has(frame::END_HEADERS) { 0 } else { block.fragments.len() };
+        // The encoded block is smaller than the size of its fields, unless a client uses Huffman coding for
+        // unsuitable text.
+        if block.fragments.len() > 2 * self.config.header_bytes as usize + MAX_PAYLOAD {
+            return Err(Violation::flood("header block too large"));
+        }
+        if head.has(frame::END_HEADERS) {
+            return self.finish_block(block.stream, block.ends_stream, &block.fragments, state);
+        }
+        self.block = Some(block);
+        Ok(None)
+    }
+
+    /// Processes a complete header block. It must always be decoded, because it can change the dynamic table.
+    fn finish_block(
+        &mut self,
+        id: u32,
+        ends_stream: bool,
+        block: &[u8],
+        state: &mut Http2State,
+    ) -> Result<Option<Opened>, Violation> {
+        self.blocks += 1;
+        let kind = if id > self.newest { Kind::Request } else { Kind::Trailers };
+        let mut fields = FieldCollector::new(kind, self.config.header_bytes as usize);
+        self.decoder
+            .decode(block, |field, size| fields.add(field, size))
+            .map_err(|_| Violation::new(ErrorCode::COMPRESSION_ERROR, "invalid header block"))?;
+        if kind == Kind::Trailers {
+            trailers(id, ends_stream, fields, state)?;
+            return Ok(None);
+        }
+        self.newest = id;
+        self.requests += 1;
+        if self.refusing {
+            state.write_reset(id, ErrorCode::REFUSED_STREAM);
+            return Ok(None);
+        }
+        if state.active() >= self.config.streams as usize {
+            state.reset_for_error(id, ErrorCode::REFUSED_STREAM);
+            return Ok(None);
+        }
+        let (size, mut head) = (self.config.header_bytes as usize - fields.room(), fields.request());
+        let length = head.as_ref().ok().and_then(|head| head.length);
+        if ends_stream && length.is_some_and(|length| length > 0) {
+            head = Err(HeadFault::Malformed);
+        }
+        let requested = head.as_ref().map(|head| head.priority).unwrap_or_default();
+        let key = state.open(id, length, ends_stream, self.priorities.take(id.into()).unwrap_or(requested));
+        state.stream(key).into_iter().for_each(|stream| stream.request_bytes = size);
+        Ok(Some(Opened { key, head, is_complete: ends_stream }))
+    }
+
+    fn data(&mut self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+        self.check_known(head.stream)?;
+        if !state.receive_window.receive(payload.len()) {
+            return Err(Violation::new(ErrorCode::FLOW_CONTROL_ERROR, "flow-control window exceeded"));
+        }
+        let data = unpadded(head, payload)?;
+        let Some((key, stream)) = state.find(head.stream).filter(|(_, stream)| stream.takes_data()) else {
+            state.release_connection(payload.len());
+            late_data(head.stream, state);
+            return Ok(());
+        };
+        let length = data.len() as u64;
+        let last = head.has(frame::END_STREAM);
+        let left = stream.left.map(|left| left.checked_sub(length));
+        if left == Some(None) || last && left.flatten().is_some_and(|left| left > 0) {
+            state.release_connection(payload.len());
+            state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
+            return Ok(());
+        }
+        stream.left = left.flatten();
+        if !stream.receive_window.receive(payload.len()) {
+            state.reset_for_error(head.stream, ErrorCode::FLOW_CONTROL_ERROR);
+            return Ok(());
+        }
+        match &mut stream.discard {
+            None => {
+                stream.inbox.add(data);
+                stream.wake();
+                state.release(key, payload.len() - data.len());
+            }
+            Some(limit) => match limit.checked_sub(payload.len()) {
+                Some(rest) => {
+                    *limit = rest;
+                    state.release(key, payload.len());
+                }
+                None => {
+                    stream.receive_window.withhold(payload.len());
+                    state.release_connection(payload.len());
+                }
+            },
+        }
+        if last {
+            state.end_received(key);
+        }
+        Ok(())
+    }
+
+    /// Frames for a stream that was never opened are connection errors.
+    fn check_known(&self, id: u32) -> Result<(), Violation> {
+        if id == 0 || id > self.newest || id.is_multiple_of(2) {
+            return Err(Violation::protocol("frame for an idle stream"));
+        }
+        Ok(())
+    }
+
+    fn reset(&self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+        self.check_known(head.stream)?;
+        let code = number(payload).ok_or(Violation::size("invalid length of RST_STREAM"))?;
+        if let Some((key, _)) = state.find(head.stream) {
+            state.abort(key, ErrorCode(code));
+        }
+        Ok(())
+    }
+
+    fn update_priority(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<(), Violation> {
+        if head.stream != 0 {
+            return Err(Violation::protocol("PRIORITY_UPDATE with a stream ID"));
+        }
+        let id = stream_id(payload).ok_or(Violation::size("invalid length of PRIORITY_UPDATE"))?;
+        if id.is_multiple_of(2) {
+            return Err(Violation::protocol("PRIORITY_UPDATE for a stream that is no request"));
+        }
+        let priority = priority::parse(payload.get(4..).unwrap_or_default(), priority::EMPTY);
+        if id > self.newest {
+            self.priorities.insert(id.into(), priority);
+        } else if let Some((_, stream)) = state.find(id) {
+            stream.place.priority = priority;
+        }
+        Ok(())
+    }
+
+    fn ping(&mut self, head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+        if head.stream != 0 {
+            return Err(Violation::protocol("PING with a stream ID"));
+        }
+        if payload.len() != 8 {
+            return Err(Violation::size("invalid length of PING"));
+        }
+        if !head.has(frame::ACK) {
+            state.output.frame(frame::PING, frame::ACK, 0, payload);
+        } else if payload == SHUTDOWN_PING {
+            self.shutdown_acknowledged = true;
+        }
+        Ok(())
+    }
+
+    fn window_update(
+        &self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut Http2State,
+    ) -> Result<(), Violation> {
+        let growth = number(payload).ok_or(Violation::size("invalid length of WINDOW_UPDATE"))?;
+        let growth = growth & (u32::MAX >> 1);
+        if head.stream == 0 {
+            if growth == 0 {
+                return Err(Violation::protocol("WINDOW_UPDATE with increment 0"));
+            }
+            state.send_window.change(i64::from(growth))?;
+            state.delivery.add_credit(growth);
+            return Ok(());
+        }
+        self.check_known(head.stream)?;
+        if growth == 0 {
+            state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
+        } else if let Some((key, _)) = state.find(head.stream)
+            && let Err(error) = state.grow_window(key, growth)
+        {
+            state.reset_for_error(head.stream, error.code);
+        }
+        Ok(())
+    }
+}
+
+/// Header and payload of a frame, and the input after it.
+type WholeFrame<'a> = (FrameHeader, &'a [u8], &'a [u8]);
+
+/// Returns the first frame of `input` if it is complete.
+fn split_frame(input: &[u8]) -> Result<Option<WholeFrame<'_>>, Violation> {
+    let Some((head, rest)) = input.split_first_chunk() else { return Ok(None) };
+    let head = checked(FrameHeader::parse(*head))?;
+    Ok(rest.split_at_checked(head.length).map(|(payload, rest)| (head, payload, rest)))
+}
+
+fn checked(head: FrameHeader) -> Result<FrameHeader, Violation> {
+    if head.length > MAX_PAYLOAD {
+        return Err(Violation::size("frame too large"));
+    }
+    Ok(head)
+}
+
+/// Removes the padding.
+fn unpadded(head: FrameHeader, payload: &[u8]) -> Result<&[u8], Violation> {
+    if !head.has(frame::PADDED) {
+        return Ok(payload);
+    }
+    let unpadded = payload.split_first().and_then(|(padding, rest)| {
+        let length = rest.len().checked_sub(usize::from(*padding))?;
+        rest.get(..length)
+    });
+    unpadded.ok_or(Violation::protocol("padding longer than the payload"))
+}
+
+/// The priorities of RFC 7540 are only validated and otherwise ignored (RFC 9113, section 5.3.2).
+fn check_priority(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
+    if head.stream == 0 {
+        return Err(Violation::protocol("PRIORITY without a stream ID"));
+    }
+    if payload.len() != 5 {
+        state.reset_for_error(head.stream, ErrorCode::FRAME_SIZE_ERROR);
+    } else if stream_id(payload) == Some(head.stream) {
+        state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
+    }
+    Ok(())
+}
+
+/// Returns the stream ID with which `payload` starts.
+fn stream_id(payload: &[u8]) -> Option<u32> {
+    number(payload.get(..4)?).map(|stream| stream & (u32::MAX >> 1))
+}
+
+fn number(payload: &[u8]) -> Option<u32> {
+    payload.try_into().ok().map(u32::from_be_bytes)
+}
+
+/// Handles DATA for a closed stream.
+fn late_data(id: u32, state: &mut Http2State) {
+    if !state.is_recently_reset(id) {
+        state.reset_for_error(id, ErrorCode::STREAM_CLOSED);
+    }
+}
+
+/// Handles a header block for a stream that was already opened.
+fn trailers(
+    id: u32,
+    ends_stream: bool,
+    fields: FieldCollector,
+    state: &mut Http2State,
+) -> Result<(), Violation> {
+    let open = state.find(id).filter(|(_, stream)| stream.takes_data());
+    let Some((key, stream)) = open else {
+        if state.is_recently_reset(id) {
+            return Ok(());
+        }
+        return Err(Violation::new(ErrorCode::STREAM_CLOSED, "header block for a closed stream"));
+    };
+    match fields.trailers() {
+        Ok(trailers) if ends_stream && stream.left.is_none_or(|left| left == 0) => {
+            stream.trailers = Some(trailers);
+            state.end_received(key);
+        }
+        _ => state.reset_for_error(id, ErrorCode::PROTOCOL_ERROR),
+    }
+    Ok(())
+}

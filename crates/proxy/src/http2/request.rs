@@ -1,0 +1,186 @@
+//! Validates the header blocks of requests and trailers (RFC 9113, section 8).
+
+use bytes::Bytes;
+use http::header::{CONTENT_LENGTH, HOST, UPGRADE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use portcullis_net::turns::Priority;
+
+use super::hpack::Field;
+use super::priority;
+
+/// Initial capacity for header fields: enough for a typical request and the fields that a proxy adds.
+const FIELDS: usize = 24;
+
+#[derive(Debug)]
+pub struct RequestHead {
+    pub method: Method,
+    /// Original path. Empty for CONNECT without `:protocol`.
+    pub path: Bytes,
+    /// Contains `:authority` as Host, and `:protocol` as Upgrade, which clients cannot send themselves.
+    pub headers: HeaderMap,
+    /// Host field in addition to `:authority`. It must contain the same host.
+    pub second_host: Option<HeaderValue>,
+    /// From Content-Length.
+    pub length: Option<u64>,
+    pub priority: Priority,
+}
+
+impl RequestHead {
+    /// Whether the request has `:protocol` (RFC 8441, RFC 9220).
+    #[inline]
+    pub fn is_extended_connect(&self) -> bool {
+        self.method == Method::CONNECT && !self.path.is_empty()
+    }
+}
+
+/// Error in a header block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HeadFault {
+    #[error("malformed header block")]
+    Malformed,
+    #[error("header block too large")]
+    TooLarge,
+}
+
+pub struct FieldCollector {
+    kind: Kind,
+    method: Option<Method>,
+    path: Option<Bytes>,
+    scheme: bool,
+    authority: bool,
+    protocol: bool,
+    /// A regular field was received, so no pseudo-header field may follow.
+    regular: bool,
+    headers: HeaderMap,
+    second_host: Option<HeaderValue>,
+    length: Option<u64>,
+    priority: Option<Priority>,
+    /// Remaining size.
+    room: usize,
+    fault: Option<HeadFault>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Request,
+    Trailers,
+}
+
+impl FieldCollector {
+    /// `room` is the maximum size of the fields (RFC 9113, section 6.5.2).
+    #[inline]
+    pub fn new(kind: Kind, room: usize) -> Self {
+        Self {
+            kind,
+            method: None,
+            path: None,
+            scheme: false,
+            authority: false,
+            protocol: false,
+            regular: false,
+            headers: HeaderMap::with_capacity(if kind == Kind::Request { FIELDS } else { 0 }),
+            second_host: None,
+            length: None,
+            priority: None,
+            room,
+            fault: None,
+        }
+    }
+
+    pub fn room(&self) -> usize {
+        self.room
+    }
+
+    #[inline]
+    pub fn add(&mut self, field: Field, size: usize) {
+        match self.room.checked_sub(size) {
+            Some(room) => self.room = room,
+            None => self.fault = Some(HeadFault::TooLarge),
+        }
+        if self.fault.is_none() && self.take(field).is_none() {
+            self.fault = Some(HeadFault::Malformed);
+        }
+    }
+
+    /// Returns `None` if the field makes the message malformed.
+    fn take(&mut self, field: Field) -> Option<()> {
+        if let Field::Header(name, value) = field {
+            return self.header(name, value);
+        }
+        if self.kind == Kind::Trailers || self.regular {
+            return None;
+        }
+        let repeated = match field {
+            Field::Method(method) => self.method.replace(method).is_some(),
+            Field::Path(path) => self.path.replace(path).is_some(),
+            Field::Scheme => std::mem::replace(&mut self.scheme, true),
+            Field::Authority(authority) => {
+                self.headers.insert(HOST, authority);
+                std::mem::replace(&mut self.authority, true)
+            }
+            Field::Protocol(protocol) => {
+                self.headers.insert(UPGRADE, protocol);
+                std::mem::replace(&mut self.protocol, true)
+            }
+            Field::Header(..) | Field::Malformed(_) => true,
+        };
+        (!repeated).then_some(())
+    }
+
+    fn header(&mut self, name: HeaderName, value: HeaderValue) -> Option<()> {
+        self.regular = true;
+        if name == CONTENT_LENGTH && self.kind == Kind::Request {
+            if self.length.is_some() {
+                return None;
+            }
+            self.length = Some(parse_length(value.as_bytes())?);
+        }
+        if name == HOST && self.authority {
+            return self.second_host.replace(value).is_none().then_some(());
+        }
+        if name.as_str() == "priority" {
+            self.priority = Some(priority::parse(value.as_bytes(), self.priority.unwrap_or(priority::EMPTY)));
+        }
+        // The size limit also limits the number of fields, so this does not fail.
+        self.headers.try_append(name, value).ok().map(drop)
+    }
+
+    pub fn trailers(self) -> Result<HeaderMap, HeadFault> {
+        self.fault.map_or(Ok(self.headers), Err)
+    }
+
+    #[inline]
+    pub fn request(mut self) -> Result<RequestHead, HeadFault> {
+        if let Some(fault) = self.fault {
+            return Err(fault);
+        }
+        let method = self.method.ok_or(HeadFault::Malformed)?;
+        // RFC 9113, sections 8.3.1 and 8.5; RFC 8441, section 4.
+        let is_complete = match method {
+            _ if self.protocol => {
+                // The DATA of a tunnel is not content (RFC 9110, section 9.3.6).
+                let has_content = self.length.take().is_some_and(|length| length > 0);
+                method == Method::CONNECT && self.scheme && self.path.is_some() && !has_content
+            }
+            Method::CONNECT => self.authority && !self.scheme && self.path.is_none(),
+            _ => self.scheme && self.path.is_some(),
+        };
+        if !is_complete {
+            return Err(HeadFault::Malformed);
+        }
+        Ok(RequestHead {
+            method,
+            path: self.path.unwrap_or_default(),
+            headers: self.headers,
+            second_host: self.second_host,
+            length: self.length,
+            priority: self.priority.unwrap_or_default(),
+        })
+    }
+}
+
+/// Accepts up to 18 decimal digits.
+fn parse_length(value: &[u8]) -> Option<u64> {
+    let digits = !value.is_empty() && value.len() <= 18 && value.iter().all(u8::is_ascii_digit);
+    std::str::from_utf8(value).ok().filter(|_| digits)?.parse().ok()
+}

@@ -1,0 +1,371 @@
+//! State that a connection shares with the handles of its streams. Everything runs on one thread, so a
+//! [`RefCell`](std::cell::RefCell) is sufficient.
+
+mod sending;
+
+use std::collections::VecDeque;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use portcullis_net::buffers;
+use portcullis_net::connections::HoldsMemory;
+use portcullis_net::deadlines::Deadlines;
+use portcullis_net::turns::Priority;
+use slab::Slab;
+
+pub use self::sending::MAX_QUEUED;
+use self::sending::Scheduler;
+use super::budget::Budget;
+use super::config::{Config, Windows};
+use super::delivery::Delivery;
+use super::flow::{ReceiveWindow, SendWindow};
+use super::frame::{self, ErrorCode, Reset, Violation};
+use super::hpack::Encoder;
+use super::output::Output;
+use super::stream::{Stream, watch};
+
+/// Maximum number of streams per connection that the server refuses or resets because of client errors
+/// (CVE-2025-8671).
+const ERRORS: u32 = 1000;
+/// Number of reset streams whose late frames are ignored.
+const RECENT_RESETS: usize = 256;
+
+pub struct Http2State {
+    pub output: Output,
+    pub budget: Budget,
+    /// Bytes of an incomplete header block.
+    pub open_block: usize,
+    pub encoder: Encoder,
+    pub send_window: SendWindow,
+    pub receive_window: ReceiveWindow,
+    /// `spare` is the part that no stream has borrowed.
+    windows: Windows,
+    pub scheduler: Scheduler,
+    pub delivery: Delivery,
+    pub streams: Slab<Stream>,
+    /// Stream IDs with their keys in `streams`, in ascending order.
+    order: Vec<(u32, usize)>,
+    /// Streams that are open on at least one side.
+    active: usize,
+    errors: u32,
+    resets: VecDeque<u32>,
+    /// Waker of the connection. `woken` is set if it does not need to be woken.
+    task: Option<Waker>,
+    woken: bool,
+}
+
+impl HoldsMemory for Http2State {
+    fn held(&self) -> usize {
+        let streams: usize = self.streams.iter().map(|(_, stream)| stream.held()).sum();
+        streams + self.output.len() + self.open_block
+    }
+}
+
+impl Http2State {
+    pub fn new(config: &Config, deadlines: &Deadlines) -> Self {
+        Self {
+            output: Output::default(),
+            budget: Budget::new(deadlines),
+            open_block: 0,
+            encoder: Encoder::default(),
+            send_window: SendWindow::default(),
+            receive_window: ReceiveWindow::new(config.connection_window(), config.windows.largest),
+            windows: config.windows,
+            scheduler: Scheduler::default(),
+            delivery: Delivery::default(),
+            streams: Slab::new(),
+            order: Vec::new(),
+            active: 0,
+            errors: 0,
+            resets: VecDeque::new(),
+            task: None,
+            woken: false,
+        }
+    }
+
+    /// Called when the connection is polled. It sends everything that is written until [`Self::end_poll`].
+    pub fn watch(&mut self, cx: &Context<'_>) {
+        watch(&mut self.task, cx);
+        self.woken = true;
+    }
+
+    /// Called when the connection has been polled, so that new output wakes it.
+    pub fn end_poll(&mut self) {
+        self.woken = false;
+    }
+
+    fn wake(&mut self) {
+        if !std::mem::replace(&mut self.woken, true)
+            && let Some(task) = &self.task
+        {
+            task.wake_by_ref();
+        }
+    }
+
+    pub fn active(&self) -> usize {
+        self.active
+    }
+
+    /// Whether a stream has open handles.
+    pub fn has_streams(&self) -> bool {
+        !self.streams.is_empty()
+    }
+
+    /// `id` must be higher than all previous ones.
+    pub fn open(&mut self, id: u32, left: Option<u64>, received: bool, priority: Priority) -> usize {
+        self.active += 1;
+        let window = ReceiveWindow::new(self.windows.initial, self.windows.initial / 2);
+        let place = self.scheduler.turns.place(id.into(), priority);
+        let key = self.streams.insert(Stream::new(
+            id,
+            left,
+            received,
+            window,
+            self.send_window.for_stream(),
+            place,
+        ));
+        self.order.push((id, key));
+        key
+    }
+
+    pub fn find(&mut self, id: u32) -> Option<(usize, &mut Stream)> {
+        let place = self.order.binary_search_by_key(&id, |(id, _)| *id).ok()?;
+        let (_, key) = *self.order.get(place)?;
+        Some((key, self.streams.get_mut(key)?))
+    }
+
+    pub fn stream(&mut self, key: usize) -> Option<&mut Stream> {
+        self.streams.get_mut(key)
+    }
+
+    /// Whether late frames for this stream must be ignored.
+    pub fn is_recently_reset(&self, id: u32) -> bool {
+        self.resets.contains(&id)
+    }
+
+    /// Records that the client has ended the stream.
+    pub fn end_received(&mut self, key: usize) {
+        if let Some(stream) = self.streams.get_mut(key)
+            && !stream.received
+        {
+            stream.received = true;
+            self.active -= usize::from(stream.sent && stream.reset.is_none());
+            stream.wake();
+        }
+    }
+
+    fn end_sent(&mut self, key: usize) {
+        if let Some(stream) = self.streams.get_mut(key) {
+            stream.sent = true;
+            self.active -= usize::from(stream.received);
+        }
+    }
+
+    /// Ends the stream and wakes its task.
+    pub fn abort(&mut self, key: usize, code: ErrorCode) {
+        if let Some(stream) = self.streams.get_mut(key)
+            && stream.reset.is_none()
+        {
+            self.active -= usize::from(!stream.is_closed());
+            stream.reset = Some(code);
+            stream.wake();
+        }
+    }
+
+    pub fn abort_all(&mut self, code: ErrorCode) {
+        let keys: Vec<usize> = self.order.iter().map(|(_, key)| *key).collect();
+        keys.into_iter().for_each(|key| self.abort(key, code));
+    }
+
+    /// Sends RST_STREAM.
+    pub fn write_reset(&mut self, id: u32, code: ErrorCode) {
+        self.output.frame(frame::RST_STREAM, 0, id, &code.0.to_be_bytes());
+        if self.resets.len() == RECENT_RESETS {
+            self.resets.pop_front();
+        }
+        self.resets.push_back(id);
+        self.wake();
+    }
+
+    /// Resets a stream because of a client error, even if it is closed.
+    pub fn reset_for_error(&mut self, id: u32, code: ErrorCode) {
+        if let Some((key, _)) = self.find(id) {
+            self.abort(key, code);
+        }
+        self.write_reset(id, code);
+        self.errors += 1;
+    }
+
+    /// Fails after too many client errors.
+    pub fn check_errors(&self) -> Result<(), Violation> {
+        if self.errors > ERRORS {
+            return Err(Violation::flood("too many streams with errors"));
+        }
+        Ok(())
+    }
+
+    /// Sets the initial window of streams that the client allows.
+    pub fn change_window(&mut self, window: u32) -> Result<(), Violation> {
+        let change = self.send_window.set_initial(window);
+        for (_, stream) in &mut self.streams {
+            stream.send_window.change(change)?;
+            stream.wake();
+        }
+        Ok(())
+    }
+
+    pub fn grow_window(&mut self, key: usize, growth: u32) -> Result<(), Violation> {
+        let Some(stream) = self.streams.get_mut(key) else { return Ok(()) };
+        stream.send_window.change(i64::from(growth))?;
+        stream.wake();
+        Ok(())
+    }
+
+    pub fn send_head(
+        &mut self,
+        key: usize,
+        status: StatusCode,
+        headers: &HeaderMap,
+        last: bool,
+    ) -> Result<(), Reset> {
+        let stream = self.writable(key)?;
+        let encoder = &mut self.encoder;
+        let flags = if last { frame::END_STREAM } else { 0 };
+        self.output.headers(flags, stream, |text| encoder.encode_response(status, headers, text));
+        if last {
+            self.end_sent(key);
+        }
+        self.wake();
+        Ok(())
+    }
+
+    pub fn send_trailers(&mut self, key: usize, trailers: &HeaderMap) -> Result<(), Reset> {
+        let stream = self.writable(key)?;
+        let encoder = &mut self.encoder;
+        self.output.headers(frame::END_STREAM, stream, |text| encoder.encode_trailers(trailers, text));
+        self.end_sent(key);
+        self.wake();
+        Ok(())
+    }
+
+    /// Returns the ID of a stream that can send.
+    fn writable(&self, key: usize) -> Result<u32, Reset> {
+        let stream = self.streams.get(key).ok_or(Reset(ErrorCode::INTERNAL_ERROR))?;
+        match stream.reset {
+            Some(code) => Err(Reset(code)),
+            None if stream.sent => Err(Reset(ErrorCode::INTERNAL_ERROR)),
+            None => Ok(stream.id),
+        }
+    }
+
+    pub fn poll_reset(&mut self, key: usize, cx: &Context<'_>) -> Poll<ErrorCode> {
+        let Some(stream) = self.streams.get_mut(key) else { return Poll::Ready(ErrorCode::INTERNAL_ERROR) };
+        match stream.reset {
+            Some(code) => Poll::Ready(code),
+            None => {
+                stream.watch(cx);
+                Poll::Pending
+            }
+        }
+    }
+
+    pub fn poll_closed(&mut self, key: usize, cx: &Context<'_>) -> Poll<()> {
+        let Some(stream) = self.streams.get_mut(key).filter(|stream| !stream.is_closed()) else {
+            return Poll::Ready(());
+        };
+        stream.watch(cx);
+        Poll::Pending
+    }
+
+    /// Resets a stream with a malformed request after its response.
+    pub fn reject(&mut self, key: usize) {
+        if let Some(stream) = self.streams.get(key).filter(|stream| stream.reset.is_none()) {
+            self.reset_for_error(stream.id, ErrorCode::PROTOCOL_ERROR);
+        }
+    }
+
+    pub fn reset(&mut self, key: usize, code: ErrorCode) {
+        if let Ok(id) = self.writable(key) {
+            self.abort(key, code);
+            self.write_reset(id, code);
+        }
+    }
+
+    /// Returns the next data, which must be released later.
+    pub fn poll_data(&mut self, key: usize, cx: &Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
+        let Some(stream) = self.streams.get_mut(key) else { return Poll::Ready(None) };
+        if let Some(code) = stream.reset {
+            return Poll::Ready(Some(Err(Reset(code))));
+        }
+        match stream.inbox.take() {
+            Some(data) => Poll::Ready(Some(Ok(data))),
+            None if stream.received => Poll::Ready(None),
+            None => {
+                stream.watch(cx);
+                Poll::Pending
+            }
+        }
+    }
+
+    /// Returns `length` bytes of the flow-control window to the client.
+    pub fn release(&mut self, key: usize, length: usize) {
+        if let Some(stream) = self.streams.get_mut(key) {
+            stream.request_bytes = stream.request_bytes.saturating_add(length);
+            let update = stream.receive_window.release(length);
+            if let Some(mut update) = update.filter(|_| stream.takes_data()) {
+                if stream.discard.is_none() && !buffers::are_small() {
+                    update += stream.receive_window.grow(self.windows.largest, &mut self.windows.spare);
+                }
+                stream.credit_position = self.delivery.queued;
+                self.output.frame(frame::WINDOW_UPDATE, 0, stream.id, &update.to_be_bytes());
+                self.wake();
+            }
+        }
+        self.release_connection(length);
+    }
+
+    /// The same for data of closed streams.
+    pub fn release_connection(&mut self, length: usize) {
+        if let Some(update) = self.receive_window.release(length) {
+            self.output.frame(frame::WINDOW_UPDATE, 0, 0, &update.to_be_bytes());
+            self.wake();
+        }
+    }
+
+    /// Discards the request body, up to `limit` bytes.
+    pub fn discard(&mut self, key: usize, limit: usize) {
+        if let Some(stream) = self.streams.get_mut(key) {
+            stream.discard = Some(limit);
+            let waiting = std::mem::take(&mut stream.inbox).len();
+            self.release(key, waiting);
+        }
+        self.drop_handle(key);
+    }
+
+    /// Removes a stream when its last handle is dropped. Resets it if it is open.
+    pub fn drop_handle(&mut self, key: usize) {
+        let Some(stream) = self.streams.get_mut(key) else { return };
+        stream.handles -= 1;
+        if stream.handles > 0 {
+            return;
+        }
+        if !stream.is_closed() {
+            let code = if stream.sent { ErrorCode::NO_ERROR } else { ErrorCode::CANCEL };
+            let id = stream.id;
+            self.abort(key, code);
+            self.write_reset(id, code);
+        }
+        let stream = self.streams.remove(key);
+        self.scheduler.remove(key);
+        self.windows.spare += stream.receive_window.borrowed();
+        if let Ok(place) = self.order.binary_search_by_key(&stream.id, |(id, _)| *id) {
+            self.order.remove(place);
+        }
+        self.release_connection(stream.receive_window.held());
+        // The connection may wait for the end of all streams.
+        if self.streams.is_empty() {
+            self.wake();
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Decides which stream sends DATA, and reports to each stream how far its data has come.
+//!
+//! While the connection has room and no stream waits, streams write at once. Otherwise they wait for a round, in which
+//! the connection divides its room among the first of them ([`Turns`]). A few small responses need no turn.
+
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use portcullis_net::send_queue::UNTRACKED;
+use portcullis_net::turns::Turns;
+
+use super::Http2State;
+use crate::http2::frame::{self, MAX_PAYLOAD, Reset};
+
+/// Streams cannot send DATA while the queues of the connection hold this much.
+pub const MAX_QUEUED: usize = 64 * 1024;
+
+/// Bytes of small responses that can skip the wait between two rounds.
+const SKIPPING: usize = 16 * 1024;
+
+/// Streams are given by their keys.
+pub struct Scheduler {
+    pub turns: Turns,
+    /// Length of the output buffer up to which streams can send.
+    pub capacity: usize,
+    /// Bytes that have skipped the wait since the last round.
+    skipped: usize,
+    waiting: Vec<usize>,
+    /// Streams of the current round.
+    allowed: Vec<usize>,
+    /// Streams that wait until their data has left the gateway.
+    delivering: Vec<usize>,
+}
+
+impl Default for Scheduler {
+    fn default() -> Self {
+        let (turns, waiting, allowed, delivering) = Default::default();
+        Self { turns, capacity: MAX_QUEUED, skipped: 0, waiting, allowed, delivering }
+    }
+}
+
+impl Scheduler {
+    /// Forgets a stream before its key is reused.
+    #[inline]
+    pub fn remove(&mut self, key: usize) {
+        for keys in [&mut self.waiting, &mut self.delivering] {
+            if !keys.is_empty() {
+                keys.retain(|other| *other != key);
+            }
+        }
+    }
+
+    pub fn has_deliveries(&self) -> bool {
+        !self.delivering.is_empty()
+    }
+}
+
+impl Http2State {
+    /// Sends at most one frame. Returns its length.
+    pub fn poll_send(
+        &mut self,
+        key: usize,
+        cx: &Context<'_>,
+        data: &mut Bytes,
+        last: bool,
+    ) -> Poll<Result<usize, Reset>> {
+        let id = self.writable(key)?;
+        let Some(stream) = self.streams.get_mut(key) else { return Poll::Pending };
+        let Scheduler { turns, capacity, skipped, waiting, allowed, .. } = &mut self.scheduler;
+        stream.place.wanted = data.len();
+        let is_free = waiting.is_empty() && allowed.is_empty() && self.output.len() < *capacity;
+        let has_turn = is_free || stream.allowance > 0;
+        let skips = !has_turn && !stream.waits && stream.place.is_small() && *skipped < SKIPPING;
+        let room = if has_turn || skips { self.send_window.room() } else { 0 };
+        let length = data.len().min(MAX_PAYLOAD).min(stream.send_window.room()).min(room);
+        if length == 0 && !data.is_empty() {
+            stream.watch(cx);
+            // A stream whose own window is closed waits for that alone.
+            if stream.send_window.room() > 0 && !stream.waits {
+                (stream.waits, stream.allowance) = (true, 0);
+                waiting.push(key);
+                self.wake();
+            }
+            return Poll::Pending;
+        }
+        if skips {
+            *skipped += length;
+        }
+        stream.allowance = stream.allowance.saturating_sub(length);
+        stream.send_window.take(length);
+        self.send_window.take(length);
+        turns.take(&mut stream.place, length);
+        if length > 0 {
+            self.delivery.queued += length as u64;
+            stream.position = self.delivery.queued;
+        }
+        let piece = data.split_to(length);
+        stream.place.wanted = data.len();
+        let ends = last && data.is_empty();
+        self.output.data(if ends { frame::END_STREAM } else { 0 }, id, piece);
+        self.budget.add_sent();
+        if ends {
+            self.end_sent(key);
+        }
+        self.wake();
+        Poll::Ready(Ok(length))
+    }
+
+    /// Ends the current round, and starts the next if there is room. Returns whether it has started one; the
+    /// connection must then be polled again after the streams, so that one that does not send delays no other.
+    #[inline]
+    pub fn next_round(&mut self) -> bool {
+        (!self.scheduler.waiting.is_empty() || !self.scheduler.allowed.is_empty()) && self.divide_room()
+    }
+
+    fn divide_room(&mut self) -> bool {
+        let Scheduler { turns, capacity, skipped, waiting, allowed, .. } = &mut self.scheduler;
+        let streams = &mut self.streams;
+        for key in allowed.drain(..) {
+            streams.get_mut(key).into_iter().for_each(|stream| stream.allowance = 0);
+        }
+        let mut room = capacity.saturating_sub(self.output.len()).min(self.send_window.room());
+        if room == 0 {
+            return false;
+        }
+        *skipped = 0;
+        turns.order(waiting, |key| streams[*key].place);
+        let Some((first, others)) = waiting.split_first() else { return false };
+        let peers =
+            others.iter().take_while(|key| streams[**key].place.is_peer_of(&streams[*first].place)).count();
+        let share = MAX_PAYLOAD.max(room / (1 + peers));
+        for key in waiting.iter().take(1 + peers) {
+            let stream = &mut streams[*key];
+            // A stream without peers may continue with its next data.
+            stream.allowance = if peers == 0 { room } else { stream.place.wanted.min(share) };
+            stream.waits = false;
+            stream.wake();
+            allowed.push(*key);
+            room = room.saturating_sub(stream.allowance);
+            if room == 0 {
+                break;
+            }
+        }
+        waiting.drain(..allowed.len());
+        true
+    }
+
+    /// A position that grows while the client takes the data that this stream waits for: that of all streams if it
+    /// waits for its turn, else its own and what precedes it.
+    pub fn progress(&mut self, key: usize) -> u64 {
+        self.delivery.request_measurement();
+        self.wake();
+        let Some(stream) = self.streams.get(key) else { return 0 };
+        self.delivery.progress(if stream.waits { u64::MAX } else { stream.position })
+    }
+
+    /// Bytes of the stream that may not have left the gateway.
+    #[inline]
+    pub fn undelivered(&self, key: usize) -> u64 {
+        let stream = self.streams.get(key).filter(|stream| stream.place.sent > UNTRACKED);
+        stream.map_or(0, |stream| self.delivery.missing(stream.position).min(stream.place.sent))
+    }
+
+    /// Ready when nothing is [undelivered](Self::undelivered), or the connection has ended.
+    #[inline]
+    pub fn poll_delivered(&mut self, key: usize, cx: &Context<'_>) -> Poll<()> {
+        if self.undelivered(key) == 0 || self.delivery.has_ended {
+            return Poll::Ready(());
+        }
+        self.streams.get_mut(key).into_iter().for_each(|stream| stream.watch(cx));
+        if !self.scheduler.delivering.contains(&key) {
+            self.scheduler.delivering.push(key);
+            self.wake();
+        }
+        Poll::Pending
+    }
+
+    /// Records that the connection holds `unsent` bytes besides its output buffer.
+    pub fn measure(&mut self, unsent: u64) {
+        self.delivery.measure(unsent + self.output.len() as u64);
+        self.scheduler.delivering.retain(|key| {
+            let Some(stream) = self.streams.get(*key) else { return false };
+            let is_over = self.delivery.missing(stream.position) == 0 || self.delivery.has_ended;
+            if is_over {
+                stream.wake();
+            }
+            !is_over
+        });
+    }
+}

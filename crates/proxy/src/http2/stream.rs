@@ -1,0 +1,107 @@
+//! State of a stream.
+
+use std::task::{Context, Waker};
+
+use http::HeaderMap;
+use portcullis_net::connections::{BLOCKED, OPEN};
+use portcullis_net::turns::Place;
+
+use super::flow::{ReceiveWindow, SendWindow};
+use super::frame::ErrorCode;
+use super::inbox::Inbox;
+
+/// Has up to two handles, which the same task polls.
+pub struct Stream {
+    pub id: u32,
+    pub inbox: Inbox,
+    pub trailers: Option<HeaderMap>,
+    /// Remaining bytes according to Content-Length.
+    pub left: Option<u64>,
+    /// Size of the header fields, and of the data that was read.
+    pub request_bytes: usize,
+    pub receive_window: ReceiveWindow,
+    pub send_window: SendWindow,
+    /// The client (`received`) or the server (`sent`) has ended the stream.
+    pub received: bool,
+    pub sent: bool,
+    pub reset: Option<ErrorCode>,
+    /// Bytes that may still be discarded, if the request body is no longer read.
+    pub discard: Option<usize>,
+    pub handles: u8,
+    pub place: Place,
+    /// Waits for its turn to send DATA.
+    pub waits: bool,
+    /// Bytes that it may send in the current round.
+    pub allowance: usize,
+    /// End of its last DATA among that of all streams.
+    pub position: u64,
+    /// The same for its last WINDOW_UPDATE.
+    pub credit_position: u64,
+    task: Option<Waker>,
+}
+
+impl Stream {
+    pub fn new(
+        id: u32,
+        left: Option<u64>,
+        received: bool,
+        receive_window: ReceiveWindow,
+        send_window: SendWindow,
+        place: Place,
+    ) -> Self {
+        Self {
+            id,
+            inbox: Inbox::default(),
+            trailers: None,
+            left,
+            request_bytes: 0,
+            receive_window,
+            send_window,
+            received,
+            sent: false,
+            reset: None,
+            discard: None,
+            handles: if received { 1 } else { 2 },
+            place,
+            waits: false,
+            allowance: 0,
+            position: 0,
+            credit_position: 0,
+            task: None,
+        }
+    }
+
+    /// Estimated bytes. The start of a request may wait for its backend, in the gateway or in the kernel.
+    pub fn held(&self) -> usize {
+        let response = if self.place.wanted > 0 { BLOCKED } else { 0 };
+        OPEN + self.inbox.len() + self.request_bytes.min(BLOCKED) + response
+    }
+
+    pub fn wake(&self) {
+        if let Some(task) = &self.task {
+            task.wake_by_ref();
+        }
+    }
+
+    /// Wakes the task of `cx` when the stream changes.
+    pub fn watch(&mut self, cx: &Context<'_>) {
+        watch(&mut self.task, cx);
+    }
+
+    /// Whether the client can send data.
+    pub fn takes_data(&self) -> bool {
+        !self.received && self.reset.is_none()
+    }
+
+    /// Whether both sides have ended the stream or it was reset.
+    pub fn is_closed(&self) -> bool {
+        self.reset.is_some() || self.received && self.sent
+    }
+}
+
+pub fn watch(task: &mut Option<Waker>, cx: &Context<'_>) {
+    match task {
+        Some(task) => task.clone_from(cx.waker()),
+        none => *none = Some(cx.waker().clone()),
+    }
+}

@@ -1,0 +1,21 @@
+//! HTTP/3 server (RFC 9114) for a single thread, on a connection of [`net::quic`](portcullis_net::quic).
+//!
+//! `frame`, `message`, `control` and `qpack` parse bytes without I/O. Header fields are validated by the code of
+//! [`http2`](crate::http2), because both versions have the same rules for them.
+
+mod connection;
+pub(crate) mod control;
+mod error;
+pub(crate) mod frame;
+pub(crate) mod message;
+pub mod qpack;
+pub(crate) mod quota;
+mod request;
+mod response;
+#[cfg(test)]
+mod tests;
+
+pub use connection::{End, Http3Connection};
+pub use error::{ErrorCode, Violation};
+pub use request::{IncomingRequest, RequestStream};
+pub use response::ResponseStream;

@@ -1,0 +1,184 @@
+//! An HTTP/3 connection: its control streams, and which requests it accepts.
+
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use portcullis_net::deadlines::Deadlines;
+use portcullis_net::quic::{self, RecvStream, SendStream};
+use quinn_proto::ConnectionError;
+
+use super::control::{CONTROL_STREAM, Seen, UniReader};
+use super::error::{ErrorCode, Violation};
+use super::frame::{self, GOAWAY, SETTINGS};
+use super::quota::Quota;
+use super::request::IncomingRequest;
+use crate::http2::priority::Updates;
+
+const MAX_FIELD_SECTION_SIZE: u64 = 6;
+const ENABLE_CONNECT_PROTOCOL: u64 = 8;
+const MAX_REQUEST_ID: u64 = (1 << 62) - 4;
+const CONTROL_STOPPED: Violation = ErrorCode::ClosedCriticalStream.because("the control stream was stopped");
+
+#[derive(Debug, thiserror::Error)]
+pub enum End {
+    #[error(transparent)]
+    Closed(#[from] ConnectionError),
+    /// The caller must close the connection.
+    #[error(transparent)]
+    Violation(#[from] Violation),
+}
+
+/// Dropping it closes the connection.
+pub struct Http3Connection {
+    pub quic: quic::QuicConnection,
+    quota: Rc<Quota>,
+    /// `None` if the client allows no unidirectional stream.
+    control: Option<SendStream>,
+    /// For the control stream.
+    unsent: Bytes,
+    client_streams: Vec<(RecvStream, UniReader)>,
+    client_stream_types: Seen,
+    next_request_id: u64,
+    /// For requests that were not accepted yet.
+    priorities: Updates,
+    /// Number of requests since the final GOAWAY.
+    rejected: Option<u64>,
+}
+
+impl Http3Connection {
+    /// `header_bytes` is the maximum size of a header block. `extended_connect` announces support for `:protocol`
+    /// (RFC 9220).
+    pub fn new(
+        quic: quic::QuicConnection,
+        header_bytes: usize,
+        extended_connect: bool,
+        deadlines: &Deadlines,
+    ) -> Self {
+        let mut connection = Self {
+            control: quic.open_uni(),
+            quic,
+            quota: Rc::new(Quota::new(header_bytes, deadlines)),
+            unsent: Bytes::from_static(&[CONTROL_STREAM as u8]),
+            client_streams: Vec::new(),
+            client_stream_types: Seen::default(),
+            next_request_id: 0,
+            priorities: Updates::default(),
+            rejected: None,
+        };
+        let settings =
+            [MAX_FIELD_SECTION_SIZE, header_bytes as u64, ENABLE_CONNECT_PROTOCOL, extended_connect.into()];
+        connection.send_frame(SETTINGS, &settings);
+        connection
+    }
+
+    /// Handles received packets, and calls `serve` for each new request. [`Self::flush`] must follow.
+    pub fn receive(&mut self, cx: &Context<'_>, mut serve: impl FnMut(IncomingRequest)) -> Result<(), End> {
+        self.quic.update()?;
+        self.quota.check()?;
+        if self.quic.take_uni_event() {
+            self.read_client_streams(cx)?;
+        }
+        while let Some((stream, response)) = self.quic.accept_bi() {
+            self.next_request_id = response.id() + 4;
+            if let Some(priority) = self.priorities.take(response.id()) {
+                self.quic.set_priority(response.id(), priority);
+            }
+            let mut request = IncomingRequest::new(stream, response, self.quota.clone());
+            match &mut self.rejected {
+                None => serve(request),
+                Some(rejected) => {
+                    *rejected += 1;
+                    request.abort(ErrorCode::RequestRejected);
+                }
+            }
+            self.quota.check()?;
+        }
+        Ok(())
+    }
+
+    fn read_client_streams(&mut self, cx: &Context<'_>) -> Result<(), Violation> {
+        if self.control.as_ref().is_some_and(SendStream::is_stopped) {
+            return Err(CONTROL_STOPPED);
+        }
+        while let Some(stream) = self.quic.accept_uni() {
+            self.quota.charge(0)?;
+            self.client_streams.push((stream, UniReader::default()));
+        }
+        let mut index = 0;
+        while let Some((stream, reader)) = self.client_streams.get_mut(index) {
+            match stream.poll_read(cx) {
+                Poll::Pending => index += 1,
+                Poll::Ready(Ok(Some(input))) => {
+                    reader.read(input, &mut self.client_stream_types, &self.quota)?
+                }
+                Poll::Ready(Ok(None) | Err(_)) => self.client_streams.swap_remove(index).1.finish()?,
+            }
+        }
+        for (stream, priority) in self.quota.priority_updates.take() {
+            if stream < self.next_request_id {
+                self.quic.set_priority(stream, priority);
+            } else {
+                self.priorities.insert(stream, priority);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends pending packets, and registers the task to be woken for further work.
+    pub fn flush(&mut self, cx: &mut Context<'_>) -> Result<(), Violation> {
+        let forbidden = ErrorCode::GeneralProtocolError.because("the client allows no control stream");
+        let control = self.control.as_mut().ok_or(forbidden)?;
+        while !self.unsent.is_empty()
+            && let Poll::Ready(written) = control.poll_write(cx, &mut self.unsent)
+        {
+            written.map_err(|_| CONTROL_STOPPED)?;
+        }
+        self.quic.flush(cx);
+        Ok(())
+    }
+
+    fn send_frame(&mut self, kind: u64, integers: &[u64]) {
+        let mut unsent = self.unsent.to_vec();
+        frame::write(kind, &mut unsent, |payload| {
+            integers.iter().for_each(|integer| frame::write_integer(*integer, payload));
+        });
+        self.unsent = unsent.into();
+    }
+
+    /// Asks the client to send no more requests. Those in transit are still accepted (RFC 9114, section 5.2).
+    pub fn announce_end(&mut self) {
+        self.send_frame(GOAWAY, &[MAX_REQUEST_ID]);
+    }
+
+    /// Sends the final GOAWAY, once.
+    pub fn reject_requests(&mut self) {
+        if self.rejected.is_none() {
+            self.rejected = Some(0);
+            self.send_frame(GOAWAY, &[self.next_request_id]);
+        }
+    }
+
+    pub fn rejected(&self) -> u64 {
+        self.rejected.unwrap_or(0)
+    }
+
+    pub fn has_had_requests(&self) -> bool {
+        self.next_request_id > 0
+    }
+
+    /// Whether there is a request whose response the client has not acknowledged completely.
+    pub fn has_open_streams(&self) -> bool {
+        // The control stream is always open.
+        self.quic.sending_streams() > 1
+    }
+}
+
+impl Drop for Http3Connection {
+    fn drop(&mut self) {
+        // No kernel does this for a process that exits. After a panic, the client gets a stateless reset instead.
+        if !std::thread::panicking() {
+            self.quic.close(ErrorCode::NoError.into(), "");
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Limits and state that the streams of a connection share.
+
+use std::cell::{Cell, RefCell};
+
+use portcullis_net::deadlines::Deadlines;
+use portcullis_net::turns::Priority;
+
+use super::error::{ErrorCode, Violation};
+use super::qpack::RecentFields;
+use crate::http2::Budget;
+
+/// Incomplete header blocks may together be as large as this many of the maximum size. Unlike in HTTP/2, all streams
+/// can send one at the same time.
+const BUFFERED_BLOCKS: usize = 32;
+/// Ignored data of this length counts as one control frame.
+const IGNORED_BYTES: usize = 1024;
+
+pub struct Quota {
+    /// Maximum size of a header block, both encoded and decoded.
+    pub header_bytes: usize,
+    pub budget: RefCell<Budget>,
+    buffered: Cell<usize>,
+    pub recent_fields: RefCell<RecentFields>,
+    /// Set by a request stream, for the task of the connection.
+    pub violation: Cell<Option<Violation>>,
+    /// From the control stream, by stream ID, for the task of the connection.
+    pub priority_updates: RefCell<Vec<(u64, Priority)>>,
+}
+
+impl Quota {
+    pub fn new(header_bytes: usize, deadlines: &Deadlines) -> Self {
+        let budget = RefCell::new(Budget::new(deadlines));
+        let (buffered, recent_fields, violation, priority_updates) = Default::default();
+        Self { header_bytes, budget, buffered, recent_fields, violation, priority_updates }
+    }
+
+    pub fn check(&self) -> Result<(), Violation> {
+        self.violation.get().map_or(Ok(()), Err)
+    }
+
+    /// Counts a frame, instruction or stream of `length` bytes that carries no part of a request.
+    pub fn charge(&self, length: usize) -> Result<(), Violation> {
+        let mut budget = self.budget.borrow_mut();
+        let charged = (0..=length / IGNORED_BYTES).try_for_each(|_| budget.charge());
+        charged.map_err(|flood| ErrorCode::ExcessiveLoad.because(flood.what))
+    }
+
+    /// Returns `false` if there is no room for `length` more bytes of an incomplete header block.
+    pub fn reserve(&self, length: usize) -> bool {
+        let total = self.buffered.get() + length;
+        let fits = total <= self.header_bytes.saturating_mul(BUFFERED_BLOCKS);
+        if fits {
+            self.buffered.set(total);
+        }
+        fits
+    }
+
+    pub fn release(&self, length: usize) {
+        self.buffered.set(self.buffered.get() - length);
+    }
+}

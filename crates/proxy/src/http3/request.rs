@@ -1,0 +1,178 @@
+//! The receiving side of a request stream.
+
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http::header::EXPECT;
+use http::{HeaderMap, Method};
+use portcullis_net::quic::{Aborted, RecvStream, SendStream};
+
+use super::error::{ErrorCode, Http3Error};
+use super::message::{MessageReader, Part};
+use super::quota::Quota;
+use super::response::{ResponseStream, UploadError};
+use crate::http2::{HeadFault, Request, RequestHead};
+
+/// A stream whose request has not started.
+pub struct IncomingRequest {
+    reader: Reader,
+    response: ResponseStream,
+    head: Option<Result<RequestHead, HeadFault>>,
+    first: Option<Box<Part>>,
+    has_body: bool,
+}
+
+impl IncomingRequest {
+    pub(super) fn new(stream: RecvStream, response: SendStream, quota: Rc<Quota>) -> Self {
+        let reader = Reader { stream, message: MessageReader::new(quota), input: Bytes::new() };
+        Self { reader, response: ResponseStream::new(response), head: None, first: None, has_body: false }
+    }
+
+    /// Ready when the head has arrived. After an error, the stream must be aborted with its code.
+    pub fn poll_head(&mut self, cx: &Context<'_>) -> Poll<Result<(), ErrorCode>> {
+        let head = match &mut self.head {
+            Some(head) => head,
+            missing => match ready!(self.reader.poll_part(cx)) {
+                Ok(Some(Part::Head(head))) => missing.insert(head),
+                Ok(_) => return Poll::Ready(Err(ErrorCode::RequestIncomplete)),
+                Err(code) => return Poll::Ready(Err(code)),
+            },
+        };
+        self.has_body = match head {
+            Ok(_) if self.reader.is_end() => false,
+            Ok(head) if self.reader.is_exhausted() || probably_ends(head) => {
+                self.first = ready!(self.reader.poll_part(cx))?.map(Box::new);
+                self.first.is_some()
+            }
+            head => head.is_ok(),
+        };
+        Poll::Ready(Ok(()))
+    }
+
+    /// Must be called after [`Self::poll_head`] has succeeded.
+    #[inline]
+    pub fn into_request(self) -> Request<RequestStream, ResponseStream> {
+        let Self { mut reader, mut response, head, first, has_body } = self;
+        if let Some(Ok(head)) = &head {
+            response.set_priority(head.priority);
+        }
+        if has_body && !reader.stream.is_finished() {
+            reader.stream.reserve_window();
+        }
+        let body = has_body.then(|| RequestStream {
+            reader: Box::new(reader),
+            first,
+            trailers: None,
+            error: response.upload_error(),
+        });
+        Request { head: head.unwrap_or(Err(HeadFault::Malformed)), body, response }
+    }
+
+    pub fn abort(&mut self, code: ErrorCode) {
+        self.reader.stream.stop(code.into());
+        self.response.reset(code);
+    }
+}
+
+/// A HEADERS frame does not say whether a body follows, and the end of the stream may be in a later packet. Without
+/// waiting for it, a plain GET would reach the backend with a chunked body and could not be retried.
+fn probably_ends(head: &RequestHead) -> bool {
+    matches!(head.method, Method::GET | Method::HEAD | Method::DELETE | Method::OPTIONS)
+        && head.length.is_none()
+        && !head.headers.contains_key(EXPECT)
+}
+
+/// Request body. Dropping it asks the client to stop sending.
+pub struct RequestStream {
+    /// Boxed, because requests without a body would carry its space too.
+    reader: Box<Reader>,
+    /// Read together with the head.
+    first: Option<Box<Part>>,
+    trailers: Option<Box<HeaderMap>>,
+    error: UploadError,
+}
+
+impl RequestStream {
+    pub fn poll_data(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, Aborted>>> {
+        while self.error.get().is_none() {
+            let part = match self.first.take() {
+                Some(first) => Ok(Some(*first)),
+                None => ready!(self.reader.poll_part(cx)),
+            };
+            match part {
+                Ok(Some(Part::Data(data))) => return Poll::Ready(Some(Ok(data))),
+                Ok(Some(Part::Trailers(trailers))) => self.trailers = Some(Box::new(trailers)),
+                Ok(Some(Part::Head(_))) => self.error.set(Some(ErrorCode::InternalError)),
+                Ok(None) => return Poll::Ready(None),
+                Err(code) => self.error.set(Some(code)),
+            }
+        }
+        Poll::Ready(Some(Err(Aborted)))
+    }
+
+    /// Must be called after the end of the data.
+    pub fn take_trailers(&mut self) -> Option<HeaderMap> {
+        self.trailers.take().map(|trailers| *trailers)
+    }
+
+    /// Whether the complete body was read.
+    pub fn is_end(&self) -> bool {
+        let has_more = self.first.is_some() || self.trailers.is_some() || self.error.get().is_some();
+        !has_more && self.reader.is_end()
+    }
+}
+
+struct Reader {
+    stream: RecvStream,
+    message: MessageReader,
+    input: Bytes,
+}
+
+impl Reader {
+    fn is_exhausted(&self) -> bool {
+        self.input.is_empty() && self.stream.is_finished()
+    }
+
+    fn is_end(&self) -> bool {
+        self.is_exhausted() && self.message.finish().is_ok()
+    }
+
+    /// Returns `None` at the end of a valid message.
+    fn poll_part(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Part>, ErrorCode>> {
+        self.poll_message(cx).map_err(|fault| {
+            let code = match fault {
+                Http3Error::Stream(code) => code,
+                Http3Error::Connection(violation) => {
+                    self.message.quota.violation.set(Some(violation));
+                    violation.code
+                }
+            };
+            // Also wakes the task of the connection.
+            self.stream.stop(code.into());
+            code
+        })
+    }
+
+    fn poll_message(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Part>, Http3Error>> {
+        loop {
+            if let Some(part) = self.message.read(&mut self.input)? {
+                return Poll::Ready(Ok(Some(part)));
+            }
+            match ready!(self.stream.poll_read(cx)) {
+                Ok(Some(input)) => self.input = input,
+                Ok(None) => return Poll::Ready(self.message.finish().map(|()| None)),
+                Err(Aborted) => return Poll::Ready(Err(Http3Error::Stream(ErrorCode::RequestCancelled))),
+            }
+        }
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        // With any other code, clients discard the response (RFC 9114, section 4.1).
+        if !self.stream.is_finished() {
+            self.stream.stop(ErrorCode::NoError.into());
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Relays TCP, UDP and TLS passthrough connections to endpoints, which are selected like for requests.
+//!
+//! The access log has one line per connection. Its status is the one that nginx logs: 200 if the connection was
+//! relayed, 403 if the client was denied, 502 to 504 if no endpoint was available.
+
+pub mod passthrough;
+mod tcp;
+pub mod udp;
+
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use http::StatusCode;
+use portcullis_net::proxy_protocol::{Proxied, ProxyVersion};
+use portcullis_net::relay::Relay;
+use portcullis_net::send_queue::{SendQueue, UNTRACKED};
+use portcullis_net::stall::MIN_PROGRESS;
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::hosts::BackendTls;
+use portcullis_telemetry::host_events::HostError;
+use portcullis_telemetry::reasons::Cause;
+use portcullis_telemetry::worker_stats::Relayed;
+
+pub use self::passthrough::pass_through;
+pub use self::tcp::serve_tcp;
+use super::client::stream::ClientStream;
+use super::exchange::guards::Peer;
+use super::exchange::record::Record;
+use super::pipeline::shared::Pipeline;
+use super::upstream::admission::admit;
+use super::upstream::error::FailureReason;
+use super::upstream::stream::BackendStream;
+
+struct Client {
+    stream: ClientStream,
+    /// Data that was already read.
+    sent: Vec<u8>,
+    address: SocketAddr,
+    /// Original destination from the PROXY protocol header of a load balancer.
+    destination: Option<SocketAddr>,
+}
+
+struct RelayTarget<'a> {
+    cluster: &'a Cluster,
+    tls: Option<&'a BackendTls>,
+    connect_timeout: Duration,
+    proxy_header: Option<ProxyVersion>,
+}
+
+impl Client {
+    fn proxied(&self) -> Option<Proxied> {
+        let destination = self.destination.or_else(|| self.stream.tcp()?.local_addr().ok())?;
+        Some(Proxied { client: self.address, destination })
+    }
+}
+
+/// Completes the record when dropped, also at the end of a drain.
+struct RecordedRelay<'a> {
+    relay: Relay<ClientStream, BackendStream>,
+    record: &'a mut Record,
+    /// Length of the PROXY protocol header.
+    added: u64,
+    started: Instant,
+}
+
+impl Drop for RecordedRelay<'_> {
+    fn drop(&mut self) {
+        let (received, sent) = self.relay.passed();
+        // A few bytes may be the FIN or the overhead of TLS.
+        let unsent =
+            (sent > UNTRACKED).then(|| self.relay.a.unsent()).filter(|unsent| *unsent >= MIN_PROGRESS);
+        self.record.received = received.saturating_sub(self.added);
+        self.record.sent = sent.saturating_sub(unsent.unwrap_or(0));
+        self.record.upstream = Some(self.started.elapsed());
+    }
+}
+
+/// Relays a connection until both sides have closed, one of them resets it, or no data was sent for
+/// `proxy-stream-timeout`.
+async fn relay(
+    pipeline: &Pipeline,
+    client: Client,
+    target: RelayTarget<'_>,
+    stats: &Relayed,
+    record: &mut Record,
+) {
+    let worker = &pipeline.worker;
+    let guard = worker.exchanges.register(Peer {
+        source: client.address.ip().to_canonical(),
+        client: None,
+        connection: None,
+    });
+    let admit = |endpoint: &Endpoint| admit(worker, &guard, target.cluster, false, endpoint);
+    let retries = pipeline.settings().retries;
+    let connected = {
+        let opening = pipeline.upstream.open_stream(
+            target.cluster,
+            target.tls,
+            target.connect_timeout,
+            retries,
+            &admit,
+        );
+        let mut opening = pin!(opening);
+        poll_fn(|cx| match guard.poll_denied(cx) {
+            Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
+            Poll::Pending => opening.as_mut().poll(cx),
+        })
+        .await
+    };
+    record.set_authorization(&guard);
+    let backend = match connected {
+        Ok(backend) => backend,
+        Err(error) => {
+            tracing::debug!(client = %client.address, %error, "connection not relayed");
+            record.status = error.status();
+            record.set_reason(error.reason.name());
+            let counted = HostError::new(Cause::Exchange(error.reason.name()), Some(record.status));
+            record.count_error(counted.with_client(client.address.ip()));
+            let is_denied = record.status == StatusCode::FORBIDDEN;
+            return if is_denied { stats.denied.add_one() } else { stats.unavailable.add_one() };
+        }
+    };
+    record.status = StatusCode::OK;
+    stats.opened.add_one();
+    let _open = stats.open.count();
+
+    let started = Instant::now();
+    let header = target.proxy_header.and_then(|version| Some(client.proxied()?.header(version)));
+    let header = header.unwrap_or_default();
+    let added = header.len() as u64;
+    let first = if header.is_empty() { client.sent } else { [header, client.sent].concat() };
+    let idle = worker.settings().proxy_stream_timeout;
+    let relay = Relay::new((client.stream, first), (backend, Vec::new()), &worker.deadlines, idle);
+    let RecordedRelay { relay, record, .. } = &mut RecordedRelay { relay, record, added, started };
+    let ended = poll_fn(|cx| match guard.poll_denied(cx) {
+        Poll::Ready(()) => Poll::Ready(Err("policy_changed")),
+        Poll::Pending => relay.poll(cx).map_err(|error| match error.kind() {
+            io::ErrorKind::TimedOut => "idle",
+            _ => "reset",
+        }),
+    })
+    .await;
+    if let Err(reason) = ended {
+        record.set_reason(reason);
+        // Reset both sides, so that neither takes the data for complete.
+        relay.a.reset_at_end();
+        relay.b.abort();
+    }
+}

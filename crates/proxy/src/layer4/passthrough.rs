@@ -1,0 +1,94 @@
+//! TLS passthrough to backends (`ssl-passthrough`).
+//!
+//! Address lists and limits apply; each connection counts as a request. If a restriction can only be applied to HTTP
+//! requests, the gateway closes the connection.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use http::StatusCode;
+use portcullis_base::names::HostName;
+use portcullis_snapshot::clusters::{Cluster, ClusterMap};
+use portcullis_snapshot::hosts::{PassedHost, Passthrough, Route, RouteAction};
+use portcullis_telemetry::access_log::LoggedProtocol;
+use portcullis_telemetry::host_events::HostError;
+use portcullis_telemetry::reasons::{Cause, Reason};
+
+use super::{Client, RelayTarget, relay};
+use crate::client::stream::ClientStream;
+use crate::exchange::limiter::ExceededLimit;
+use crate::exchange::record::Record;
+use crate::pipeline::shared::Pipeline;
+
+/// `sent` was already read from `stream`. `destination` is the original destination, if a load balancer sent it.
+pub async fn pass_through(
+    pipeline: &Pipeline,
+    (stream, sent): (ClientStream, Vec<u8>),
+    PassedHost { name, passthrough }: PassedHost,
+    address: SocketAddr,
+    destination: Option<SocketAddr>,
+) {
+    let source = address.ip().to_canonical();
+    let protocol = if name.is_some() { LoggedProtocol::Tls } else { LoggedProtocol::Tcp };
+    let mut record = Record::relayed(&pipeline.worker.journal, protocol, source);
+    record.set_host(name.as_ref().map_or("", HostName::as_str));
+    record.route = Some(passthrough.route.clone());
+    let stats = &pipeline.worker.journal.stats.passed_through;
+    let (cluster, route) = match admit(pipeline, &passthrough, None, source, &mut record) {
+        Ok(admitted) => admitted,
+        Err((status, reason)) => {
+            record.status = status;
+            record.set_reason(reason.name());
+            record.count_error(HostError::new(Cause::Refusal(reason), Some(status)).with_client(source));
+            return stats.denied.add_one();
+        }
+    };
+    let tls = route.policy.backend_tls.as_deref().filter(|_| matches!(stream, ClientStream::Tls(_)));
+    let client = Client { stream, sent, address, destination };
+    let target = RelayTarget {
+        cluster: &cluster,
+        tls,
+        connect_timeout: passthrough.route.policy.connect_timeout,
+        proxy_header: passthrough.proxy_header,
+    };
+    relay(pipeline, client, target, stats, &mut record).await;
+}
+
+/// Returns the backend, or status and reason for the access log. `clusters` replace those of the snapshot.
+pub fn admit<'a>(
+    pipeline: &Pipeline,
+    passthrough: &'a Passthrough,
+    clusters: Option<&ClusterMap>,
+    source: IpAddr,
+    record: &mut Record,
+) -> Result<(Arc<Cluster>, &'a Route), (StatusCode, Reason)> {
+    let (settings, route) = (pipeline.settings(), &*passthrough.route);
+    if passthrough.closed_by.is_some() || !settings.settings.unenforced_restrictions.is_empty() {
+        return Err((StatusCode::SERVICE_UNAVAILABLE, Reason::UnsupportedProtection));
+    }
+    let is_listed = route.policy.sources.as_ref().is_none_or(|sources| sources.admit(source));
+    if settings.blocked.contains(source) || !is_listed {
+        return Err((StatusCode::FORBIDDEN, Reason::SourceDenied));
+    }
+    if let Some(limits) = &route.policy.limits {
+        let slot = pipeline.limiter.admit(limits, &route.ingress, source, record.started());
+        record.slot = slot.map_err(|exceeded| {
+            let code = match exceeded {
+                ExceededLimit::Requests => settings.settings.limit_req_status_code,
+                ExceededLimit::Connections => settings.settings.limit_conn_status_code,
+            };
+            (ExceededLimit::status(code), exceeded.reason())
+        })?;
+    }
+    let route = match &route.action {
+        RouteAction::Split(split) => split.choose().map_or(route, Arc::as_ref),
+        _ => route,
+    };
+    let cluster = match &route.action {
+        RouteAction::Forward(key) => {
+            pipeline.worker.with_snapshot(|snapshot| clusters.unwrap_or(&snapshot.clusters).get(key).cloned())
+        }
+        _ => None,
+    };
+    cluster.zip(Some(route)).ok_or((StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend))
+}

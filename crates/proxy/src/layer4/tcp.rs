@@ -1,0 +1,46 @@
+//! TCP services (`tcp-services-configmap`).
+
+use std::net::SocketAddr;
+
+use http::StatusCode;
+use portcullis_snapshot::streams::TcpService;
+use portcullis_telemetry::access_log::LoggedProtocol;
+use tokio::net::TcpStream;
+
+use super::{Client, RelayTarget, relay};
+use crate::client::stream::ClientStream;
+use crate::exchange::record::Record;
+use crate::pipeline::shared::Pipeline;
+
+/// `destination` is the original destination, if a load balancer sent it.
+pub async fn serve_tcp(
+    pipeline: &Pipeline,
+    stream: TcpStream,
+    address: SocketAddr,
+    destination: Option<SocketAddr>,
+    (port, service): (u16, TcpService),
+) {
+    let source = address.ip().to_canonical();
+    let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tcp, source);
+    record.set_host(&format!(":{port}"));
+    let (settings, stats) = (pipeline.settings(), &pipeline.worker.journal.stats.tcp_services);
+    if settings.blocked.contains(source) {
+        record.status = StatusCode::FORBIDDEN;
+        record.set_reason("source_denied");
+        return stats.denied.add_one();
+    }
+    let cluster = pipeline.worker.with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
+    let Some(cluster) = cluster else {
+        record.status = StatusCode::SERVICE_UNAVAILABLE;
+        record.set_reason("no_backend");
+        return stats.unavailable.add_one();
+    };
+    let client = Client { stream: ClientStream::Plain(stream), sent: Vec::new(), address, destination };
+    let target = RelayTarget {
+        tls: None,
+        cluster: &cluster,
+        connect_timeout: settings.settings.proxy_connect_timeout,
+        proxy_header: service.proxy_header,
+    };
+    relay(pipeline, client, target, stats, &mut record).await;
+}

@@ -1,0 +1,227 @@
+//! UDP services (`udp-services-configmap`) and UDPRoutes.
+
+pub mod queue;
+pub mod socket;
+#[cfg(test)]
+mod tests;
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Instant;
+
+use http::StatusCode;
+use portcullis_net::connections::OpenConnection;
+use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::gateways::UdpListener;
+use portcullis_telemetry::access_log::LoggedProtocol;
+use portcullis_telemetry::worker_stats::DroppedDatagrams;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::coop::consume_budget;
+
+use self::queue::{QueueShare, Queued};
+use self::socket::RelaySocket;
+use super::passthrough;
+use crate::exchange::guards::{ExchangeGuard, Peer};
+use crate::exchange::record::Record;
+use crate::pipeline::shared::Pipeline;
+use crate::upstream::admission::admit;
+
+/// Requested size of the buffers of a socket to a backend. The usual default holds less than 100 full datagrams.
+const BACKEND_BUFFER: usize = 1 << 20;
+/// Reason for the access log.
+const REFUSED: &str = "upstream_connect_refused";
+
+thread_local! {
+    /// Receive buffer for datagrams from backends.
+    static BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; 64 * 1024].into());
+}
+
+/// Client session.
+pub struct UdpClient {
+    /// Socket of the service, from which responses are sent.
+    pub socket: Rc<RelaySocket>,
+    pub address: SocketAddr,
+    /// Port of the service.
+    pub port: u16,
+    pub share: Rc<QueueShare>,
+}
+
+/// Relays datagrams until none was sent for `proxy-stream-timeout` or the port closes.
+pub async fn serve_udp(
+    pipeline: &Pipeline,
+    client: UdpClient,
+    datagrams: UnboundedReceiver<Queued>,
+    connection: &OpenConnection,
+) {
+    connection.set_task().await;
+    let worker = &pipeline.worker;
+    let source = client.address.ip().to_canonical();
+    let mut record = Record::relayed(&worker.journal, LoggedProtocol::Udp, source);
+    record.set_host(&format!(":{}", client.port));
+    let stats = &worker.journal.stats.udp_services;
+    if pipeline.settings().blocked.contains(source) {
+        record.status = StatusCode::FORBIDDEN;
+        record.set_reason("source_denied");
+        return stats.denied.add_one();
+    }
+    let local = client.socket.io.local_addr().ok();
+    let cluster = match worker.with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned()) {
+        None => worker.with_snapshot(|snapshot| snapshot.streams.udp.get(&client.port).cloned()),
+        Some(UdpListener { route: None, .. }) => None,
+        Some(UdpListener { route: Some(to), clusters }) => {
+            record.route = Some(to.route.clone());
+            match passthrough::admit(pipeline, &to, Some(&clusters), source, &mut record) {
+                Ok((cluster, _)) => Some(cluster),
+                Err((status, reason)) => {
+                    record.status = status;
+                    record.set_reason(reason.name());
+                    return stats.denied.add_one();
+                }
+            }
+        }
+    };
+    // If the service was removed, the port closes soon.
+    let Some(cluster) = cluster else { return };
+    let guard = worker.exchanges.register(Peer { source, client: None, connection: None });
+    let admit = |endpoint: &Endpoint| admit(worker, &guard, &cluster, false, endpoint);
+    let opened = pipeline.upstream.open_datagrams(&cluster, &admit).await;
+    record.set_authorization(&guard);
+    let backend = match opened {
+        Ok(backend) => RelaySocket::new(backend, BACKEND_BUFFER, worker.journal.stats.clone()),
+        Err(error) => {
+            tracing::debug!(client = %client.address, %error, "datagrams not relayed");
+            record.status = error.status();
+            record.set_reason(error.reason.name());
+            let is_denied = record.status == StatusCode::FORBIDDEN;
+            return if is_denied { stats.denied.add_one() } else { stats.unavailable.add_one() };
+        }
+    };
+    record.status = StatusCode::OK;
+    stats.opened.add_one();
+    let _open = stats.open.count();
+    let started = Instant::now();
+    let reason = relay(pipeline, &client, datagrams, &backend, &guard, connection, &mut record).await;
+    record.upstream = Some(started.elapsed());
+    record.set_reason(reason);
+}
+
+/// Returns the reason for the access log. Empty if the session was idle.
+async fn relay(
+    pipeline: &Pipeline,
+    client: &UdpClient,
+    datagrams: UnboundedReceiver<Queued>,
+    backend: &RelaySocket,
+    guard: &ExchangeGuard,
+    connection: &OpenConnection,
+    record: &mut Record,
+) -> &'static str {
+    let worker = &pipeline.worker;
+    let idle = worker.settings().proxy_stream_timeout;
+    let idle_deadline = RefCell::new(worker.deadlines.deadline(idle));
+    let on_datagram = || {
+        connection.set_idle();
+        idle_deadline.borrow_mut().reset(idle);
+    };
+    let session = Session {
+        client,
+        backend,
+        dropped: &worker.journal.stats.udp_dropped,
+        on_datagram: &on_datagram,
+        received: Cell::new(0),
+        sent: Cell::new(0),
+    };
+    let ended = poll_fn(|cx| match (guard.poll_denied(cx), connection.is_evicted()) {
+        (Poll::Ready(()), _) => Poll::Ready("policy_changed"),
+        (_, true) => Poll::Ready("crowded_out"),
+        _ => idle_deadline.borrow_mut().poll_passed(cx).map(|()| ""),
+    });
+    let reason = tokio::select! {
+        biased;
+        reason = ended => reason,
+        never = backend.count_kernel_drops(&worker.deadlines) => match never {},
+        reason = session.run(datagrams) => reason,
+    };
+    (record.received, record.sent) = (session.received.get(), session.sent.get());
+    reason
+}
+
+/// Both directions of a session. Each datagram consumes the cooperative budget of the task, so that a busy session
+/// yields to the others.
+struct Session<'a> {
+    client: &'a UdpClient,
+    backend: &'a RelaySocket,
+    dropped: &'a DroppedDatagrams,
+    on_datagram: &'a dyn Fn(),
+    /// Bytes from the client that were relayed.
+    received: Cell<u64>,
+    /// Bytes that were relayed to the client.
+    sent: Cell<u64>,
+}
+
+impl Session<'_> {
+    /// Returns the reason for the access log.
+    async fn run(&self, datagrams: UnboundedReceiver<Queued>) -> &'static str {
+        // Polled in random order, so that neither direction starves the other.
+        tokio::select! {
+            reason = self.relay_to_backend(datagrams) => reason,
+            reason = self.relay_to_client() => reason,
+        }
+    }
+
+    async fn relay_to_backend(&self, mut datagrams: UnboundedReceiver<Queued>) -> &'static str {
+        while let Some(datagram) = datagrams.recv().await {
+            (self.on_datagram)();
+            let result = self.backend.io.send(datagram.bytes()).await;
+            datagram.finish();
+            self.count(&result, &self.received);
+            // Other errors affect one datagram, which may be too large for the route.
+            if result.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
+                return REFUSED;
+            }
+        }
+        ""
+    }
+
+    async fn relay_to_client(&self) -> &'static str {
+        while self.backend.io.readable().await.is_ok() {
+            consume_budget().await;
+            match BUFFER.with_borrow_mut(|buffer| self.try_relay_to_client(buffer)) {
+                // Further datagrams wait in the receive buffer meanwhile.
+                Ok(Some(datagram)) => {
+                    let result = self.client.socket.io.send_to(datagram.bytes(), self.client.address).await;
+                    datagram.finish();
+                    self.count(&result, &self.sent);
+                }
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => return REFUSED,
+                Ok(None) | Err(_) => {}
+            }
+        }
+        ""
+    }
+
+    /// Relays one datagram, or returns it if the socket of the service is not writable.
+    fn try_relay_to_client(&self, buffer: &mut [u8]) -> io::Result<Option<Queued>> {
+        let length = self.backend.io.try_recv(buffer)?;
+        self.backend.note_received();
+        (self.on_datagram)();
+        let datagram = buffer.get(..length).unwrap_or_default();
+        match self.client.socket.io.try_send_to(datagram, self.client.address) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                return Ok(self.client.share.hold(datagram));
+            }
+            result => self.count(&result, &self.sent),
+        }
+        Ok(None)
+    }
+
+    fn count(&self, result: &io::Result<usize>, bytes: &Cell<u64>) {
+        match result {
+            Ok(length) => bytes.set(bytes.get() + *length as u64),
+            Err(_) => self.dropped.send_failed.add_one(),
+        }
+    }
+}

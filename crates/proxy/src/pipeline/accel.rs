@@ -1,0 +1,175 @@
+//! `X-Accel-Redirect`: a backend lets another path of its host respond.
+//!
+//! That is a new request of the same client, which passes all stages. It has the header of the client, so nothing that
+//! the first route wrote for its backend reaches the access rules or the backend of the second.
+
+use std::mem::take;
+
+use http::header::{
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, EXPIRES, HOST,
+    SET_COOKIE, TRANSFER_ENCODING, UPGRADE,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::paths::assembled_path;
+use portcullis_telemetry::reasons::Reason;
+
+use super::fields::remove_all;
+use super::refusal::Refusal;
+use crate::client::body::RequestBody;
+use crate::exchange::headers::{X_ACCEL_REDIRECT, X_FORWARDED_HOST, X_REQUEST_ID};
+use crate::exchange::limiter::Slot;
+use crate::exchange::original_target::OriginalTarget;
+use crate::exchange::record::Record;
+
+/// For one request of a client, as in nginx.
+const MAX_REDIRECTS: usize = 10;
+/// The fields of the first response that the client gets.
+const CARRIED: [HeaderName; 6] =
+    [ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, EXPIRES, SET_COOKIE];
+/// Backends send file names without escapes.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'\\').add(b'`');
+
+/// State of a request that may be redirected, or is the result of a redirect.
+#[derive(Default)]
+pub struct Accel {
+    /// The header of the client, if that of the request for the backend differs in more than the usual fields.
+    pub client_fields: Option<HeaderMap>,
+    /// The redirect to follow.
+    pub target: Option<HeaderValue>,
+    /// From the responses that redirected.
+    carried: HeaderMap,
+    count: usize,
+    /// The object whose limits have counted the request, and its slot there.
+    admission: Option<(ObjectName, Option<Slot>)>,
+}
+
+/// Extension of the request for the target of a redirect.
+#[derive(Clone, Copy)]
+pub struct Redirected;
+
+/// Removes all `X-Accel-*` fields. Returns the redirect.
+#[inline]
+pub fn strip(headers: &mut HeaderMap) -> Option<HeaderValue> {
+    let is_accel = |name: &HeaderName| name.as_str().starts_with("x-accel-");
+    if !headers.keys().any(is_accel) {
+        return None;
+    }
+    let target = headers.remove(X_ACCEL_REDIRECT);
+    remove_all(headers, is_accel);
+    target.filter(|target| !target.is_empty())
+}
+
+impl Accel {
+    /// Turns `sent`, the request to the backend, into the one for `target`.
+    pub fn request(
+        &mut self,
+        target: &HeaderValue,
+        sent: &mut Request<RequestBody>,
+        authority: Option<&HeaderValue>,
+    ) -> Result<Request<RequestBody>, Box<Refusal>> {
+        self.count += 1;
+        if self.count > MAX_REDIRECTS {
+            return Err(Refusal::new(Reason::AccelRedirect, "the backends redirect in a loop"));
+        }
+        let invalid = || {
+            Refusal::with_status(
+                StatusCode::NOT_FOUND,
+                Reason::AccelRedirect,
+                "the backend redirects to an invalid path",
+            )
+        };
+        let target = uri(target).ok_or_else(invalid)?;
+        let mut request = take(sent);
+        *request.uri_mut() = target;
+        request.extensions_mut().remove::<OriginalTarget>();
+        request.extensions_mut().insert(Redirected);
+        if request.method() != Method::HEAD {
+            *request.method_mut() = Method::GET;
+        }
+        let headers = request.headers_mut();
+        match self.client_fields.take() {
+            Some(mut of_client) => {
+                if let Some(id) = headers.remove(X_REQUEST_ID) {
+                    of_client.insert(X_REQUEST_ID, id);
+                }
+                *headers = of_client;
+            }
+            None => _ = headers.remove(X_FORWARDED_HOST),
+        }
+        for name in [CONTENT_LENGTH, EXPECT, HOST, TRANSFER_ENCODING, UPGRADE] {
+            headers.remove(name);
+        }
+        headers.extend(authority.map(|authority| (HOST, authority.clone())));
+        Ok(request)
+    }
+
+    /// Keeps what outlasts the response that redirects, and its record.
+    pub fn keep<B>(&mut self, response: &Response<B>, cookies: &[HeaderValue], record: &mut Record) {
+        let fields = response.headers().iter().filter(|(name, _)| CARRIED.contains(name));
+        if response.headers().contains_key(CONTENT_TYPE) {
+            self.carried.remove(CONTENT_TYPE);
+        }
+        for (name, value) in fields.chain(cookies.iter().map(|line| (&SET_COOKIE, line))) {
+            self.carried.append(name, value.clone());
+        }
+        record.status = response.status();
+        record.set_reason(Reason::AccelRedirect.name());
+        let limited = record.route.as_ref().filter(|route| route.policy.limits.is_some());
+        if let Some(route) = limited {
+            self.admission = Some((route.ingress.clone(), record.slot.take()));
+        }
+    }
+
+    /// The slot of the request, if the limits of `owner` have already counted it.
+    pub fn take_admission(&mut self, owner: &ObjectName) -> Option<Option<Slot>> {
+        self.admission.take_if(|(counted_by, _)| counted_by == owner).map(|(_, slot)| slot)
+    }
+
+    /// Adds the fields of the responses that redirected. A response of the gateway gets only their cookies, so that
+    /// it is neither cached nor saved like the file.
+    pub fn complete(&self, headers: &mut HeaderMap, is_from_backend: bool) {
+        for name in self.carried.keys().filter(|name| is_from_backend || *name == SET_COOKIE) {
+            if name == CONTENT_TYPE && headers.contains_key(name) {
+                continue;
+            }
+            let own: Vec<_> = headers.get_all(name).iter().cloned().collect();
+            headers.remove(name);
+            for line in self.carried.get_all(name).iter().cloned().chain(own) {
+                headers.append(name, line);
+            }
+        }
+    }
+}
+
+/// `None` for a URL, a named location, or a path with dot segments.
+fn uri(target: &HeaderValue) -> Option<Uri> {
+    let text = percent_encode(target.as_bytes(), ESCAPED).to_string();
+    assembled_path(text.split('?').next()?).ok()?;
+    Uri::builder().path_and_query(text).build().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_a_path_of_the_same_host() {
+        for (target, expected) in [
+            ("/files/a?b=c", Some("/files/a?b=c")),
+            ("/s3/https://bucket/a%2Fb", Some("/s3/https://bucket/a%2Fb")),
+            ("/a b#\u{e9}", Some("/a%20b%23%C3%A9")),
+            ("//other.example/a", Some("//other.example/a")),
+            ("https://other.example/a", None),
+            ("@named", None),
+            ("/files/../admin", None),
+            ("/files/%2e%2e/admin", None),
+            ("/files/..\\admin", None),
+        ] {
+            let uri = uri(&HeaderValue::from_bytes(target.as_bytes()).unwrap());
+            assert!(uri.as_ref().is_none_or(|uri| uri.authority().is_none()), "{target}");
+            assert_eq!(uri.map(|uri| uri.to_string()).as_deref(), expected, "{target}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Stage `access`: the one place that admits a request.
+//!
+//! Each way to authenticate returns a [`RuleOutcome`](outcome::RuleOutcome), and nothing but `Allow` admits. The
+//! blocklists, client certificates and closed routes always apply. The stage `route` checks the first two as soon as it
+//! knows enough, because they also guard what the gateway answers itself. Mesh policies depend on the endpoint and
+//! apply in `forward`.
+
+mod addresses;
+pub mod blocked;
+pub mod certificate;
+pub mod closed;
+pub mod digest;
+mod external;
+mod limits;
+pub mod login_cache;
+mod outcome;
+mod password;
+pub mod password_checks;
+
+use self::addresses::Listing;
+pub use self::external::check_login_route;
+use self::outcome::{Identity, Tally};
+use super::context::RequestContext;
+use super::receive::request::ClientRequest;
+use super::refusal::Refusal;
+use super::route::Matched;
+
+/// Proof that the access rules of the route allowed the request. Only [`decide`] creates it.
+pub struct Admitted(Identity);
+
+impl Admitted {
+    pub fn identity(&self) -> &Identity {
+        &self.0
+    }
+}
+
+#[inline]
+pub async fn decide(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    context: &mut RequestContext<'_>,
+) -> Result<Admitted, Box<Refusal>> {
+    if screen(request, matched, context)? {
+        // Boxed, to keep the future of the common case small.
+        Box::pin(authenticate(request, matched, context)).await.map(Admitted)
+    } else {
+        Ok(Admitted(Identity::default()))
+    }
+}
+
+/// Applies the rules that never wait. Returns whether the client must also authenticate.
+#[inline]
+pub fn screen(
+    request: &ClientRequest<'_>,
+    Matched { route, .. }: &Matched,
+    context: &mut RequestContext<'_>,
+) -> Result<bool, Box<Refusal>> {
+    let policy = &route.policy;
+    let has_login = policy.auth.is_some() || policy.external_auth.is_some();
+    let either_suffices = has_login && policy.either_suffices;
+    let authenticates = match addresses::check(request, route, context.scripted.as_deref()) {
+        Listing::Allowed if either_suffices => false,
+        Listing::Denied if !either_suffices => return Err(Refusal::address_denied()),
+        _ => has_login,
+    };
+    if policy.limits.is_some() {
+        context.record.slot = match context.accel.as_mut().and_then(|it| it.take_admission(&route.ingress)) {
+            Some(slot) => slot,
+            None => limits::admit(request, route, context.record.started())?,
+        };
+    }
+    closed::check_route(route)?;
+    limits::check_body(request, policy, &mut context.record)?;
+    Ok(authenticates)
+}
+
+/// Asks for the password, then the authentication service, as nginx does.
+async fn authenticate(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    context: &mut RequestContext<'_>,
+) -> Result<Identity, Box<Refusal>> {
+    let policy = &matched.route.policy;
+    let mut tally = Tally::new(policy.either_suffices);
+    if let Some(auth) = &policy.auth {
+        tally.add(password::check(request, auth, &matched.route.ingress.namespace).await)?;
+    }
+    if let Some(auth) = policy.external_auth.as_ref().filter(|_| tally.is_open()) {
+        tally.add(external::check(request, matched, auth, context).await)?;
+    }
+    tally.conclude(context.grpc.as_ref())
+}

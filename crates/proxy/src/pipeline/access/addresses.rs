@@ -1,0 +1,42 @@
+//! The address lists of a route, and `allow` and `deny` of snippets.
+
+use portcullis_snapshot::hosts::{HttpsRedirect, Route};
+
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::scripted::Scripted;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Listing {
+    Allowed,
+    Denied,
+    /// No rule names the client. That denies nothing, and is no credential for `satisfy: any`.
+    Unlisted,
+}
+
+#[inline]
+pub fn check(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> Listing {
+    if route.policy.sources.is_none() && scripted.is_none() {
+        return Listing::Unlisted;
+    }
+    let sources = route.policy.sources.as_deref();
+    let own = route.policy.snippet.as_ref().map(|snippet| &snippet.access).filter(|rules| !rules.is_empty());
+    // As in nginx, the rules of a route replace those of its host.
+    let inherits = sources.is_none() && route.policy.redirect != HttpsRedirect::Exempt;
+    let host = scripted.and_then(|scripted| scripted.host.as_ref()).filter(|_| inherits);
+    let rules = own.or(host.map(|snippet| &snippet.access));
+    let listing = |address| match rules.and_then(|rules| rules.outcome(address)) {
+        _ if sources.is_some_and(|sources| !sources.admit(address)) => Listing::Denied,
+        Some(false) => Listing::Denied,
+        Some(true) => Listing::Allowed,
+        None if sources.is_some_and(|sources| sources.has_allowlist()) => Listing::Allowed,
+        None => Listing::Unlisted,
+    };
+    let address = &request.visitor().address;
+    if address.all(|address| listing(address) == Listing::Allowed) {
+        Listing::Allowed
+    } else if address.all(|address| listing(address) != Listing::Denied) {
+        Listing::Unlisted
+    } else {
+        Listing::Denied
+    }
+}

@@ -1,0 +1,30 @@
+//! Blocklists for header fields: `block-user-agents` and `block-referers`.
+
+use http::header::{REFERER, USER_AGENT};
+use http::{HeaderMap, HeaderValue};
+use portcullis_settings::Settings;
+
+use crate::exchange::matcher::Matcher;
+
+pub struct BlockedFields {
+    user_agents: Option<Matcher>,
+    referers: Option<Matcher>,
+}
+
+impl BlockedFields {
+    /// Returns `None` if no requests are blocked.
+    pub fn new(settings: &Settings) -> Option<Self> {
+        let user_agents = Matcher::new(&settings.block_user_agents);
+        let referers = Matcher::new(&settings.block_referers);
+        (user_agents.is_some() || referers.is_some()).then_some(Self { user_agents, referers })
+    }
+
+    /// Like in nginx, a missing field counts as an empty one.
+    pub fn matches(&self, fields: &HeaderMap) -> bool {
+        let lists = [(USER_AGENT, &self.user_agents), (REFERER, &self.referers)];
+        lists.iter().any(|(name, list)| {
+            let value = fields.get(name).map_or(&b""[..], HeaderValue::as_bytes);
+            list.as_ref().is_some_and(|list| list.matches(value))
+        })
+    }
+}

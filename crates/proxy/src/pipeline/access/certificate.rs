@@ -1,0 +1,151 @@
+//! Verifies client certificates and passes them to backends as header fields.
+
+use http::{HeaderMap, HeaderValue};
+use portcullis_base::clock;
+use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
+use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
+use portcullis_telemetry::reasons::Reason;
+use portcullis_tls::accept::TlsPort;
+use portcullis_tls::client_auth::{ChainTrust, ClientCertificate};
+
+use crate::exchange::headers::{
+    SSL_CLIENT_CERT, SSL_CLIENT_ISSUER_DN, SSL_CLIENT_SUBJECT_DN, SSL_CLIENT_VERIFY,
+};
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::route::redirects::to_error_page;
+use crate::pipeline::route::view::RouteView;
+
+/// Header fields about the client certificate.
+pub struct CertificateFields {
+    verify: HeaderValue,
+    subject: Option<HeaderValue>,
+    issuer: Option<HeaderValue>,
+    certificate: Option<HeaderValue>,
+}
+
+impl CertificateFields {
+    const NOTHING: Self =
+        Self { verify: HeaderValue::from_static("NONE"), subject: None, issuer: None, certificate: None };
+
+    fn new(verify: &'static str, client: &ClientCertificate, check: &ClientCheck) -> Self {
+        client.verdict.set(verify);
+        Self {
+            verify: HeaderValue::from_static(verify),
+            subject: client.subject().cloned(),
+            issuer: client.issuer().cloned(),
+            certificate: client.escaped().filter(|_| check.pass_certificate).cloned(),
+        }
+    }
+
+    /// Fields that the client sent under these names must be removed before.
+    pub fn insert_into(&self, headers: &mut HeaderMap) {
+        headers.insert(SSL_CLIENT_VERIFY, self.verify.clone());
+        for (name, value) in [
+            (SSL_CLIENT_SUBJECT_DN, &self.subject),
+            (SSL_CLIENT_ISSUER_DN, &self.issuer),
+            (SSL_CLIENT_CERT, &self.certificate),
+        ] {
+            if let Some(value) = value {
+                headers.insert(name, value.clone());
+            }
+        }
+    }
+}
+
+/// Checks a request over TLS, or a subrequest.
+#[inline]
+pub fn check(view: &RouteView<'_>) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
+    let auth = view.rules.and_then(|host| host.client_auth.as_deref());
+    auth.filter(|_| !is_unencrypted(view)).map(|auth| verified(auth, view).map(Box::new)).transpose()
+}
+
+fn is_unencrypted(view: &RouteView<'_>) -> bool {
+    view.connection().tls.is_none() && view.connection().subrequest.is_none()
+}
+
+fn verified(auth: &ClientAuth, view: &RouteView<'_>) -> Result<CertificateFields, Box<Refusal>> {
+    let Some(check) = auth.check() else { return Err(cannot_be_checked()) };
+    let tls = view.connection().tls.as_ref();
+    if tls.is_some_and(|tls| tls.port == TlsPort::Mesh) && auth.requires_tls() {
+        // On this port, client certificates are verified for the mesh only.
+        return Err(Refusal::misdirected());
+    }
+    view.connection().client_certificate().inspect(|client| client.verdict.set("NONE"));
+    let presented = view.connection().client_certificate().filter(|_| check.verify != VerifyClient::Off);
+    let (verified, refused) = match presented {
+        Some(client) => verify(client, check),
+        None => (CertificateFields::NOTHING, (check.verify == VerifyClient::On).then_some(MISSING)),
+    };
+    if let Some((reason, message)) = refused {
+        // For a different CA, the client might have presented another certificate.
+        let requested = tls.and_then(|tls| tls.policy.authorities());
+        if requested.is_some_and(|requested| !requested.is_same(&check.authorities)) {
+            return Err(Refusal::misdirected());
+        }
+        let page = check.error_page.as_ref().and_then(|page| to_error_page(view.request, page, reason));
+        return Err(page.unwrap_or_else(|| Refusal::new(reason, message)));
+    }
+    let is_allowed = check.subject.as_ref().is_none_or(|subject| match presented {
+        Some(client) => client.is_for(subject),
+        // Without a certificate, the subject is empty.
+        None => subject.is_match(b""),
+    });
+    if is_allowed {
+        Ok(verified)
+    } else {
+        Err(Refusal::new(Reason::ClientCertificateSubject, "access denied for this client certificate"))
+    }
+}
+
+/// Checks a request over plain HTTP that is not redirected to HTTPS.
+#[inline]
+pub fn check_unencrypted(
+    view: &RouteView<'_>,
+    host: &Host,
+    route: &Route,
+) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
+    let auth = host.client_auth.as_ref().filter(|_| is_unencrypted(view));
+    auth.map(|auth| unverified(auth, route).map(Box::new)).transpose()
+}
+
+fn unverified(auth: &ClientAuth, route: &Route) -> Result<CertificateFields, Box<Refusal>> {
+    let harmless =
+        route.policy.redirect == HttpsRedirect::Exempt || matches!(route.action, RouteAction::Redirect(_));
+    match auth {
+        ClientAuth::Checked(_) if harmless || !auth.requires_tls() => Ok(CertificateFields::NOTHING),
+        ClientAuth::Refused if route.policy.redirect == HttpsRedirect::Exempt => {
+            Ok(CertificateFields::NOTHING)
+        }
+        ClientAuth::Refused => Err(cannot_be_checked()),
+        ClientAuth::Checked(_) => Err(Refusal::new(
+            Reason::ClientCertificateInClear,
+            "this host requires a client certificate: use HTTPS",
+        )),
+    }
+}
+
+const MISSING: Fault = (Reason::ClientCertificateMissing, "client certificate required");
+const BAD: Fault = (Reason::ClientCertificateBad, "invalid client certificate");
+
+type Fault = (Reason, &'static str);
+
+fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields, Option<Fault>) {
+    use portcullis_tls::client_auth::ChainError::TooLong;
+    let fault = match client.trust(&check.authorities, clock::seconds()) {
+        ChainTrust::Good { intermediates } if intermediates <= check.depth => {
+            return (CertificateFields::new("SUCCESS", client, check), None);
+        }
+        ChainTrust::Good { .. } => TooLong,
+        ChainTrust::Bad(fault) => fault,
+    };
+    let passes = check.verify == VerifyClient::Unenforced
+        || check.verify == VerifyClient::OptionalNoCa && fault.is_unknown_authority();
+    (CertificateFields::new(fault.failed(), client, check), (!passes).then_some(BAD))
+}
+
+fn cannot_be_checked() -> Box<Refusal> {
+    Refusal::new(
+        Reason::ClientAuthUnavailable,
+        "this host requires a client certificate, but has no usable CA to verify it",
+    )
+}

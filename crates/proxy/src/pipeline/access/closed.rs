@@ -1,0 +1,54 @@
+//! Refusals that no credential lifts: blocklists, and restrictions that cannot be enforced.
+
+use portcullis_snapshot::hosts::{HttpsRedirect, REFUSED_OBJECT, Route, RouteAction};
+use portcullis_telemetry::reasons::Reason;
+
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::settings::RequestSettings;
+
+#[inline]
+pub fn check_blocklists(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>> {
+    let visitor = request.visitor();
+    let (addresses, fields) = (&visitor.settings.blocked, &visitor.settings.blocked_fields);
+    if !addresses.is_empty() && !visitor.address.all(|address| !addresses.contains(address)) {
+        return Err(Refusal::address_denied());
+    }
+    match fields {
+        Some(fields) if fields.matches(request.headers()) => {
+            Err(Refusal::new(Reason::ClientBlocked, "access denied"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Denies requests while a setting that restricts access cannot be enforced, except on exempt paths.
+#[inline]
+pub fn check_settings(settings: &RequestSettings, route: &Route) -> Result<(), Box<Refusal>> {
+    match settings.settings.unenforced_restrictions.first() {
+        Some(setting) if route.policy.redirect != HttpsRedirect::Exempt => Err(Refusal::new(
+            Reason::UnsupportedProtection,
+            format!(
+                "all routes are closed: the setting {setting} restricts access, but is invalid or not supported"
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[inline]
+pub fn check_route(route: &Route) -> Result<(), Box<Refusal>> {
+    let RouteAction::Refuse(annotation) = route.action else { return Ok(()) };
+    if annotation == REFUSED_OBJECT {
+        return Err(Refusal::new(
+            Reason::UnsupportedProtection,
+            "the route is closed: its object is refused",
+        ));
+    }
+    Err(Refusal::new(
+        Reason::UnsupportedProtection,
+        format!(
+            "the route is closed: the annotation {annotation} of its Ingress is invalid or not supported"
+        ),
+    ))
+}

@@ -1,0 +1,259 @@
+//! External authentication (`auth-url`): a service receives the header of the request and allows or denies it.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use http::header::{
+    CONTENT_LENGTH, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
+    SET_COOKIE, WWW_AUTHENTICATE,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use portcullis_base::work;
+use portcullis_settings::flags::NGINX_CONTROLLER;
+use portcullis_settings::snippets::facts::ResponseValues;
+use portcullis_settings::snippets::request_text::RequestValues;
+use portcullis_settings::snippets::script::{Course, Run, ScriptOutcome};
+use portcullis_snapshot::external_auth::ExternalAuth;
+use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::subrequests::{Fault, Purpose, is_same_resource};
+use portcullis_telemetry::reasons::Reason;
+
+use super::login_cache::{CacheKey, LoginResponse};
+use super::outcome::{Challenge, Identity, RuleOutcome};
+use crate::client::body::RequestBody;
+use crate::pipeline::context::{LoginCookies, RequestContext};
+use crate::pipeline::fields::{OutgoingFields, RULE_COST, afford, filled};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::route::Matched;
+use crate::pipeline::scripted::{self, Scripted};
+use crate::pipeline::subrequest::{self, Outgoing, Receiver, SubrequestError};
+use crate::upstream::error::{FailureReason, UpstreamError};
+
+const X_SENT_FROM: HeaderName = HeaderName::from_static("x-sent-from");
+/// The value of ingress-nginx, by which services such as Authelia recognize its fields.
+const SENDER: &str = "nginx-ingress-controller";
+
+/// Without these, a cached response is complete and holds for every request.
+const CONDITIONS: [HeaderName; 6] =
+    [IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE];
+
+pub async fn check(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    auth: &ExternalAuth,
+    context: &mut RequestContext<'_>,
+) -> RuleOutcome {
+    let response = match run_snippet(request, &matched.route, auth, &mut context.scripted) {
+        Some(status) => {
+            Refusal::check_work().map(|()| Rc::new(LoginResponse { status, headers: HeaderMap::new() }))
+        }
+        None => response_for(request, matched, auth, context.scripted.as_deref()).await,
+    };
+    if let Some(id) = request.subrequest_id() {
+        context.record.set_request_id(id);
+    }
+    let LoginResponse { status, headers } = &*match response {
+        Ok(response) => response,
+        Err(refusal) => return RuleOutcome::Unavailable(refusal),
+    };
+    let lines =
+        |name: &HeaderName| headers.get_all(name).iter().filter(|it| !it.is_empty()).cloned().collect();
+    if headers.contains_key(SET_COOKIE) {
+        let cookies = LoginCookies { lines: lines(&SET_COOKIE), for_all_statuses: auth.always_set_cookie };
+        context.login_cookies = Some(Box::new(cookies));
+    }
+    assign_variables(request, &matched.route, auth, (*status, headers), &mut context.scripted);
+    let values = scripted::values(context.scripted.as_deref(), request, Some(&matched.route));
+    match *status {
+        status if status.is_success() => {
+            let named = |name: &HeaderName| {
+                lines(name).into_iter().map(|line| (name.clone(), line)).collect::<Vec<_>>()
+            };
+            RuleOutcome::Allow(Identity(auth.response_fields.iter().flat_map(named).collect()))
+        }
+        StatusCode::UNAUTHORIZED => RuleOutcome::Challenge(Challenge {
+            lines: lines(&WWW_AUTHENTICATE),
+            sign_in: auth.sign_in.as_ref().and_then(|page| filled(page, &values)),
+        }),
+        StatusCode::FORBIDDEN => {
+            RuleOutcome::Deny(Refusal::new(Reason::Forbidden, "access denied by the authentication service"))
+        }
+        _ => RuleOutcome::Unavailable(unavailable()),
+    }
+}
+
+/// Runs the statements of `auth-snippet`. Returns the status of a `return`, which replaces the service.
+fn run_snippet(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    auth: &ExternalAuth,
+    scripted: &mut Option<Box<Scripted>>,
+) -> Option<StatusCode> {
+    let statements = auth.snippet.as_ref().map(|snippet| &snippet.statements).filter(|it| !it.is_empty())?;
+    let assigned = &mut scripted.get_or_insert_default().assigned;
+    // In nginx, `$uri` and `$args` are those of the subrequest. A condition that is never true there must allow nothing.
+    let target = assigned.target.replace("/_external-auth".into());
+    let (values, fields, course) =
+        (scripted::values(None, request, Some(route)), &mut Vec::new(), &mut Course::default());
+    let outcome = Run { request: values, path: request.path(), assigned, fields, course }.run(statements);
+    assigned.target = target;
+    if let ScriptOutcome::Reply { status, .. } = outcome { Some(status) } else { None }
+}
+
+/// From the cache, or else from the service.
+async fn response_for(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    auth: &ExternalAuth,
+    scripted: Option<&Scripted>,
+) -> Result<Rc<LoginResponse>, Box<Refusal>> {
+    let connection = request.visitor().connection;
+    let (cache, deadlines) = (&connection.pipeline.login_cache, &connection.pipeline.worker.deadlines);
+    let values = scripted::values(scripted, request, Some(&matched.route));
+    let url = url_for(request, auth, &values)?;
+    let route = scripted.and_then(|scripted| scripted.base.as_ref()).unwrap_or(&matched.route);
+    let key = auth.cache.as_ref().and_then(|cache| CacheKey::new(cache, route, &url, &values));
+    Refusal::check_work()?;
+    if let Some(known) = key.as_ref().and_then(|key| cache.get(key, request.headers(), deadlines.now())) {
+        return Ok(known);
+    }
+    // Through a load balancer, a subrequest comes back as the request of a visitor.
+    let is_returned = request.headers().get(X_SENT_FROM).is_some_and(|sender| sender == SENDER);
+    if is_returned && is_same_resource(&url, &request.url()) {
+        return Err(misconfigured(Fault::Loop));
+    }
+    let (receiver, outgoing) = subrequest_for(request, matched, auth, &url, &values)?;
+    let head = receiver.send(outgoing, request.visitor().settings.retries).await.map_err(|error| {
+        // The query can contain credentials of the client.
+        let (host, path) = (url.host().unwrap_or_default(), url.path());
+        tracing::debug!(client = %connection.peer, host, path, %error, "authentication service failed");
+        match error {
+            SubrequestError::Upstream(UpstreamError { reason: FailureReason::Exhausted(budget), .. }) => {
+                Refusal::new(budget.reason(), "too many requests wait for the authentication service")
+            }
+            _ => unavailable(),
+        }
+    })?;
+    Refusal::check_work()?;
+    let response = Rc::new(LoginResponse { status: head.status, headers: head.headers });
+    if let Some((key, rules)) = key.zip(auth.cache.as_ref()) {
+        cache.put(key, rules, &response, request.headers(), deadlines.now());
+    }
+    Ok(response)
+}
+
+/// Fails if the configuration gives the subrequest no receiver. Sends nothing.
+pub fn check_login_route(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    scripted: Option<&Scripted>,
+) -> Result<(), Box<Refusal>> {
+    let Some(auth) = &matched.route.policy.external_auth else { return Ok(()) };
+    let values = scripted::values(scripted, request, Some(&matched.route));
+    subrequest_for(request, matched, auth, &url_for(request, auth, &values)?, &values).map(drop)
+}
+
+fn url_for(
+    request: &ClientRequest<'_>,
+    auth: &ExternalAuth,
+    values: &RequestValues<'_>,
+) -> Result<Uri, Box<Refusal>> {
+    auth.url.fill_with(&request.url(), Some(values)).and_then(|url| url.parse().ok()).ok_or_else(unavailable)
+}
+
+fn subrequest_for(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    auth: &ExternalAuth,
+    url: &Uri,
+    values: &RequestValues<'_>,
+) -> Result<(Receiver, Outgoing), Box<Refusal>> {
+    let (target, fields) = (subrequest::target_of(url), fields_for(request, matched, auth, url, values));
+    let outgoing = Outgoing { method: auth.method.clone(), target, fields, body: RequestBody::Empty };
+    let receiver =
+        Receiver::find(request, &matched.route, Purpose::Login(&auth.url), &auth.server, url, &outgoing);
+    Refusal::check_work()?;
+    Ok((receiver.map_err(misconfigured)?, outgoing))
+}
+
+/// The fields that ingress-nginx sends. Each replaces that of the client, also if it has no value.
+fn fields_for(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    auth: &ExternalAuth,
+    url: &Uri,
+    values: &RequestValues<'_>,
+) -> OutgoingFields {
+    let mut fields = request.copy_fields();
+    if let Some(certificate) = &matched.certificate {
+        certificate.insert_into(&mut fields.headers);
+    }
+    fields.headers.remove(CONTENT_LENGTH);
+    if auth.cache.is_some() {
+        CONDITIONS.iter().for_each(|name| _ = fields.headers.remove(name));
+    }
+    let text = |text: &str| HeaderValue::from_str(text).ok();
+    let scheme = if values.https { "https" } else { "http" };
+    let return_to = auth.request_redirect.as_ref().and_then(|to| filled(to, values));
+    let mut writer = fields.writer();
+    for (name, value) in [
+        ("host", subrequest::host_field(url, &request.visitor().settings.settings)),
+        ("x-original-url", text(&format!("{scheme}://{}{}", values.http_host, values.target))),
+        ("x-original-uri", text(values.target)),
+        ("x-original-method", text(values.method.as_str())),
+        ("x-auth-request-redirect", return_to.or_else(|| text(values.target))),
+        ("x-sent-from", text(SENDER)),
+        // Services that also work behind other gateways decide by these.
+        ("x-forwarded-uri", None),
+        ("x-forwarded-method", None),
+    ] {
+        writer.set(&HeaderName::from_static(name), value);
+    }
+    if afford(auth.request_fields.len(), writer.headers.len()) {
+        auth.request_fields.iter().for_each(|(name, value)| writer.set(name, filled(value, values)));
+    }
+    fields
+}
+
+/// `auth_request_set`.
+fn assign_variables(
+    request: &ClientRequest<'_>,
+    route: &Arc<Route>,
+    auth: &ExternalAuth,
+    head: (StatusCode, &HeaderMap),
+    scripted: &mut Option<Box<Scripted>>,
+) {
+    // In `auth-snippet`, nginx only declares the variables.
+    let is_nginx = request.visitor().settings.settings.controller_class == NGINX_CONTROLLER;
+    let of_login = auth.snippet.as_ref().filter(|_| !is_nginx).map(|snippet| &snippet.headers);
+    let rules = of_login
+        .into_iter()
+        .chain(scripted::header_rules(scripted.as_deref(), route.policy.headers.as_deref()));
+    let variables = rules.flat_map(|rules| &rules.login_variables).take_while(|_| work::spend(RULE_COST));
+    let response = ResponseValues { upstream: Some(head), ..ResponseValues::default() };
+    for (name, text) in variables.cloned().collect::<Vec<_>>() {
+        let values = scripted::values(scripted.as_deref(), request, Some(route));
+        let value = text.fill_bytes(&RequestValues { response: Some(&response), ..values });
+        scripted.get_or_insert_default().assigned.set(&name, value);
+    }
+}
+
+/// Denies the request if the service does not respond or its status is unexpected.
+fn unavailable() -> Box<Refusal> {
+    Refusal::new(
+        Reason::AuthUnavailable,
+        "the authentication service is unavailable or sent an unexpected response",
+    )
+}
+
+fn misconfigured(fault: Fault) -> Box<Refusal> {
+    match fault {
+        Fault::Loop => {
+            Refusal::new(Reason::SubrequestLoop, "the route of auth-url requires the same authentication")
+        }
+        Fault::NoRoute | Fault::Displaced => {
+            Refusal::new(Reason::SubrequestUnrouted, "no route may receive the request for auth-url")
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Cache for the responses of authentication services, one per worker. It stores nothing that nginx would not store,
+//! and nothing for longer than `auth-cache-duration`.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime};
+
+use ahash::AHashMap;
+use aws_lc_rs::digest::{Context, SHA256};
+use http::header::{CACHE_CONTROL, EXPIRES, SET_COOKIE, VARY};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use portcullis_net::deadlines::Tick;
+use portcullis_settings::snippets::request_text::RequestValues;
+use portcullis_snapshot::external_auth::AuthCache;
+use portcullis_snapshot::hosts::Route;
+
+const MAX_ENTRIES: usize = 4096;
+/// For the header fields of all entries, in bytes.
+const MAX_SIZE: usize = 32 << 20;
+
+pub struct LoginResponse {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+}
+
+/// A digest, so that credentials do not stay in memory and each key has the same size.
+type Digest = [u8; 32];
+
+pub struct CacheKey {
+    digest: Digest,
+    /// Its address is part of the digest, and is not reused while this exists. A changed route is a new one.
+    route: Weak<Route>,
+}
+
+impl CacheKey {
+    /// `None` if the request has none of the credentials that the key consists of: the client may have authenticated
+    /// otherwise, and every stranger has the same key.
+    pub fn new(
+        rules: &AuthCache,
+        route: &Arc<Route>,
+        url: &Uri,
+        request: &RequestValues<'_>,
+    ) -> Option<Self> {
+        let values: Vec<_> = rules.key.values(request).collect();
+        let mut credentials = values.iter().filter(|(_, is_credential)| *is_credential).peekable();
+        let is_anonymous = credentials.peek().is_some() && credentials.all(|(value, _)| value.is_empty());
+        if is_anonymous || rules.key.fill_bytes(request).is_empty() {
+            return None;
+        }
+        let (address, url) = (Arc::as_ptr(route).addr().to_ne_bytes(), url.to_string());
+        let scope = [&address[..], request.host.as_bytes(), url.as_bytes()];
+        let digest = digest_of(scope.into_iter().chain(values.iter().map(|(value, _)| &value[..])))?;
+        Some(Self { digest, route: Arc::downgrade(route) })
+    }
+}
+
+/// Lengths are included, so that different parts never have the same digest.
+fn digest_of<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Option<Digest> {
+    let mut context = Context::new(&SHA256);
+    for part in parts {
+        context.update(&part.len().to_ne_bytes());
+        context.update(part);
+    }
+    context.finish().as_ref().try_into().ok()
+}
+
+#[derive(Default)]
+pub struct LoginCache {
+    entries: RefCell<AHashMap<Digest, Entry>>,
+    /// The sum of the sizes of the entries.
+    size: Cell<usize>,
+}
+
+struct Entry {
+    response: Rc<LoginResponse>,
+    /// Of the request fields that `Vary` names.
+    variant: Option<Digest>,
+    since: Tick,
+    lifetime: Duration,
+    size: usize,
+    _route: Weak<Route>,
+}
+
+impl LoginCache {
+    pub fn get(&self, key: &CacheKey, request: &HeaderMap, now: Tick) -> Option<Rc<LoginResponse>> {
+        let entries = self.entries.borrow();
+        let entry = entries.get(&key.digest).filter(|entry| entry.is_fresh(now))?;
+        (entry.variant == variant(&entry.response.headers, request)).then(|| entry.response.clone())
+    }
+
+    /// Stores `response` if `rules` and its own fields allow it.
+    pub fn put(
+        &self,
+        key: CacheKey,
+        rules: &AuthCache,
+        response: &LoginResponse,
+        request: &HeaderMap,
+        now: Tick,
+    ) {
+        let Some(configured) = rules.lifetime(response.status) else { return };
+        let lifetime = stated_lifetime(&response.headers).map_or(configured, |stated| stated.min(configured));
+        if lifetime.is_zero() {
+            return;
+        }
+        // A value of the response would keep the whole buffer of its connection.
+        let copy = |(name, value): (&HeaderName, &HeaderValue)| {
+            Some((name.clone(), HeaderValue::from_bytes(value.as_bytes()).ok()?))
+        };
+        let headers: HeaderMap = response.headers.iter().filter_map(copy).collect();
+        let size = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+        let variant = variant(&headers, request);
+        let response = Rc::new(LoginResponse { status: response.status, headers });
+        self.make_room(size, now);
+        let entry = Entry { response, variant, since: now, lifetime, size, _route: key.route };
+        let replaced = self.entries.borrow_mut().insert(key.digest, entry);
+        self.size.set(self.size.get() + size - replaced.map_or(0, |entry| entry.size));
+    }
+
+    /// Removes expired entries and every second of the others, which is cheaper than finding the oldest ones.
+    fn make_room(&self, size: usize, now: Tick) {
+        let mut entries = self.entries.borrow_mut();
+        while !entries.is_empty() && (entries.len() >= MAX_ENTRIES || self.size.get() + size > MAX_SIZE) {
+            let mut keeps = true;
+            entries.retain(|_, entry| {
+                keeps = !keeps;
+                keeps && entry.is_fresh(now)
+            });
+            self.size.set(entries.values().map(|entry| entry.size).sum());
+        }
+    }
+}
+
+impl Entry {
+    fn is_fresh(&self, now: Tick) -> bool {
+        now.since(self.since) < self.lifetime
+    }
+}
+
+/// The elements of a list in all lines of a field, in lower case.
+fn elements(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = String> {
+    let lines =
+        headers.get_all(name).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    lines.map(|element| String::from_utf8_lossy(element.trim_ascii()).to_ascii_lowercase())
+}
+
+/// `None` if the response does not vary.
+fn variant(response: &HeaderMap, request: &HeaderMap) -> Option<Digest> {
+    let lines = |name: String| request.get_all(name).iter().map(HeaderValue::as_bytes).chain([&b"\n"[..]]);
+    response.contains_key(VARY).then(|| digest_of(elements(response, VARY).flat_map(lines)))?
+}
+
+/// How long a shared cache may use a response (RFC 9111, sections 3 and 4.2.1). `None` if it does not say.
+fn stated_lifetime(headers: &HeaderMap) -> Option<Duration> {
+    let seconds = |text: &str| Duration::from_secs(text.trim_matches('"').parse().unwrap_or(0));
+    let of_directive = |directive: String| match directive.split_once('=').unwrap_or((&directive, "")) {
+        ("no-store" | "no-cache" | "private", _) => Some(Duration::ZERO),
+        ("max-age" | "s-maxage", value) => Some(seconds(value)),
+        _ => None,
+    };
+    let expires = || {
+        let date = headers.get(EXPIRES)?.to_str().ok().and_then(|date| httpdate::parse_http_date(date).ok());
+        Some(date.and_then(|date| date.duration_since(SystemTime::now()).ok()).unwrap_or_default())
+    };
+    // A cookie is meant for one client.
+    let is_personal = headers.contains_key(SET_COOKIE) || elements(headers, VARY).any(|name| name == "*");
+    let limits = [
+        is_personal.then_some(Duration::ZERO),
+        headers.get("x-accel-expires").map(|value| seconds(value.to_str().unwrap_or_default())),
+        elements(headers, CACHE_CONTROL).filter_map(of_directive).min().or_else(expires),
+    ];
+    limits.into_iter().flatten().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_settings::snippets::request_text::RequestText;
+
+    use super::*;
+
+    fn headers(lines: &str) -> HeaderMap {
+        let field = |line: &str| {
+            let (name, value) = line.split_once(": ").unwrap();
+            (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap())
+        };
+        lines.lines().map(field).collect()
+    }
+
+    fn key(number: usize) -> CacheKey {
+        CacheKey { digest: digest_of([&number.to_ne_bytes()[..]].into_iter()).unwrap(), route: Weak::new() }
+    }
+
+    fn put(cache: &LoginCache, number: usize, response: &str, request: &str) {
+        let lifetimes = [(StatusCode::OK, Duration::from_secs(300))].into();
+        let rules = AuthCache { key: RequestText::literal("a"), lifetimes };
+        let response = LoginResponse { status: StatusCode::OK, headers: headers(response) };
+        cache.put(key(number), &rules, &response, &headers(request), Tick::default());
+    }
+
+    fn has(cache: &LoginCache, number: usize, request: &str) -> bool {
+        cache.get(&key(number), &headers(request), Tick::default()).is_some()
+    }
+
+    #[test]
+    fn the_response_limits_its_lifetime() {
+        for (lines, seconds) in [
+            ("", None),
+            ("Cache-Control: public\nPragma: no-cache", None),
+            ("Cache-Control: max-age=60, s-maxage=5", Some(5)),
+            ("Cache-Control: max-age=60\nExpires: 0", Some(60)),
+            ("Cache-Control: max-age=60\nCache-Control: No-Store", Some(0)),
+            ("Cache-Control: private=\"x\"", Some(0)),
+            ("Cache-Control: no-cache", Some(0)),
+            ("Cache-Control: max-age=soon", Some(0)),
+            ("Expires: Thu, 01 Jan 1970 00:00:00 GMT", Some(0)),
+            ("Expires: -1", Some(0)),
+            ("X-Accel-Expires: 0\nCache-Control: max-age=60", Some(0)),
+            ("Set-Cookie: a=b\nCache-Control: max-age=60", Some(0)),
+            ("Vary: Accept, *", Some(0)),
+        ] {
+            assert_eq!(stated_lifetime(&headers(lines)), seconds.map(Duration::from_secs), "{lines}");
+        }
+    }
+
+    #[test]
+    fn an_entry_is_for_its_variant() {
+        let cache = LoginCache::default();
+        put(&cache, 0, "Vary: X-A, X-B", "X-A: 1");
+        assert!(has(&cache, 0, "X-A: 1\nX-C: 3"));
+        for request in ["", "X-A: 2", "X-B: 1", "X-A: 1\nX-A: 1"] {
+            assert!(!has(&cache, 0, request), "{request}");
+        }
+    }
+
+    #[test]
+    fn holds_many_large_tokens_but_no_more_than_its_limits() {
+        let (cache, token) = (LoginCache::default(), format!("Authorization: {}", "a".repeat(8000)));
+        (0..MAX_ENTRIES).for_each(|number| put(&cache, number, &token, ""));
+        assert!((0..MAX_ENTRIES).all(|number| has(&cache, number, "")));
+        put(&cache, MAX_ENTRIES, "", "");
+        assert!(has(&cache, MAX_ENTRIES, "") && cache.entries.borrow().len() < MAX_ENTRIES);
+
+        let huge = format!("X-A: {}", "a".repeat(60_000));
+        (0..1000).for_each(|number| put(&cache, number, &huge, ""));
+        let sizes: usize = cache.entries.borrow().values().map(|entry| entry.size).sum();
+        assert!(sizes <= MAX_SIZE && sizes == cache.size.get(), "{sizes}");
+    }
+}

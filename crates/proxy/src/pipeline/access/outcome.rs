@@ -1,0 +1,133 @@
+//! The outcomes of access rules, and how `satisfy` combines them.
+
+use http::header::WWW_AUTHENTICATE;
+use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_telemetry::reasons::Reason;
+
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::responses;
+
+pub enum RuleOutcome {
+    Allow(Identity),
+    Deny(Box<Refusal>),
+    /// The credentials are missing or wrong.
+    Challenge(Challenge),
+    /// The rule cannot decide. Later rules are not asked.
+    Unavailable(Box<Refusal>),
+}
+
+/// What the rules found out about the client, as header fields for the backend.
+#[derive(Default)]
+pub struct Identity(pub Vec<(HeaderName, HeaderValue)>);
+
+#[derive(Default)]
+pub struct Challenge {
+    /// The lines of `WWW-Authenticate`.
+    pub lines: Vec<HeaderValue>,
+    /// The login page.
+    pub sign_in: Option<HeaderValue>,
+}
+
+impl Challenge {
+    /// `grpc` is the same as in [`responses::failure`]. gRPC clients cannot follow a redirect.
+    fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
+        if let (Some(page), None) = (self.sign_in, grpc) {
+            return Refusal::ready(responses::redirect(StatusCode::FOUND, page), Reason::SignIn);
+        }
+        let mut response = responses::failure(StatusCode::UNAUTHORIZED, "authentication required", grpc);
+        for line in self.lines {
+            response.headers_mut().append(WWW_AUTHENTICATE, line);
+        }
+        Refusal::ready(response, Reason::Unauthorized)
+    }
+}
+
+/// The outcomes of the rules of a route so far.
+pub struct Tally {
+    either_suffices: bool,
+    /// Set once a rule has allowed the client.
+    identity: Option<Identity>,
+    challenge: Option<Challenge>,
+    refusal: Option<Box<Refusal>>,
+}
+
+impl Tally {
+    pub fn new(either_suffices: bool) -> Self {
+        Self { either_suffices, identity: None, challenge: None, refusal: None }
+    }
+
+    /// Whether further outcomes can change the result.
+    pub fn is_open(&self) -> bool {
+        if self.either_suffices { self.identity.is_none() } else { !self.has_objection() }
+    }
+
+    fn has_objection(&self) -> bool {
+        self.challenge.is_some() || self.refusal.is_some()
+    }
+
+    /// Fails if the rule cannot decide.
+    pub fn add(&mut self, outcome: RuleOutcome) -> Result<(), Box<Refusal>> {
+        match outcome {
+            RuleOutcome::Allow(Identity(fields)) => self.identity.get_or_insert_default().0.extend(fields),
+            RuleOutcome::Deny(refusal) => self.refusal = Some(refusal),
+            RuleOutcome::Challenge(Challenge { lines, sign_in }) => {
+                let all = self.challenge.get_or_insert_default();
+                all.lines.extend(lines);
+                all.sign_in = sign_in;
+            }
+            RuleOutcome::Unavailable(refusal) => return Err(refusal),
+        }
+        Ok(())
+    }
+
+    /// A challenge takes precedence over a denial, because the client can still answer it.
+    pub fn conclude(self, grpc: Option<&HeaderValue>) -> Result<Identity, Box<Refusal>> {
+        let is_allowed = self.either_suffices || !self.has_objection();
+        if let Some(identity) = self.identity.filter(|_| is_allowed) {
+            return Ok(identity);
+        }
+        let challenge = self.challenge.map(|challenge| challenge.into_refusal(grpc));
+        Err(challenge.or(self.refusal).unwrap_or_else(Refusal::address_denied))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The status for outcomes in this order: `a`llow, `d`eny, `c`hallenge, `u`navailable.
+    fn status(either_suffices: bool, outcomes: &str) -> u16 {
+        let mut tally = Tally::new(either_suffices);
+        for letter in outcomes.chars() {
+            let outcome = match letter {
+                'a' => RuleOutcome::Allow(Identity::default()),
+                'd' => RuleOutcome::Deny(Refusal::address_denied()),
+                'c' => RuleOutcome::Challenge(Challenge::default()),
+                _ => RuleOutcome::Unavailable(Refusal::new(Reason::AuthUnavailable, "")),
+            };
+            if tally.is_open()
+                && let Err(refusal) = tally.add(outcome)
+            {
+                return refusal.status().as_u16();
+            }
+        }
+        tally.conclude(None).map_or_else(|refusal| refusal.status().as_u16(), |_| 200)
+    }
+
+    #[test]
+    fn only_allow_admits() {
+        for (outcomes, all, any) in [
+            ("", 403, 403),
+            ("aa", 200, 200),
+            ("ad", 403, 200),
+            ("ca", 401, 200),
+            ("cd", 401, 401),
+            ("dc", 403, 401),
+            ("au", 500, 200),
+            ("ua", 500, 500),
+            ("cu", 401, 500),
+        ] {
+            assert_eq!((status(false, outcomes), status(true, outcomes)), (all, any), "{outcomes}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Properties of a client connection that its requests use.
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::num::NonZeroU16;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use http::header::HOST;
+use http::{HeaderMap, HeaderValue, Uri};
+use portcullis_base::names::HostName;
+use portcullis_net::connections::OpenConnection;
+use portcullis_snapshot::gateways::{Listener, SiteKey};
+use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_tls::accept::{ServedIdentity, TlsPort};
+use portcullis_tls::client_auth::ClientCertificate;
+use portcullis_tls::mesh::MeshClient;
+
+use super::receive::client_address::ClientAddress;
+use super::receive::target::port;
+use super::respond::alt_svc::AltSvc;
+use super::shared::Pipeline;
+use crate::exchange::guards::{Peer, ServiceTunnel};
+use crate::exchange::headers::client_fields::ClientFields;
+use crate::exchange::headers::forwarded::{ConnectionInfo, ForwardedInfo};
+use crate::upstream::bound::BoundConnections;
+
+pub struct ClientConnection {
+    pub pipeline: Rc<Pipeline>,
+    pub peer: SocketAddr,
+    pub info: ConnectionInfo,
+    pub site: SiteKey,
+    /// `None` over plain HTTP.
+    pub tls: Option<ServedIdentity>,
+    /// Set at a waypoint: the tunnel that carries the connection.
+    pub tunnel: Option<Rc<ServiceTunnel>>,
+    /// Backend connections on which this client has logged in.
+    pub bound: BoundConnections,
+    /// Set if this is no real connection, but carries one subrequest to a route of the gateway.
+    pub subrequest: Option<Box<Subrequest>>,
+    /// The connection whose memory its requests hold.
+    pub counted: Option<Rc<OpenConnection>>,
+    /// Fields of the last request, with the port they contain.
+    fields: RefCell<Option<(u16, Rc<ClientFields>)>>,
+}
+
+/// The route of a subrequest, and what it inherits from its visitor.
+pub struct Subrequest {
+    pub host: HostName,
+    pub rules: Arc<Host>,
+    pub route: Arc<Route>,
+    pub listener: Option<Arc<Listener>>,
+    pub address: ClientAddress,
+    pub forwarded: Option<Box<ForwardedInfo>>,
+    pub mesh_client: Option<Rc<MeshClient>>,
+    /// Only on the host to which the visitor presented it.
+    pub certificate: Option<Rc<ClientCertificate>>,
+    /// The URLs of the subrequests that led to this one, and its own.
+    pub chain: Vec<Uri>,
+}
+
+impl ClientConnection {
+    /// `port` is the port at the load balancer, from the PROXY protocol header.
+    pub fn new(
+        pipeline: Rc<Pipeline>,
+        peer: SocketAddr,
+        port: Option<u16>,
+        tls: Option<ServedIdentity>,
+    ) -> Self {
+        let address = peer.ip().to_canonical();
+        let info = ConnectionInfo {
+            peer: HeaderValue::from_str(&address.to_string()).unwrap_or(HeaderValue::from_static("unknown")),
+            port,
+            https: tls.is_some(),
+        };
+        let peer = SocketAddr::new(address, peer.port());
+        let site = if tls.is_some() { SiteKey::Https } else { SiteKey::Http };
+        Self {
+            pipeline,
+            peer,
+            info,
+            site,
+            tls,
+            tunnel: None,
+            subrequest: None,
+            counted: None,
+            bound: BoundConnections::default(),
+            fields: RefCell::default(),
+        }
+    }
+
+    /// Sets the site at which the connection arrived, if it is not one of the shared ports.
+    #[must_use]
+    pub fn at(self, site: SiteKey) -> Self {
+        Self { site, ..self }
+    }
+
+    #[must_use]
+    pub fn on(self, counted: &Rc<OpenConnection>) -> Self {
+        Self { counted: Some(counted.clone()), ..self }
+    }
+
+    /// Marks the connection as secure if a load balancer terminated TLS.
+    pub fn set_secure(&mut self, secure: bool) {
+        self.info.https |= secure;
+    }
+
+    /// Host from the TLS handshake.
+    pub fn sni(&self) -> Option<&str> {
+        self.tls.as_ref()?.sni.as_ref().map(HostName::as_str)
+    }
+
+    /// Identity from the client certificate, verified in the handshake.
+    pub fn mesh_client(&self) -> Option<&Rc<MeshClient>> {
+        match (&self.tls, &self.subrequest) {
+            (Some(tls), _) => tls.client.as_ref(),
+            (None, Some(subrequest)) => subrequest.mesh_client.as_ref(),
+            (None, None) => self.tunnel.as_ref()?.client.as_ref(),
+        }
+    }
+
+    /// The certificate of a client on a host that requests one.
+    pub fn client_certificate(&self) -> Option<&Rc<ClientCertificate>> {
+        match &self.tls {
+            Some(tls) => tls.client_certificate.as_ref(),
+            None => self.subrequest.as_ref()?.certificate.as_ref(),
+        }
+    }
+
+    /// The port to advertise, if this client should use HTTP/3. Hosts with client certificates serve it but do not
+    /// advertise it, because not all browsers present a certificate over QUIC.
+    pub fn http3_port(&self, alt_svc: &AltSvc, request: &HeaderMap) -> Option<NonZeroU16> {
+        let tls = self.tls.as_ref().filter(|tls| tls.policy.authorities().is_none())?;
+        let is_served =
+            self.pipeline.serves_http3.get() && tls.port == TlsPort::Https && self.site == SiteKey::Https;
+        is_served.then(|| alt_svc.port(request.get(HOST).and_then(port)))?
+    }
+
+    pub fn policy_peer(&self) -> Peer {
+        Peer { source: self.peer.ip(), client: self.mesh_client().cloned(), connection: self.counted.clone() }
+    }
+
+    /// Returns the header fields about the client. They are cached for requests with the same port, unless they come
+    /// from a trusted proxy.
+    pub fn client_fields(
+        &self,
+        authority: Option<&HeaderValue>,
+        forwarded: Option<&ForwardedInfo>,
+        compute_full_forwarded_for: bool,
+    ) -> Rc<ClientFields> {
+        if let Some(forwarded) = forwarded {
+            let port = forwarded.host.as_ref().or(authority).and_then(port);
+            return Rc::new(forwarded.fields(&self.info, port, compute_full_forwarded_for));
+        }
+        let port = self.info.port(self.info.https, authority.and_then(port));
+        let mut last = self.fields.borrow_mut();
+        match &*last {
+            Some((known, fields)) if *known == port => fields.clone(),
+            _ => {
+                let fields = Rc::new(self.info.fields(port));
+                *last = Some((port, fields.clone()));
+                fields
+            }
+        }
+    }
+}

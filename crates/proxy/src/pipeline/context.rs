@@ -1,0 +1,137 @@
+//! Per-request state that outlives the [`ClientRequest`], because the response needs it.
+
+use std::net::IpAddr;
+use std::num::NonZeroU16;
+use std::sync::Arc;
+
+use http::{HeaderValue, Request, Version};
+use portcullis_base::work::Allowance;
+use portcullis_snapshot::hosts::Route;
+
+use super::accel::Accel;
+use super::connection::ClientConnection;
+use super::receive::request::ClientRequest;
+use super::respond::compression::Coding;
+use super::respond::cors::CrossOrigin;
+use super::respond::error_page::ErrorPage;
+use super::respond::rules::ResponseRules;
+use super::responses;
+use super::scripted::{self, Scripted};
+use super::settings::RequestSettings;
+use crate::client::body::RequestBody;
+use crate::exchange::headers::websocket::ExtendedConnect;
+use crate::exchange::record::Record;
+
+pub struct RequestContext<'a> {
+    pub connection: &'a ClientConnection,
+    /// Settings at the start of the request.
+    pub settings: &'a RequestSettings,
+    pub record: Record,
+    /// From the connection or a trusted proxy.
+    pub client: IpAddr,
+    pub version: Version,
+    pub is_extended_connect: bool,
+    /// Content type of gRPC responses, for gRPC clients.
+    pub grpc: Option<HeaderValue>,
+    /// Content coding for compression.
+    pub coding: Option<Coding>,
+    /// Port for `Alt-Svc`.
+    pub http3_port: Option<NonZeroU16>,
+    /// Set once a snippet has run or a variable is assigned.
+    pub scripted: Option<Box<Scripted>>,
+    /// What the stages up to `prepare` have left for the response.
+    pub allowance: Allowance,
+    pub cors: Option<CrossOrigin>,
+    pub rules: Option<Box<ResponseRules>>,
+    pub login_cookies: Option<Box<LoginCookies>>,
+    /// Set if the default backend can replace error responses.
+    pub error_page: Option<Box<ErrorPage>>,
+    pub is_from_backend: bool,
+    /// Set if there is something to keep for an `X-Accel-Redirect`, or from one.
+    pub accel: Option<Box<Accel>>,
+    /// Whether the host may get HSTS; `None` if the request has no valid host.
+    pub allows_hsts: Option<bool>,
+}
+
+/// `Set-Cookie` of the authentication service.
+pub struct LoginCookies {
+    pub lines: Vec<HeaderValue>,
+    pub for_all_statuses: bool,
+}
+
+impl<'a> RequestContext<'a> {
+    pub fn new(
+        connection: &'a ClientConnection,
+        settings: &'a RequestSettings,
+        request: &Request<RequestBody>,
+    ) -> Self {
+        let (journal, client) = (&connection.pipeline.worker.journal, connection.peer.ip());
+        let mut record = Record::new(journal, request, client, connection.tls.is_some());
+        if let Some(identity) = &connection.tls {
+            record.set_tls(identity);
+        }
+        let is_extended_connect = ExtendedConnect::marks(request);
+        // The body of the response to a subrequest is discarded.
+        let compression = settings.compression.as_ref().filter(|_| connection.subrequest.is_none());
+        Self {
+            connection,
+            settings,
+            record,
+            client,
+            version: request.version(),
+            is_extended_connect,
+            grpc: responses::grpc_type(request.headers())
+                .filter(|_| connection.subrequest.is_none() && !is_extended_connect),
+            coding: compression.and_then(|compression| compression.choose(request)),
+            http3_port: settings.alt_svc.as_ref().and_then(|it| connection.http3_port(it, request.headers())),
+            scripted: None,
+            allowance: Allowance::default(),
+            cors: None,
+            rules: None,
+            login_cookies: None,
+            error_page: None,
+            is_from_backend: false,
+            accel: None,
+            allows_hsts: None,
+        }
+    }
+
+    /// Keeps what the response needs of `request`: its header rules with their variables, and the request for an error
+    /// page. `forwarding` is the route of the selected backend; without one, the route that matched applies.
+    #[inline]
+    pub fn plan_response(&mut self, request: &ClientRequest<'_>, forwarding: Option<&Arc<Route>>) {
+        let is_plain =
+            |route: &Arc<Route>| route.policy.headers.is_none() && route.policy.error_pages.is_none();
+        if self.scripted.is_some() || !self.settings.logged.is_empty() || !forwarding.is_some_and(is_plain) {
+            self.plan_configured_response(request, forwarding);
+        }
+    }
+
+    #[inline(never)]
+    fn plan_configured_response(&mut self, request: &ClientRequest<'_>, forwarding: Option<&Arc<Route>>) {
+        let (scripted, matched) = (self.scripted.as_deref(), self.record.route.as_ref());
+        let is_answered_by_host = scripted.is_some_and(|scripted| scripted.is_answered_by_host);
+        let rules = match forwarding.or(matched).filter(|_| !is_answered_by_host) {
+            Some(route) => route.policy.headers.clone(),
+            None => self.connection.pipeline.worker.with_snapshot(|it| it.hosts.default_headers.clone()),
+        };
+        let route = forwarding.or(matched).map(|route| &**route);
+        self.rules = ResponseRules::new(rules.as_deref(), scripted, request, route);
+        let values = scripted::values(scripted, request, route);
+        let logged = self.settings.logged.iter().map(|(name, text)| (name.clone(), text.fill_bytes(&values)));
+        let logged: Vec<_> = logged.collect();
+        if let Some(compression) = self.rules.as_ref().and_then(|rules| rules.compression.as_ref()) {
+            self.coding = compression.choose(request.head()).filter(|_| self.connection.subrequest.is_none());
+        }
+        // gRPC clients cannot read a page. In the response to a subrequest, its status could turn a denial into 200.
+        let gets_page = self.grpc.is_none()
+            && self.connection.subrequest.is_none()
+            && scripted.is_none_or(|scripted| !scripted.has_own_body);
+        self.error_page =
+            matched.filter(|_| gets_page).and_then(|route| ErrorPage::new(request, route, scripted));
+        self.record.set_variables(logged);
+        if let Some(id) = request.subrequest_id() {
+            self.record.set_request_id(id);
+        }
+    }
+}

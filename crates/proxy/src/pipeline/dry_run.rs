@@ -1,0 +1,83 @@
+//! Runs the stages for a request that is not forwarded, except the rules that wait.
+
+use std::sync::Arc;
+
+use http::header::LOCATION;
+use http::{HeaderValue, Request, StatusCode, Uri};
+use portcullis_base::work;
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::hosts::Route;
+use portcullis_telemetry::reasons::Reason;
+
+use super::connection::ClientConnection;
+use super::context::RequestContext;
+use super::prepare::{destination, rewrite};
+use super::refusal::Refusal;
+use super::{access, receive, route};
+use crate::client::body::RequestBody;
+
+pub struct Routing {
+    pub route: Option<Arc<Route>>,
+    pub outcome: Result<Forwarding, LocalResponse>,
+}
+
+pub struct Forwarding {
+    pub cluster: Arc<Cluster>,
+    /// After rewrites; `None` for a connection that is relayed as bytes.
+    pub target: Option<Uri>,
+    /// The client must pass the authentication of the route first.
+    pub authenticates: bool,
+}
+
+/// A response of the gateway itself.
+pub struct LocalResponse {
+    pub status: StatusCode,
+    pub reason: Reason,
+    pub location: Option<HeaderValue>,
+}
+
+impl ClientConnection {
+    pub fn dry_run(&self, request: Request<()>) -> Routing {
+        let mut head = request.map(|()| RequestBody::Empty);
+        let settings = self.pipeline.settings();
+        let authority = receive::authority(self, &head, &settings);
+        let mut context = RequestContext::new(self, &settings, &head);
+        let outcome = match authority {
+            Ok(ref authority) => work::bounded(|| self.rehearse(&mut head, authority.as_ref(), &mut context))
+                .unwrap_or_else(|| Err(Refusal::matching_limit())),
+            Err(refusal) => Err(refusal),
+        };
+        let outcome = outcome.map_err(|refusal| LocalResponse {
+            status: refusal.status(),
+            reason: refusal.reason,
+            location: refusal.into_response(None).headers_mut().remove(LOCATION),
+        });
+        // Otherwise the record would export a span, and count the request in the metrics of its route.
+        context.record.trace = None;
+        Routing { route: context.record.route.take(), outcome }
+    }
+
+    fn rehearse<'a>(
+        &'a self,
+        head: &'a mut Request<RequestBody>,
+        authority: Option<&'a HeaderValue>,
+        context: &mut RequestContext<'a>,
+    ) -> Result<Forwarding, Box<Refusal>> {
+        let mut request = receive::receive(self, head, authority, context)?;
+        let matched = route::select(&mut request, context)?;
+        let authenticates = access::screen(&request, &matched, context)?;
+        if authenticates {
+            access::check_login_route(&request, &matched, context.scripted.as_deref())?;
+        }
+        let destination = destination::choose(
+            &request,
+            matched.route,
+            matched.service,
+            context.scripted.as_deref(),
+            &mut context.record,
+        )?;
+        let rewritten = rewrite::plan(&request, &destination.route, &mut context.scripted)?;
+        let target = rewritten.and_then(|rewritten| rewritten.target).or_else(|| Some(request.uri().clone()));
+        Ok(Forwarding { cluster: destination.cluster, target, authenticates })
+    }
+}

@@ -1,0 +1,138 @@
+//! Header fields from the configuration. All of them are written here, so that none makes a message illegal and no
+//! client can send one in the name of the gateway.
+
+use std::rc::Rc;
+
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, EXPECT, HOST};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use portcullis_base::work;
+use portcullis_settings::Settings;
+use portcullis_settings::flags::NGINX_CONTROLLER;
+use portcullis_settings::snippets::header_rules::{HeaderRules, InputRule};
+use portcullis_settings::snippets::request_text::{RequestText, RequestValues};
+use portcullis_settings::snippets::variables::KEPT_BYTE_COST;
+use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
+
+use crate::exchange::headers::client_fields::ClientFields;
+use crate::exchange::headers::{is_spelling_of, stays_here};
+
+/// Whether the configuration may set a field. Those for the connection and for framing belong to the protocol.
+pub fn is_configurable(name: &HeaderName) -> bool {
+    name != CONTENT_LENGTH && name != EXPECT && !stays_here(name.as_str())
+}
+
+/// The value of `text`, without outer whitespace. `None` if it is empty or no valid field value.
+pub fn filled(text: &RequestText, values: &RequestValues<'_>) -> Option<HeaderValue> {
+    field_value(&text.fill_bytes(values))
+}
+
+/// Like [`filled`], for a text without variables.
+pub fn field_value(text: &[u8]) -> Option<HeaderValue> {
+    work::spend(KEPT_BYTE_COST * text.len());
+    HeaderValue::from_bytes(text.trim_ascii()).ok().filter(|value| !value.is_empty())
+}
+
+/// Work units for one rule. The allowance thus ends long before a header map is full.
+pub const RULE_COST: usize = 1_000;
+
+/// Charges for `rules` that each compare their name with all `fields`, and can add one. Returns whether to apply them.
+pub fn afford(rules: usize, fields: usize) -> bool {
+    work::spend(rules.saturating_mul(RULE_COST + 10 * (rules + fields)))
+}
+
+/// The request fields whose values come from the gateway on a route, if it has any for them. `rules` are those of the
+/// host and the route.
+pub fn vouched<'a>(
+    policy: &'a RoutePolicy,
+    rules: impl Iterator<Item = &'a HeaderRules>,
+    settings: &Settings,
+) -> Vec<HeaderName> {
+    let set = rules.flat_map(|rules| &rules.request).map(|(name, _)| name);
+    let identity = policy.external_auth.iter().flat_map(|auth| &auth.response_fields);
+    let keeps_password = policy.auth.is_some() && settings.controller_class == NGINX_CONTROLLER;
+    let names = set.chain(identity).filter(|name| *name != HOST && is_configurable(name)).cloned();
+    names.chain(keeps_password.then_some(AUTHORIZATION)).collect()
+}
+
+/// Whether a backend could take `name` for one of `names`.
+pub fn is_one_of(name: &HeaderName, names: &[HeaderName]) -> bool {
+    names.iter().any(|other| is_spelling_of(name.as_str(), other.as_str()))
+}
+
+/// Whether a backend could take `name` for a field that `rule` sets or removes.
+pub fn is_changed_by(name: &HeaderName, rule: &InputRule) -> bool {
+    match rule {
+        InputRule::Set(other, _) => is_spelling_of(name.as_str(), other.as_str()),
+        InputRule::RemovePrefix(start) => {
+            name.as_str().get(..start.len()).is_some_and(|it| is_spelling_of(it, start))
+        }
+    }
+}
+
+pub fn remove_all(headers: &mut HeaderMap, is_removed: impl Fn(&HeaderName) -> bool) {
+    for name in headers.keys().filter(|name| is_removed(name)).cloned().collect::<Vec<_>>() {
+        headers.remove(name);
+    }
+}
+
+/// The header of a request that leaves the gateway.
+pub struct OutgoingFields {
+    pub headers: HeaderMap,
+    /// Shared by the requests of a connection until a rule changes one.
+    pub about_client: Rc<ClientFields>,
+}
+
+impl OutgoingFields {
+    pub fn writer(&mut self) -> FieldWriter<'_> {
+        FieldWriter { headers: &mut self.headers, about_client: &mut self.about_client }
+    }
+}
+
+pub struct FieldWriter<'a> {
+    pub headers: &'a mut HeaderMap,
+    pub about_client: &'a mut Rc<ClientFields>,
+}
+
+impl FieldWriter<'_> {
+    /// Replaces a field in every spelling. `None` removes it.
+    pub fn set(&mut self, name: &HeaderName, value: Option<HeaderValue>) {
+        if let Some(changed) = self.about_client.with(name, value.as_ref()) {
+            *self.about_client = Rc::new(changed);
+        } else if value.is_none() || is_configurable(name) {
+            self.remove_vouched(std::slice::from_ref(name));
+            self.headers.extend(value.map(|value| (name.clone(), value)));
+        }
+    }
+
+    pub fn append(&mut self, name: &HeaderName, value: &HeaderValue) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes().trim_ascii())
+            && is_configurable(name)
+            && name != HOST
+        {
+            match self.about_client.extended(name, &value) {
+                Some(changed) => *self.about_client = Rc::new(changed),
+                None => _ = self.headers.append(name, value),
+            }
+        }
+    }
+
+    /// Sets the fields in which ingress-nginx describes an error of `route` to a default backend.
+    pub fn describe_error(&mut self, route: &Route, status: StatusCode) {
+        let backend = if let RouteAction::Forward(backend) = &route.action { Some(backend) } else { None };
+        let text = |text: &str| HeaderValue::from_str(text).ok().filter(|text| !text.is_empty());
+        let described = [
+            ("x-code", text(status.as_str())),
+            ("x-format", self.headers.get(ACCEPT).cloned()),
+            ("x-namespace", text(&route.ingress.namespace)),
+            ("x-ingress-name", text(&route.ingress.name)),
+            ("x-service-name", backend.and_then(|backend| text(&backend.service.name))),
+            ("x-service-port", backend.and_then(|backend| text(&backend.port.to_string()))),
+        ];
+        described.into_iter().for_each(|(name, value)| self.set(&HeaderName::from_static(name), value));
+    }
+
+    /// Removes the values that the client sent for these fields.
+    pub fn remove_vouched(&mut self, names: &[HeaderName]) {
+        remove_all(self.headers, |name| is_one_of(name, names));
+    }
+}

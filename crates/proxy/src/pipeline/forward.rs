@@ -1,0 +1,51 @@
+//! Stage `forward`: sends the request to its backend and waits for the response head.
+
+pub mod send;
+
+use std::time::Instant;
+
+use http::Response;
+
+use super::accel;
+use super::context::RequestContext;
+use super::prepare::BackendRequest;
+use super::respond;
+use crate::client::body::RequestBody;
+use crate::exchange::interim::Interim;
+use crate::upstream::body::ResponseBody;
+
+#[inline]
+pub async fn forward(
+    BackendRequest { head, about_client, destination }: &mut BackendRequest<'_>,
+    context: &mut RequestContext<'_>,
+    interim: Option<&Interim>,
+) -> Response<ResponseBody<RequestBody>> {
+    let (connection, backend, sent) = (context.connection, destination.backend(), Instant::now());
+    let rules = backend.policy.retries.as_ref();
+    let retries = rules.map_or(context.settings.retries, |rules| context.settings.retries.with(rules));
+    let (guard, forwarded) = send::send(connection, backend, about_client, head, &retries, interim).await;
+    if forwarded.as_ref().map_or(true, |response| response.status().is_server_error()) {
+        respond::counts::count_failure(connection, &context.record, &guard, &forwarded);
+    }
+    context.record.set_forwarded(sent.elapsed(), guard, forwarded.is_ok());
+    if let Some(by_load) = &destination.by_load {
+        context.record.open = by_load.answered(sent.elapsed());
+    }
+    match forwarded {
+        Ok(mut response) => {
+            if backend.policy.follows_accel
+                && let Some(target) = accel::strip(response.headers_mut())
+            {
+                context.accel.get_or_insert_default().target = Some(target);
+            }
+            respond::from_backend(&mut response, destination.cookie(), context);
+            match backend.policy.download_rate {
+                Some(rate) => {
+                    response.map(|body| body.throttled(rate, &connection.pipeline.worker.deadlines))
+                }
+                None => response,
+            }
+        }
+        Err(error) => respond::fail(&error, context),
+    }
+}

@@ -1,0 +1,81 @@
+//! Sends a request to an endpoint that the policies allow.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+
+use http::header::HOST;
+use http::{Request, Response};
+use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::paths::canonical_path;
+use portcullis_snapshot::policies::RequestAttributes;
+
+use crate::client::body::RequestBody;
+use crate::exchange::guards::{ExchangeGuard, ServiceTunnel};
+use crate::exchange::headers::client_fields::ClientFields;
+use crate::exchange::interim::Interim;
+use crate::pipeline::connection::ClientConnection;
+use crate::pipeline::receive::target::authority_text;
+use crate::upstream::SelectedBackend;
+use crate::upstream::admission::admit;
+use crate::upstream::body::ResponseBody;
+use crate::upstream::error::{FailureReason, UpstreamError};
+use crate::upstream::retries::Retries;
+
+/// Waits for the response head. The guard must be kept until the exchange ends, because it detects policy changes.
+pub async fn send(
+    connection: &ClientConnection,
+    backend: SelectedBackend<'_>,
+    client_fields: &ClientFields,
+    request: &mut Request<RequestBody>,
+    retries: &Retries<'_>,
+    interim: Option<&Interim>,
+) -> (ExchangeGuard, Result<Response<ResponseBody<RequestBody>>, UpstreamError>) {
+    let pipeline = &connection.pipeline;
+    let guard = pipeline.worker.exchanges.register(connection.policy_peer());
+    if let Some(tunnel) = &connection.tunnel {
+        prepare_guard(&guard, tunnel, request, client_fields);
+    }
+    let forwarded = {
+        let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);
+        let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, mtls, endpoint);
+        // Only requests on a route have statistics.
+        let bound = backend.stats.filter(|_| connection.subrequest.is_none()).map(|_| &connection.bound);
+        let timeout = retries.rule.and_then(|rule| rule.request_timeout);
+        let mut deadline = timeout.map(|timeout| pipeline.worker.deadlines.deadline(timeout));
+        let mut forward =
+            pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, bound, request, interim));
+        poll_fn(|cx| match guard.poll_denied(cx) {
+            Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
+            Poll::Pending
+                if deadline.as_mut().is_some_and(|deadline| deadline.poll_passed(cx).is_ready()) =>
+            {
+                Poll::Ready(Err(FailureReason::ReadTimeout.into()))
+            }
+            Poll::Pending => forward.as_mut().poll(cx),
+        })
+        .await
+    };
+    (guard, forwarded)
+}
+
+/// `request` must be final, so that policies see what the backend gets. The guard keeps a copy for later policies.
+#[inline(never)]
+fn prepare_guard(
+    guard: &ExchangeGuard,
+    tunnel: &Rc<ServiceTunnel>,
+    request: &Request<RequestBody>,
+    client_fields: &ClientFields,
+) {
+    let mut headers = request.headers().clone();
+    client_fields.insert_into(&mut headers);
+    let attributes = RequestAttributes {
+        method: request.method().clone(),
+        authority: headers.get(HOST).map_or("", authority_text).to_ascii_lowercase(),
+        // An earlier stage rejected invalid paths.
+        path: canonical_path(request.uri().path()).unwrap_or_default().into_owned(),
+        headers,
+    };
+    guard.set_service(tunnel, Some(attributes));
+}

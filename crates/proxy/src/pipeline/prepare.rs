@@ -1,0 +1,170 @@
+//! Stage `prepare`: selects the backend of an admitted request and turns it into the request for that backend.
+
+pub mod affinity;
+mod balancing;
+mod canary;
+pub mod destination;
+mod mirror;
+pub mod rewrite;
+
+use std::mem::take;
+use std::rc::Rc;
+
+use http::header::MAX_FORWARDS;
+use http::{HeaderName, HeaderValue, Request, StatusCode};
+use http_body::Body;
+use portcullis_settings::flags::NGINX_CONTROLLER;
+use portcullis_settings::snippets::header_rules::InputRule;
+use portcullis_snapshot::hosts::{Route, RoutePolicy};
+
+use self::destination::Destination;
+use super::access::Admitted;
+use super::context::RequestContext;
+use super::fields::{self, FieldWriter};
+use super::receive::head::forwards_left;
+use super::receive::request::ClientRequest;
+use super::refusal::Refusal;
+use super::route::Matched;
+use super::scripted;
+use crate::client::body::RequestBody;
+use crate::exchange::headers::client_fields::ClientFields;
+use crate::exchange::record::Record;
+
+/// A request as its backend gets it.
+pub struct BackendRequest<'a> {
+    pub head: &'a mut Request<RequestBody>,
+    pub about_client: Rc<ClientFields>,
+    pub destination: Destination,
+}
+
+#[inline]
+pub fn prepare<'a>(
+    request: ClientRequest<'a>,
+    matched: Matched,
+    admitted: Admitted,
+    context: &mut RequestContext<'_>,
+) -> Result<BackendRequest<'a>, Box<Refusal>> {
+    let Matched { route, certificate, service } = matched;
+    let selected =
+        destination::choose(&request, route, service, context.scripted.as_deref(), &mut context.record)
+            .and_then(|destination| {
+                let rewritten = rewrite::plan(&request, &destination.route, &mut context.scripted)?;
+                Ok((destination, rewritten))
+            });
+    context.plan_response(&request, selected.as_ref().ok().map(|(destination, _)| &destination.route));
+    let (destination, rewritten) = selected?;
+    let policy = &destination.route.policy;
+    let is_configured = policy.headers.is_some() || policy.external_auth.is_some() || policy.auth.is_some();
+    let configured = (is_configured || context.scripted.is_some())
+        .then(|| Configured::new(&request, &destination.route, context));
+    let mirrors = policy.mirror.as_ref().map(|mirrors| {
+        let vouched = configured.as_ref().map_or(&[][..], |configured| &configured.vouched);
+        mirror::select(&request, &destination.route, mirrors, vouched, context.scripted.as_deref())
+    });
+
+    Refusal::check_work()?;
+
+    let (head, visitor) = request.into_parts();
+    let (record, version) = (&mut context.record, head.version());
+    // An empty ID prevents the access log from generating one.
+    let log = |id: Option<&HeaderValue>| record.set_request_id(id.unwrap_or(&HeaderValue::from_static("")));
+    let mut about_client = visitor.introduce(head.headers_mut(), version, log);
+    if let Some(left) = forwards_left(head) {
+        head.headers_mut().insert(MAX_FORWARDS, left.saturating_sub(1).into());
+    }
+    if let Some(trace) = &record.trace {
+        trace.propagate(head.headers_mut());
+    }
+    if let Some(certificate) = certificate {
+        certificate.insert_into(head.headers_mut());
+    }
+    limit_body(head, policy, record);
+    if let Some(configured) = configured {
+        configured.apply(&admitted, head, &mut about_client);
+    }
+    if destination.is_fallback() && context.settings.settings.controller_class == NGINX_CONTROLLER {
+        let mut writer = FieldWriter { headers: head.headers_mut(), about_client: &mut about_client };
+        writer.describe_error(&destination.route, StatusCode::SERVICE_UNAVAILABLE);
+    }
+    if let Some(rewritten) = rewritten {
+        rewritten.apply(head);
+    }
+    if let Some(mirrors) = mirrors {
+        mirrors.send(visitor.connection, head, &about_client);
+    }
+    Ok(BackendRequest { head, about_client, destination })
+}
+
+/// Reading a body of unknown length fails above the limit.
+#[inline]
+fn limit_body(head: &mut Request<RequestBody>, policy: &RoutePolicy, record: &mut Record) {
+    if head.body().size_hint().exact().is_none() {
+        let (body, counted) = take(head.body_mut()).limited(policy.max_body);
+        (*head.body_mut(), record.counted) = (body, Some(counted));
+    }
+    head.body_mut().allow_pause_after_response(policy.read_timeout);
+}
+
+/// The header rules of a route, with the variables replaced for one request.
+#[derive(Default)]
+struct Configured {
+    /// The fields that the client must not send, in the header or in trailers.
+    vouched: Vec<HeaderName>,
+    /// Applied to the header before; the fields that they change are removed from trailers too.
+    input: Vec<InputRule>,
+    /// `None` removes the field.
+    set: Vec<(HeaderName, Option<HeaderValue>)>,
+    added: Vec<(HeaderName, HeaderValue)>,
+}
+
+impl Configured {
+    #[inline(never)]
+    fn new(request: &ClientRequest<'_>, route: &Route, context: &RequestContext<'_>) -> Box<Self> {
+        let (scripted, policy) = (context.scripted.as_deref(), &*route.policy);
+        let (rules, values) = (
+            scripted::header_rules(scripted, policy.headers.as_deref()),
+            scripted::values(scripted, request, Some(route)),
+        );
+        let identity = policy.external_auth.as_ref().map_or(0, |auth| auth.response_fields.len());
+        let count = rules.clone().map(|rules| rules.request.len() + rules.added.len()).sum::<usize>();
+        if !fields::afford(count + identity, request.headers().len()) {
+            return Box::default();
+        }
+        let set = rules.clone().flat_map(|rules| &rules.request);
+        let input =
+            rules.clone().flat_map(|rules| &rules.input).filter(|_| !request.head().body().is_end_stream());
+        Box::new(Self {
+            vouched: fields::vouched(policy, rules.clone(), &context.settings.settings),
+            input: input.cloned().collect(),
+            set: set.map(|(name, text)| (name.clone(), fields::filled(text, &values))).collect(),
+            added: rules.flat_map(|rules| &rules.added).cloned().collect(),
+        })
+    }
+
+    #[inline(never)]
+    fn apply(
+        self,
+        admitted: &Admitted,
+        head: &mut Request<RequestBody>,
+        about_client: &mut Rc<ClientFields>,
+    ) {
+        let Self { vouched, input, set, added } = self;
+        let mut writer = FieldWriter { headers: head.headers_mut(), about_client };
+        writer.remove_vouched(&vouched);
+        set.into_iter().for_each(|(name, value)| writer.set(&name, value));
+        added.iter().for_each(|(name, value)| writer.append(name, value));
+        for lines in admitted.identity().0.chunk_by(|a, b| a.0 == b.0) {
+            let [(name, first), more @ ..] = lines else { continue };
+            writer.set(name, Some(first.clone()));
+            more.iter().for_each(|(_, line)| writer.append(name, line));
+        }
+        let has_reserved_names = !vouched.is_empty() || !input.is_empty();
+        if has_reserved_names && !head.body().is_end_stream() {
+            let is_vouched = move |name: &HeaderName| {
+                fields::is_one_of(name, &vouched)
+                    || input.iter().any(|rule| fields::is_changed_by(name, rule))
+            };
+            *head.body_mut() = take(head.body_mut()).without_trailers(is_vouched);
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Session affinity of a request: selects its endpoint and sets the session cookie.
+
+use std::cell::Cell;
+use std::fmt::Write;
+use std::time::{Duration, SystemTime};
+
+use http::header::USER_AGENT;
+use http::{HeaderMap, HeaderValue};
+use portcullis_snapshot::affinity::{Affinity, AffinityMode, SameSite, SessionCookie, Token};
+use portcullis_snapshot::clusters::Cluster;
+
+use crate::pipeline::cookies;
+use crate::upstream::choice::Preference;
+
+/// Attempts to find a session key that maps to an endpoint which has not failed.
+const MAX_DRAWS: usize = 20;
+
+pub struct Session {
+    mode: AffinityMode,
+    change_on_failure: bool,
+    /// From the cookie of the client.
+    client_token: Option<Token>,
+    /// The route has a canary or weighted backends, and sessions must stay with one, so the cookie must identify it.
+    split: bool,
+    /// Distinguishes weighted backends with the same cluster.
+    repetition: u32,
+    key: Cell<u64>,
+    /// ID of the endpoint that was chosen last.
+    chosen: Cell<u64>,
+    secure: bool,
+    same_site: Option<SameSite>,
+}
+
+impl Session {
+    /// `https` is set if the client used TLS, and `split` if the route has a canary that sessions stick to.
+    pub fn new(headers: &HeaderMap, affinity: &Affinity, https: bool, split: bool) -> Self {
+        let cookie = &affinity.cookie;
+        let client_token = cookies::session(headers, affinity);
+        let new_key = || affinity.share.map_or_else(|| fastrand::u64(..), |share| share.draw_key());
+        let is_incompatible = || cookie.conditional_same_site_none && !knows_same_site_none(headers);
+        Self {
+            mode: affinity.mode,
+            change_on_failure: affinity.change_on_failure,
+            client_token,
+            split: split || affinity.share.is_some(),
+            repetition: affinity.share.map_or(0, |share| share.repetition),
+            key: Cell::new(client_token.map_or_else(new_key, |client_token| client_token.key)),
+            chosen: Cell::default(),
+            secure: cookie.secure.unwrap_or(https),
+            same_site: cookie
+                .same_site
+                .filter(|same_site| *same_site != SameSite::None || !is_incompatible()),
+        }
+    }
+
+    /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only if there are no
+    /// others.
+    pub fn choose(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) -> Option<usize> {
+        let failed = (0..cluster.endpoints.len()).any(&tried);
+        if failed && self.may_move(cluster) {
+            self.redraw_key(cluster, &tried);
+        }
+        let home = match self.mode {
+            AffinityMode::Balanced => None,
+            AffinityMode::Persistent => cluster.position_of(self.key.get()).filter(|at| !tried(*at)),
+        };
+        let at = home
+            .or_else(|| cluster.first_for(self.key.get(), |at| !tried(at)))
+            .or_else(|| cluster.first_for(self.key.get(), |_| true))?;
+        self.chosen.set(*cluster.ids().get(at)?);
+        Some(at)
+    }
+
+    /// Changes the session key, so that the next request does not try the failed endpoint first.
+    fn redraw_key(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) {
+        for _ in 0..MAX_DRAWS {
+            let key = fastrand::u64(..);
+            if cluster.first_for(key, |_| true).is_some_and(|at| !tried(at)) {
+                self.key.set(key);
+                return;
+            }
+        }
+    }
+
+    /// Whether the session may change to another endpoint after a failure.
+    fn may_move(&self, cluster: &Cluster) -> bool {
+        self.change_on_failure || !self.is_pinned(cluster)
+    }
+
+    /// Whether the client's cookie determines an endpoint of `cluster`.
+    fn is_pinned(&self, cluster: &Cluster) -> bool {
+        self.client_token.is_some_and(|client_token| match self.mode {
+            AffinityMode::Balanced => true,
+            AffinityMode::Persistent => cluster.position_of(client_token.key).is_some(),
+        })
+    }
+
+    /// Returns the cookie to set after a response of the last endpoint, or `None` if the client's cookie is up to
+    /// date.
+    pub fn cookie(&self, cluster: &Cluster, cookie: &SessionCookie, path: &str) -> Option<HeaderValue> {
+        let key = match self.mode {
+            AffinityMode::Balanced => self.key.get(),
+            AffinityMode::Persistent if self.may_move(cluster) => self.chosen.get(),
+            AffinityMode::Persistent => self.key.get(),
+        };
+        let token = Token { key, tag: cluster.tag().wrapping_add(self.repetition) };
+        let known = self.client_token.is_some_and(|client_token| {
+            client_token.key == key && (!self.split || client_token.tag == token.tag)
+        });
+        if known { None } else { self.write(token, cookie, path, SystemTime::now()) }
+    }
+
+    /// Writes the attributes in the same order as ingress-nginx.
+    fn write(
+        &self,
+        token: Token,
+        cookie: &SessionCookie,
+        path: &str,
+        now: SystemTime,
+    ) -> Option<HeaderValue> {
+        let mut line = format!("{}={token}", cookie.name);
+        if let Some(seconds) = cookie.expires {
+            let end = now + Duration::from_secs(seconds.into());
+            let _ = write!(line, "; Expires={}", httpdate::fmt_http_date(end));
+        }
+        if let Some(seconds) = cookie.max_age {
+            let _ = write!(line, "; Max-Age={seconds}");
+        }
+        if let Some(domain) = &cookie.domain {
+            let _ = write!(line, "; Domain={domain}");
+        }
+        let _ = write!(line, "; Path={}", cookie.path.as_deref().unwrap_or_else(|| cookie_path(path)));
+        if self.secure {
+            line.push_str("; Secure");
+        }
+        line.push_str("; HttpOnly");
+        if let Some(same_site) = self.same_site {
+            let _ = write!(line, "; SameSite={}", same_site.as_str());
+        }
+        HeaderValue::try_from(line).ok()
+    }
+}
+
+impl Preference for Session {
+    fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize> {
+        self.choose(cluster, tried)
+    }
+}
+
+/// Returns a cookie path that covers all requests of the route: a cookie for `/x/` would not be sent to `/x`. The
+/// path is cut at characters that are not allowed in the attribute.
+fn cookie_path(path: &str) -> &str {
+    let odd = path.bytes().position(|byte| byte == b';' || !byte.is_ascii_graphic());
+    let whole = match odd {
+        Some(odd) => path.get(..odd).and_then(|fits| Some(fits.rsplit_once('/')?.0)).unwrap_or(""),
+        None => path,
+    };
+    match whole.trim_end_matches('/') {
+        "" => "/",
+        path => path,
+    }
+}
+
+/// Detects browsers that misinterpret `SameSite=None`, with the same list as ingress-nginx.
+fn knows_same_site_none(headers: &HeaderMap) -> bool {
+    let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or("");
+    let has = |part: &str| agent.contains(part);
+    let version = agent.split_once("Chrome/").map_or("", |(_, rest)| rest);
+    let version = version.split(|letter: char| !letter.is_ascii_digit()).next().unwrap_or("");
+    let old_chrome = matches!(version.parse(), Ok(40_u32..70));
+    let old_ios = has("CPU iPhone OS 12") || has("iPad; CPU OS 12");
+    let old_safari = has("Macintosh") && has("Intel Mac OS X 10_14") && has("Safari") && !has("Chrome");
+    !(old_chrome || old_ios || old_safari)
+}
+
+#[cfg(test)]
+mod tests;

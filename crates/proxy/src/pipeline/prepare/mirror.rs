@@ -1,0 +1,115 @@
+//! Copies of the request for other servers, whose responses are ignored.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use http::header::{EXPECT, HOST, UPGRADE};
+use http::{HeaderName, Request, Uri};
+use portcullis_snapshot::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::mirror::{Mirror, Mirrors, ServiceMirror};
+use portcullis_snapshot::subrequests::Purpose;
+use tokio::task::spawn_local;
+
+use crate::client::body::RequestBody;
+use crate::exchange::budgets::MirrorShare;
+use crate::exchange::headers::client_fields::ClientFields;
+use crate::pipeline::connection::ClientConnection;
+use crate::pipeline::fields::{OutgoingFields, filled};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::scripted::{self, Scripted};
+use crate::pipeline::subrequest::{self, Outgoing, Receiver};
+
+pub struct Copies {
+    all: Vec<MirrorCopy>,
+    /// Of the route, whose budget they use.
+    namespace: Arc<str>,
+}
+
+struct MirrorCopy {
+    receiver: Receiver,
+    /// `None` is the request that the backend gets.
+    request: Option<Outgoing>,
+    gets_body: bool,
+}
+
+/// `vouched` are the fields that a client must not send on this route.
+#[cold]
+pub fn select(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    mirrors: &Mirrors<RoutePolicy>,
+    vouched: &[HeaderName],
+    scripted: Option<&Scripted>,
+) -> Copies {
+    let connection = request.visitor().connection;
+    let to_service = |mirror: &ServiceMirror<RoutePolicy>| {
+        let cluster =
+            connection.pipeline.worker.with_snapshot(|it| it.clusters.get(&mirror.cluster).cloned())?;
+        let receiver = Receiver::service(connection, cluster, mirror.policy.clone());
+        Some(MirrorCopy { receiver, request: None, gets_body: true })
+    };
+    let services = mirrors.services.iter().filter(|mirror| mirror.fraction.sample()).filter_map(to_service);
+    let target = mirrors.target.as_ref().and_then(|mirror| to_url(request, route, mirror, vouched, scripted));
+    Copies { all: services.chain(target).collect(), namespace: route.ingress.namespace.clone() }
+}
+
+/// As in ingress-nginx, the URL gets the request of the client, without what is meant for the backend.
+fn to_url(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    mirror: &Mirror,
+    vouched: &[HeaderName],
+    scripted: Option<&Scripted>,
+) -> Option<MirrorCopy> {
+    let values = scripted::values(scripted, request, Some(route));
+    let url: Uri = mirror.url.fill_with(&request.url(), Some(&values))?.parse().ok()?;
+    let mut fields = request.copy_fields();
+    fields.writer().remove_vouched(vouched);
+    let host = mirror.host.as_ref().and_then(|host| filled(host, &values));
+    fields
+        .writer()
+        .set(&HOST, host.or_else(|| subrequest::host_field(&url, &request.visitor().settings.settings)));
+    let (method, target) = (request.method().clone(), subrequest::target_of(&url));
+    let outgoing = Outgoing { method, target, fields, body: RequestBody::Empty };
+    let receiver =
+        Receiver::find(request, route, Purpose::Mirror(&mirror.url), &mirror.server, &url, &outgoing);
+    Some(MirrorCopy { receiver: receiver.ok()?, request: Some(outgoing), gets_body: mirror.gets_body })
+}
+
+impl Copies {
+    /// Sends the copies in the background. `head` is the request for the backend.
+    #[cold]
+    pub fn send(
+        self,
+        connection: &ClientConnection,
+        head: &mut Request<RequestBody>,
+        about_client: &Rc<ClientFields>,
+    ) {
+        let retries = connection.pipeline.settings().retries.for_unprocessed();
+        for MirrorCopy { receiver, request, gets_body } in self.all {
+            let share = connection.pipeline.worker.budgets.take_mirror(&self.namespace);
+            let Some(MirrorShare { open, body }) = share else { return };
+            let mut copy = request.unwrap_or_else(|| {
+                let mut fields =
+                    OutgoingFields { headers: head.headers().clone(), about_client: about_client.clone() };
+                fields.writer().remove_vouched(&[EXPECT, UPGRADE]);
+                Outgoing {
+                    method: head.method().clone(),
+                    target: head.uri().clone(),
+                    fields,
+                    body: RequestBody::Empty,
+                }
+            });
+            if gets_body {
+                (*head.body_mut(), copy.body) = std::mem::take(head.body_mut()).copied(body);
+            }
+            spawn_local(async move {
+                let _open = open;
+                match receiver.exchange(copy, retries).await {
+                    Ok((_, body)) => body.await,
+                    Err(error) => tracing::debug!(%error, "cannot mirror a request"),
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The target and the host for the backend.
+
+use http::header::HOST;
+use http::{HeaderValue, Request, StatusCode, Uri};
+use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::rewrites::RewriteError;
+use portcullis_telemetry::reasons::Reason;
+
+use crate::client::body::RequestBody;
+use crate::exchange::headers::X_FORWARDED_PREFIX;
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::receive::target::set_target;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::scripted::{self, Scripted};
+
+/// The parts of a request that snippets and the route replace.
+#[derive(Default)]
+pub struct Rewritten {
+    pub target: Option<Uri>,
+    prefix: Option<HeaderValue>,
+    host: Option<HeaderValue>,
+}
+
+/// `None` if nothing changes. Afterwards, `$uri` and `$args` are those of the new target, as in nginx.
+#[inline]
+pub fn plan(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    scripted: &mut Option<Box<Scripted>>,
+) -> Result<Option<Box<Rewritten>>, Box<Refusal>> {
+    if route.rewrite.is_none() && scripted.is_none() {
+        return Ok(None);
+    }
+    let mut rewritten = Rewritten::new(request, route, scripted.as_deref())?;
+    if let Some(target) =
+        rewritten.target.as_ref().filter(|_| route.policy.headers.is_some() || scripted.is_some())
+    {
+        scripted.get_or_insert_default().assigned.target = Some(target.to_string());
+    }
+    if let Some(target) = scripted.as_mut().and_then(|scripted| scripted.passed_target.take()) {
+        rewritten.target = Some(target);
+    }
+    Ok(Some(Box::new(rewritten)))
+}
+
+impl Rewritten {
+    fn new(
+        request: &ClientRequest<'_>,
+        route: &Route,
+        scripted: Option<&Scripted>,
+    ) -> Result<Self, Box<Refusal>> {
+        let by_snippet = scripted.and_then(|it| it.path.as_deref().zip(it.assigned.target.as_deref()));
+        let (path, query) = match by_snippet {
+            Some((path, target)) => (path, target.split_once('?').map(|(_, query)| query)),
+            None => (request.path(), request.uri().query()),
+        };
+        let with_query =
+            |path: &str| query.map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
+        let too_long = || refusal(RewriteError::TooLong);
+        let mut rewritten = Self::default();
+        if by_snippet.is_some() {
+            let target = Uri::try_from(with_query(path));
+            rewritten.target =
+                Some(target.map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?);
+        }
+        let Some(rewrite) = &route.rewrite else { return Ok(rewritten) };
+        let values = || scripted::values(scripted, request, Some(route));
+        let captures = rewrite.captures(path);
+        let is_final = scripted.is_some_and(|scripted| scripted.is_final);
+        let target = match (&rewrite.path, rewrite.target.as_ref().filter(|_| !is_final)) {
+            (Some(change), _) => {
+                let as_sent = if by_snippet.is_some() { path } else { request.uri().path() };
+                Some(with_query(&change.apply(as_sent)))
+            }
+            (None, Some(target)) => Some(target.for_request(values).fill(&captures, query).map_err(refusal)?),
+            (None, None) => None,
+        };
+        if let Some(target) = target {
+            rewritten.target = Some(Uri::try_from(target).map_err(|_| too_long())?);
+        }
+        if let Some(prefix) = &rewrite.prefix {
+            let filled =
+                prefix.for_request(values).fill(&captures).and_then(|text| HeaderValue::try_from(text).ok());
+            rewritten.prefix = Some(filled.ok_or_else(too_long)?);
+        }
+        Ok(Self { host: rewrite.host.clone(), ..rewritten })
+    }
+
+    pub fn apply(self, head: &mut Request<RequestBody>) {
+        if let Some(target) = self.target {
+            set_target(head, target);
+        }
+        let fields = [(X_FORWARDED_PREFIX, self.prefix), (HOST, self.host)];
+        for (name, value) in fields {
+            value.into_iter().for_each(|value| _ = head.headers_mut().insert(&name, value));
+        }
+    }
+}
+
+fn refusal(error: RewriteError) -> Box<Refusal> {
+    let status = match error {
+        RewriteError::Path(_) => StatusCode::BAD_REQUEST,
+        RewriteError::TooLong => StatusCode::URI_TOO_LONG,
+    };
+    Refusal::with_status(status, Reason::Rewrite, format!("cannot rewrite the request path: {error}"))
+}

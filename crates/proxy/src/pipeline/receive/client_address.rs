@@ -1,0 +1,74 @@
+//! The address of the client: that of the connection, or the one that a proxy reports.
+
+use std::net::IpAddr;
+
+use http::HeaderMap;
+
+use crate::exchange::headers::forwarded::{
+    ForwardedInfo, claimed_addresses, forwarded_https, forwarded_info, is_private, is_trusted,
+};
+use crate::pipeline::settings::RequestSettings;
+
+#[derive(Clone)]
+pub struct ClientAddress {
+    /// From the connection or a trusted proxy.
+    pub client: IpAddr,
+    /// What the peer forwards if the settings expect a proxy but trust none; `None` for an entry that is no address.
+    /// The peer may be a load balancer in an allowed network, so these must be allowed too.
+    claimed: Box<[Option<IpAddr>]>,
+}
+
+impl ClientAddress {
+    /// Also returns the client information of a trusted proxy.
+    #[inline]
+    pub fn of(
+        peer: IpAddr,
+        headers: &HeaderMap,
+        settings: &RequestSettings,
+    ) -> (Self, Option<Box<ForwardedInfo>>) {
+        if settings.settings.use_forwarded_headers || settings.settings.enable_real_ip {
+            Self::behind_proxy(peer, headers, settings)
+        } else {
+            (Self { client: peer, claimed: Box::default() }, None)
+        }
+    }
+
+    fn behind_proxy(
+        peer: IpAddr,
+        headers: &HeaderMap,
+        settings: &RequestSettings,
+    ) -> (Self, Option<Box<ForwardedInfo>>) {
+        let (field, settings) = (&settings.forwarded_for, &settings.settings);
+        let mut address = Self { client: peer, claimed: Box::default() };
+        let trusted = &settings.proxy_real_ip_cidr;
+        let forwarded = if trusted.is_empty() {
+            // With the PROXY protocol, the peer is the client.
+            if !settings.use_proxy_protocol {
+                address.claimed = claimed_addresses(headers, field).collect();
+            }
+            // Trust the scheme from a private address. Otherwise, behind a load balancer that terminates TLS, the
+            // redirect to HTTPS would loop.
+            let https = forwarded_https(headers).filter(|_| is_private(peer));
+            https.map(|https| ForwardedInfo { https: Some(https), ..ForwardedInfo::default() })
+        } else if is_trusted(peer, trusted) {
+            let info = forwarded_info(headers, field, trusted);
+            address.client = info.client.unwrap_or(peer);
+            Some(if settings.use_forwarded_headers {
+                info
+            } else {
+                ForwardedInfo { client: info.client, ..ForwardedInfo::default() }
+            })
+        } else {
+            None
+        };
+        (address, forwarded.map(Box::new))
+    }
+
+    /// Whether `holds` is true for the client and for every address that an untrusted proxy claims for it. An entry
+    /// that is no address counts as the broadcast address, which only rules for all addresses contain.
+    #[inline]
+    pub fn all(&self, holds: impl Fn(IpAddr) -> bool) -> bool {
+        let unknown = IpAddr::from([255; 4]);
+        holds(self.client) && self.claimed.iter().all(|claimed| holds(claimed.unwrap_or(unknown)))
+    }
+}

@@ -1,0 +1,29 @@
+//! Rejects unsupported methods and too many header fields.
+
+use http::header::MAX_FORWARDS;
+use http::{Method, Request, Version};
+use portcullis_settings::Settings;
+use portcullis_telemetry::reasons::Reason;
+
+use crate::client::body::RequestBody;
+use crate::exchange::headers::exceeds;
+use crate::pipeline::refusal::Refusal;
+
+pub fn check(request: &Request<RequestBody>, settings: &Settings) -> Result<(), Box<Refusal>> {
+    if matches!(*request.method(), Method::CONNECT | Method::TRACE) {
+        return Err(Refusal::new(Reason::MethodNotAllowed, "CONNECT and TRACE are not allowed"));
+    }
+    // The `:authority` of HTTP/2 and HTTP/3 is stored as Host, but does not count.
+    let pseudo = usize::from(request.version() >= Version::HTTP_2);
+    if exceeds(request.headers(), settings.client_max_header_count + pseudo) {
+        return Err(Refusal::new(Reason::TooManyFields, "the request has too many header fields"));
+    }
+    Ok(())
+}
+
+/// `Max-Forwards` of an OPTIONS request (RFC 9110, section 7.6.2).
+#[inline]
+pub fn forwards_left(request: &Request<RequestBody>) -> Option<u64> {
+    let field = (request.method() == Method::OPTIONS).then(|| request.headers().get(MAX_FORWARDS))??;
+    field.to_str().ok()?.parse().ok()
+}

@@ -1,0 +1,190 @@
+//! A request as its client sent it.
+
+mod facts;
+
+use std::borrow::Cow;
+
+use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, UPGRADE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
+use http_body::Body;
+use portcullis_base::names::canonical_host;
+use portcullis_base::work;
+use portcullis_settings::snippets::header_rules::InputRule;
+use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
+use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::redirects::RequestedUrl;
+
+use super::target::{CanonicalPath, authority_text, port};
+use super::visitor::Visitor;
+use crate::client::body::RequestBody;
+use crate::exchange::headers::request_id;
+use crate::exchange::original_target::OriginalTarget;
+use crate::pipeline::fields::{self, OutgoingFields};
+
+/// Everything that access rules and variables may read. Until it is admitted, only
+/// [`Self::apply_input_rules`] changes it.
+pub struct ClientRequest<'a> {
+    head: &'a mut Request<RequestBody>,
+    visitor: Visitor<'a>,
+    host: Option<Cow<'a, str>>,
+    path: CanonicalPath,
+}
+
+impl<'a> ClientRequest<'a> {
+    pub(super) fn new(
+        head: &'a mut Request<RequestBody>,
+        visitor: Visitor<'a>,
+        host: Option<Cow<'a, str>>,
+        path: CanonicalPath,
+    ) -> Self {
+        Self { head, visitor, host, path }
+    }
+
+    pub fn head(&self) -> &Request<RequestBody> {
+        self.head
+    }
+
+    pub fn visitor(&self) -> &Visitor<'a> {
+        &self.visitor
+    }
+
+    pub fn method(&self) -> &Method {
+        self.head.method()
+    }
+
+    pub fn uri(&self) -> &Uri {
+        self.head.uri()
+    }
+
+    pub fn headers(&self) -> &HeaderMap {
+        self.head.headers()
+    }
+
+    /// Canonical.
+    pub fn host(&self) -> Option<&str> {
+        self.host.as_deref()
+    }
+
+    /// Canonical.
+    pub fn path(&self) -> &str {
+        self.path.of(self.head.uri())
+    }
+
+    /// The values of variables in annotations.
+    pub fn values(&self) -> RequestValues<'_> {
+        let host = self.host().unwrap_or_default();
+        let original =
+            self.head.extensions().get::<OriginalTarget>().and_then(|it| str::from_utf8(&it.0).ok());
+        RequestValues {
+            https: self.visitor.is_https(),
+            host,
+            http_host: self.visitor.authority.map_or(host, authority_text),
+            method: self.method(),
+            target: original.or(self.uri().path_and_query().map(|target| target.as_str())).unwrap_or("/"),
+            path: self.path(),
+            client: self.visitor.address.client,
+            headers: self.headers(),
+            has_underscores: self.visitor.settings.settings.enable_underscores_in_headers,
+            assigned: None,
+            connection: Some(self),
+            route: None,
+            response: None,
+        }
+    }
+
+    /// The URL by which the request was routed.
+    pub fn url(&self) -> RequestedUrl<'_> {
+        RequestedUrl {
+            https: self.visitor.is_https(),
+            host: self.host(),
+            port: self.visitor.authority.and_then(port),
+            path: self.uri().path(),
+            canonical: self.path(),
+            query: self.uri().query(),
+        }
+    }
+
+    /// The host and port in the URL of the client, for redirects. A trusted proxy can report others than those of
+    /// [`Self::url`].
+    pub fn origin(&self) -> (Option<Cow<'_, str>>, Option<u16>) {
+        if let Some(authority) = self.visitor.forwarded_host()
+            && let Ok(host) = canonical_host(authority_text(authority))
+        {
+            return (Some(host), port(authority));
+        }
+        (self.host().map(Cow::Borrowed), self.visitor.authority.and_then(port))
+    }
+
+    /// The header for a subrequest.
+    pub fn copy_fields(&self) -> OutgoingFields {
+        let mut headers = self.headers().clone();
+        self.visitor.request_id.get_or_init(request_id::unpredictable);
+        let about_client = self.visitor.introduce(&mut headers, self.head.version(), |_| {});
+        for name in [EXPECT, UPGRADE] {
+            headers.remove(name);
+        }
+        OutgoingFields { headers, about_client }
+    }
+
+    /// The ID that the subrequests and the variables of this request have.
+    pub fn subrequest_id(&self) -> Option<&HeaderValue> {
+        let generated = self.visitor.request_id.get()?;
+        request_id::sent(self.headers()).or(self
+            .visitor
+            .settings
+            .settings
+            .generate_request_id
+            .then_some(generated))
+    }
+
+    /// Runs `more_set_input_headers`, which nginx applies to the request of the client before its access phase.
+    pub fn apply_input_rules(&mut self, rules: &[InputRule], assigned: Option<&Assigned>, route: &Route) {
+        if rules.is_empty() || !fields::afford(rules.len(), self.headers().len()) {
+            return;
+        }
+        for rule in rules {
+            let field = match rule {
+                InputRule::Set(name, text) if fields::is_configurable(name) => Some(name).zip(
+                    fields::filled(text, &RequestValues { assigned, route: Some(route), ..self.values() }),
+                ),
+                _ => None,
+            };
+            fields::remove_all(self.head.headers_mut(), |name| fields::is_changed_by(name, rule));
+            if let Some((name, value)) = field {
+                self.set_field(name, value);
+            }
+        }
+    }
+
+    fn set_field(&mut self, name: &HeaderName, value: HeaderValue) {
+        let headers = self.head.headers_mut();
+        headers.insert(name, value);
+        if !work::spend(headers.get_all(CONNECTION).iter().map(|options| 20 * options.len()).sum()) {
+            return;
+        }
+        // The client must not remove the new field by naming it there.
+        let options =
+            headers.get_all(CONNECTION).iter().flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
+        let others = options.filter(|option| !option.trim_ascii().eq_ignore_ascii_case(name.as_ref()));
+        match HeaderValue::from_bytes(&others.collect::<Vec<_>>().join(&b',')) {
+            Ok(options) if !options.is_empty() => _ = headers.insert(CONNECTION, options),
+            _ => _ = headers.remove(CONNECTION),
+        }
+    }
+
+    pub fn take_body(&mut self) -> RequestBody {
+        std::mem::take(self.head.body_mut())
+    }
+
+    /// `body` has arrived, so its length is known and the client expects no `100 Continue`.
+    pub fn set_complete_body(&mut self, body: RequestBody) {
+        self.head.headers_mut().remove(EXPECT);
+        self.head.headers_mut().insert(CONTENT_LENGTH, body.size_hint().lower().into());
+        *self.head.body_mut() = body;
+    }
+
+    /// Ends the read-only form.
+    pub fn into_parts(self) -> (&'a mut Request<RequestBody>, Visitor<'a>) {
+        (self.head, self.visitor)
+    }
+}

@@ -1,0 +1,107 @@
+//! The values of the variables that describe the connection of a request, and its time.
+
+use std::io::Write;
+use std::time::SystemTime;
+
+use http::header::CONTENT_LENGTH;
+use http::{HeaderValue, Version};
+use portcullis_base::clock;
+use portcullis_settings::snippets::facts::{ConnectionFact, Facts};
+use portcullis_tls::client_auth::ClientCertificate;
+
+use super::ClientRequest;
+use crate::exchange::headers::request_id;
+use crate::pipeline::receive::target::port;
+
+const MONTHS: [&str; 12] =
+    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+
+impl Facts<ConnectionFact> for ClientRequest<'_> {
+    fn write(&self, fact: ConnectionFact, out: &mut Vec<u8>) {
+        let (visitor, connection) = (&self.visitor, self.visitor.connection);
+        let (settings, certificate) = (&visitor.settings.settings, connection.client_certificate());
+        let generated = || visitor.request_id.get_or_init(request_id::unpredictable);
+        let mut field = |value: Option<&HeaderValue>| out.write_all(value.map_or(&[], HeaderValue::as_bytes));
+        let of_client =
+            |part: fn(&ClientCertificate) -> Option<&HeaderValue>| certificate.and_then(|it| part(it));
+        _ = match fact {
+            ConnectionFact::ForwardedId => field(
+                request_id::sent(self.headers()).or_else(|| settings.generate_request_id.then(generated)),
+            ),
+            ConnectionFact::GeneratedId => field(Some(generated())),
+            ConnectionFact::ClientSubject => field(of_client(ClientCertificate::subject)),
+            ConnectionFact::ClientIssuer => field(of_client(ClientCertificate::issuer)),
+            ConnectionFact::ClientCertificate => field(of_client(ClientCertificate::escaped)),
+            ConnectionFact::ClientVerify => {
+                let without = if connection.tls.is_some() { "NONE" } else { "" };
+                write!(out, "{}", certificate.map_or(without, |certificate| certificate.verdict.get()))
+            }
+            ConnectionFact::Protocol => write!(out, "{}", protocol(self.head.version())),
+            ConnectionFact::RequestLength => write!(out, "{}", self.length()),
+            ConnectionFact::PeerAddress => write!(out, "{}", connection.peer.ip()),
+            ConnectionFact::PeerPort => write!(out, "{}", connection.peer.port()),
+            ConnectionFact::ProxyProtocolAddress if !settings.use_proxy_protocol => Ok(()),
+            ConnectionFact::ProxyProtocolAddress => write!(out, "{}", connection.peer.ip()),
+            ConnectionFact::ServerPort => {
+                write!(out, "{}", connection.info.port(visitor.is_https(), visitor.authority.and_then(port)))
+            }
+            ConnectionFact::TlsVersion => {
+                write!(out, "{}", connection.tls.as_ref().map_or("", |tls| tls.version))
+            }
+            ConnectionFact::TlsServerName => write!(out, "{}", connection.sni().unwrap_or_default()),
+            ConnectionFact::LocalTime | ConnectionFact::IsoTime => {
+                write!(
+                    out,
+                    "{}",
+                    time(SystemTime::UNIX_EPOCH + clock::since_epoch(), fact).unwrap_or_default()
+                )
+            }
+            ConnectionFact::UnixTime => write!(out, "{:.3}", clock::since_epoch().as_secs_f64()),
+        };
+    }
+}
+
+impl ClientRequest<'_> {
+    /// In bytes, as HTTP/1.1 would send it.
+    fn length(&self) -> u64 {
+        let line = self.method().as_str().len() + self.values().target.len() + "  HTTP/1.1\r\n\r\n".len();
+        let fields =
+            self.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len());
+        let body = self.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+        ((line + fields.sum::<usize>()) as u64).saturating_add(body.unwrap_or(0))
+    }
+}
+
+fn protocol(version: Version) -> &'static str {
+    match version {
+        Version::HTTP_10 => "HTTP/1.0",
+        Version::HTTP_2 => "HTTP/2.0",
+        Version::HTTP_3 => "HTTP/3.0",
+        _ => "HTTP/1.1",
+    }
+}
+
+/// In UTC.
+fn time(now: SystemTime, form: ConnectionFact) -> Option<String> {
+    let date = httpdate::fmt_http_date(now);
+    let [_, day, month, year, time, _] = date.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let number = MONTHS.iter().position(|name| *name == month)? + 1;
+    Some(match form {
+        ConnectionFact::IsoTime => format!("{year}-{number:02}-{day}T{time}+00:00"),
+        _ => format!("{day}/{month}/{year}:{time} +0000"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn formats_times_as_nginx_does() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777);
+        assert_eq!(time(now, ConnectionFact::IsoTime).unwrap(), "1994-11-06T08:49:37+00:00");
+        assert_eq!(time(now, ConnectionFact::LocalTime).unwrap(), "06/Nov/1994:08:49:37 +0000");
+    }
+}

@@ -1,0 +1,188 @@
+//! Host and path of a request in canonical form, which selects the route. The backend gets the original path, unless
+//! it could interpret that differently.
+
+use std::borrow::Cow;
+
+use http::header::HOST;
+use http::{HeaderValue, Request, Uri, Version};
+use memchr::memrchr;
+use portcullis_base::names::canonical_host;
+use portcullis_base::names::domains::{is_address, is_for_development};
+use portcullis_snapshot::paths::{PathError, canonical_path, forwarded_path};
+use portcullis_telemetry::reasons::Reason;
+
+use crate::client::body::RequestBody;
+use crate::exchange::original_target::OriginalTarget;
+use crate::pipeline::refusal::Refusal;
+
+/// Returns the Host header or the authority of the request target. HTTP/1.0 requests may have neither.
+pub fn authority(request: &Request<RequestBody>) -> Result<Option<HeaderValue>, Box<Refusal>> {
+    let mut hosts = request.headers().get_all(HOST).iter();
+    let field = hosts.next();
+    if hosts.next().is_some() {
+        return Err(Refusal::bad_request("the request has more than one Host"));
+    }
+    let Some(target) = request.uri().authority() else {
+        // Required by RFC 9113, section 8.3.1.
+        return match field {
+            None if request.version() >= Version::HTTP_2 => {
+                Err(Refusal::bad_request("the request has no Host header"))
+            }
+            field => Ok(field.cloned()),
+        };
+    };
+    // The authority of the target takes precedence (RFC 9112, section 3.2.2). Contradictions are rejected.
+    if let Some(field) = field
+        && canonical_host(authority_text(field)).ok() != canonical_host(target.as_str()).ok()
+    {
+        return Err(Refusal::bad_request("the Host header and the request target contain different hosts"));
+    }
+    let value = HeaderValue::from_str(target.as_str());
+    value.map(Some).map_err(|_| Refusal::bad_request("invalid host in the request target"))
+}
+
+/// Returns the canonical host.
+pub fn host<'a>(
+    authority: Option<&'a HeaderValue>,
+    sni: Option<&'a str>,
+) -> Result<Option<Cow<'a, str>>, Box<Refusal>> {
+    let Some(authority) = authority else { return Ok(None) };
+    let text = authority_text(authority);
+    // The SNI is already canonical, and most requests are for the same host.
+    if let Some(sni) = sni.filter(|sni| *sni == text) {
+        return Ok(Some(Cow::Borrowed(sni)));
+    }
+    let host = canonical_host(text);
+    host.map(Some).map_err(|error| Refusal::bad_request(format!("invalid Host header: {error}")))
+}
+
+/// HSTS applies to all ports of a name, so it would break the other servers on a developer's machine. It is not defined
+/// for addresses (RFC 6797, section 8.1.1).
+#[inline]
+pub fn allows_hsts(host: &str) -> bool {
+    !is_for_development(host) && !is_address(host)
+}
+
+/// Values that are not ASCII become an invalid host.
+pub fn authority_text(value: &HeaderValue) -> &str {
+    value.to_str().unwrap_or("\u{0}")
+}
+
+pub fn port(authority: &HeaderValue) -> Option<u16> {
+    let bytes = authority.as_bytes();
+    // Avoids the search for most hosts, which do not end with a digit.
+    let colon = bytes.last().filter(|last| last.is_ascii_digit()).and_then(|_| memrchr(b':', bytes))?;
+    let port = bytes.get(colon + 1..)?;
+    std::str::from_utf8(port).ok()?.parse().ok()
+}
+
+pub struct CanonicalPath(
+    /// `None` if the path of the request is already canonical.
+    Option<String>,
+);
+
+impl CanonicalPath {
+    /// Changes the target if a backend could interpret its path differently.
+    pub fn normalize(request: &mut Request<RequestBody>) -> Result<Self, Box<Refusal>> {
+        let uri = request.uri();
+        let sent = uri.path();
+        if !sent.starts_with('/') {
+            return Err(Refusal::bad_request("the request target is not a path"));
+        }
+        let canonical = canonical_path(sent).map_err(refusal)?;
+        let Cow::Owned(canonical) = canonical else { return Ok(Self(None)) };
+        let forwarded = forwarded_path(sent, &canonical);
+        if forwarded != sent {
+            let target = match uri.query() {
+                Some(query) => format!("{forwarded}?{query}"),
+                None => forwarded.to_owned(),
+            };
+            let target = Uri::try_from(target).map_err(|_| Refusal::bad_request("invalid request path"))?;
+            set_target(request, target);
+        }
+        Ok(Self(Some(canonical)))
+    }
+
+    /// `uri` must be the target of the request.
+    pub fn of<'a>(&'a self, uri: &'a Uri) -> &'a str {
+        self.0.as_deref().unwrap_or(uri.path())
+    }
+}
+
+#[cold]
+fn refusal(error: PathError) -> Box<Refusal> {
+    let is_ambiguous = matches!(error, PathError::Backslash | PathError::HiddenDots);
+    let reason = if is_ambiguous { Reason::AmbiguousPath } else { Reason::BadRequest };
+    Refusal::new(reason, format!("invalid request path: {error}"))
+}
+
+/// Also removes the [`OriginalTarget`], which no longer applies.
+pub fn set_target(request: &mut Request<RequestBody>, target: Uri) {
+    *request.uri_mut() = target;
+    request.extensions_mut().remove::<OriginalTarget>();
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::client::http1::head::{HeadLimits, take_head};
+
+    /// Returns the canonical path and the target that the backend gets.
+    fn settled(target: &str) -> Option<(String, String)> {
+        let mut input = BytesMut::from(&*format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
+        let head = take_head(&mut input, &mut 0, HeadLimits { bytes: 4096, fields: 9, keeps_case: false })
+            .ok()??;
+        let mut request = Request::new(RequestBody::Empty);
+        *request.uri_mut() = head.target;
+        if let Some(original) = head.original_target {
+            request.extensions_mut().insert(original);
+        }
+        let path = CanonicalPath::normalize(&mut request).ok()?;
+        let original = request.extensions().get::<OriginalTarget>();
+        let forwarded = original.map(|original| String::from_utf8(original.0.to_vec()).unwrap());
+        let forwarded = forwarded.unwrap_or_else(|| request.uri().to_string());
+        Some((path.of(request.uri()).to_owned(), forwarded))
+    }
+
+    #[test]
+    fn replaces_the_original_target_if_the_path_changes() {
+        for (target, path, forwarded) in [
+            ("/a//b?\"c\"", "/a/b", "/a//b?\"c\""),
+            ("/<a>?c", "/%3Ca%3E", "/<a>?c"),
+            ("//a//b?\"c\"", "/a/b", "/a//b?%22c%22"),
+            ("/a/../<b>?c", "/%3Cb%3E", "/%3Cb%3E?c"),
+        ] {
+            assert_eq!(settled(target), Some((path.into(), forwarded.into())), "{target}");
+        }
+    }
+
+    #[test]
+    fn parses_ports() {
+        for (host, expected) in [
+            ("a.example", None),
+            ("a.example:8080", Some(8080)),
+            ("127.0.0.1", None),
+            ("[::1]", None),
+            ("[::1]:81", Some(81)),
+            ("a.example:", None),
+        ] {
+            assert_eq!(port(&HeaderValue::from_static(host)), expected, "{host}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn backends_get_the_matched_path(
+            target in "/{1,3}([a./]|%2[eEfF]|%6[1-3]|[|\"<>`;]|\u{e9}){0,16}(\\?[a\"/.]{0,4})?",
+        ) {
+            if let Some((path, forwarded)) = settled(&target) {
+                let forwarded = forwarded.split('?').next().unwrap_or_default();
+                let canonical = canonical_path(forwarded);
+                prop_assert_eq!(canonical.as_deref(), Ok(&*path), "{} from {}", forwarded, target);
+            }
+        }
+    }
+}

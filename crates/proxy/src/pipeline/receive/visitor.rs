@@ -1,0 +1,99 @@
+//! The sender of a request, and the header fields in which the gateway describes it to other servers.
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+
+use http::header::{HOST, UPGRADE};
+use http::{HeaderMap, HeaderValue, Version};
+use portcullis_snapshot::Snapshot;
+
+use super::client_address::ClientAddress;
+use super::client_cert_header;
+use crate::exchange::headers::client_fields::ClientFields;
+use crate::exchange::headers::forwarded::{ForwardedInfo, is_trusted};
+use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID, request_id, strip_request};
+use crate::pipeline::connection::ClientConnection;
+use crate::pipeline::settings::RequestSettings;
+
+pub struct Visitor<'a> {
+    pub connection: &'a ClientConnection,
+    pub settings: &'a RequestSettings,
+    pub address: ClientAddress,
+    /// Set if a trusted proxy sent the request.
+    pub forwarded: Option<Box<ForwardedInfo>>,
+    /// `Host`, or the authority of the target.
+    pub authority: Option<&'a HeaderValue>,
+    /// Generated for the first copy of the request or for a variable, so that all of them have the same ID.
+    pub(super) request_id: OnceCell<HeaderValue>,
+}
+
+impl<'a> Visitor<'a> {
+    #[inline]
+    pub fn new(
+        connection: &'a ClientConnection,
+        settings: &'a RequestSettings,
+        authority: Option<&'a HeaderValue>,
+        headers: &HeaderMap,
+    ) -> Self {
+        let (address, forwarded) = match &connection.subrequest {
+            Some(subrequest) => (subrequest.address.clone(), subrequest.forwarded.clone()),
+            None => ClientAddress::of(connection.peer.ip(), headers, settings),
+        };
+        Self { connection, settings, address, forwarded, authority, request_id: OnceCell::new() }
+    }
+
+    /// Whether the client used TLS, to the gateway or to a trusted proxy.
+    pub fn is_https(&self) -> bool {
+        self.forwarded.as_ref().and_then(|forwarded| forwarded.https).unwrap_or(self.connection.info.https)
+    }
+
+    /// The host in the URL of the client, if a trusted proxy sent it.
+    pub fn forwarded_host(&self) -> Option<&HeaderValue> {
+        self.forwarded.as_ref()?.host.as_ref()
+    }
+
+    /// Turns the header of the client into that for another server: removes hop-by-hop fields and the claims of the
+    /// client about itself, and adds those of the gateway. Passes the request ID to `identified`.
+    #[inline]
+    pub fn introduce(
+        &self,
+        fields: &mut HeaderMap,
+        version: Version,
+        identified: impl FnOnce(Option<&HeaderValue>),
+    ) -> Rc<ClientFields> {
+        let (connection, settings) = (self.connection, &self.settings.settings);
+        let upgrade = strip_request(fields, settings.enable_underscores_in_headers);
+        if let Some(protocol) = upgrade.filter(|_| version >= Version::HTTP_11) {
+            fields.insert(UPGRADE, protocol);
+        }
+        if let Some(id) = self.request_id.get()
+            && settings.generate_request_id
+            && request_id::sent(fields).is_none()
+        {
+            fields.insert(X_REQUEST_ID, id.clone());
+        }
+        identified(request_id::ensure(fields, settings.generate_request_id));
+        // The fields of a subrequest were written by the author of a route, not by the peer.
+        let trusted = is_trusted(connection.peer.ip(), &settings.forward_client_cert_cidr)
+            && connection.subrequest.is_none();
+        let client = connection.mesh_client();
+        let own_identity = |snapshot: &Snapshot| snapshot.hbone.as_ref()?.identity.clone();
+        let by = client.and_then(|_| connection.pipeline.worker.with_snapshot(own_identity));
+        let client = client.map(|client| &**client);
+        client_cert_header::set(fields, settings.forward_client_cert, client, by.as_ref(), trusted);
+        if let Some(via) = &self.settings.via {
+            via.append_to(fields, version);
+        }
+        if let Some(host) = self.forwarded_host().or(self.authority) {
+            fields.insert(X_FORWARDED_HOST, host.clone());
+        }
+        if let Some(authority) = self.authority {
+            fields.insert(HOST, authority.clone());
+        }
+        connection.client_fields(
+            self.authority,
+            self.forwarded.as_deref(),
+            settings.compute_full_forwarded_for,
+        )
+    }
+}

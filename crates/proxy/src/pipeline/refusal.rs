@@ -1,0 +1,86 @@
+//! Responses that the gateway sends without forwarding the request.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use http::{HeaderValue, Response, StatusCode};
+use portcullis_base::work;
+use portcullis_telemetry::reasons::Reason;
+
+use super::responses;
+
+pub struct Refusal {
+    answer: Answer,
+    pub reason: Reason,
+}
+
+enum Answer {
+    /// Status and error message.
+    Error(StatusCode, Cow<'static, str>),
+    /// For example a redirect.
+    Ready(Response<Bytes>),
+}
+
+impl Refusal {
+    pub fn new(reason: Reason, message: impl Into<Cow<'static, str>>) -> Box<Self> {
+        Self::with_status(reason.status(), reason, message)
+    }
+
+    pub fn with_status(
+        status: StatusCode,
+        reason: Reason,
+        message: impl Into<Cow<'static, str>>,
+    ) -> Box<Self> {
+        Box::new(Self { answer: Answer::Error(status, message.into()), reason })
+    }
+
+    pub fn bad_request(message: impl Into<Cow<'static, str>>) -> Box<Self> {
+        Self::new(Reason::BadRequest, message)
+    }
+
+    pub fn no_route() -> Box<Self> {
+        Self::new(Reason::NoRoute, "no route for this host and path")
+    }
+
+    pub fn address_denied() -> Box<Self> {
+        Self::new(Reason::SourceDenied, "access denied for your address")
+    }
+
+    pub fn misdirected() -> Box<Self> {
+        Self::new(Reason::Misdirected, "this connection was opened for a different host")
+    }
+
+    pub fn matching_limit() -> Box<Self> {
+        Self::new(Reason::MatchingLimit, "matching this request exceeds the work limit of the gateway")
+    }
+
+    /// Fails once the [`work`] allowance is exhausted: any match or variable since then may be wrong. Must precede
+    /// each step that sends or stores such a result.
+    #[inline]
+    pub fn check_work() -> Result<(), Box<Self>> {
+        if work::is_exhausted() { Err(Self::matching_limit()) } else { Ok(()) }
+    }
+
+    pub fn ready(response: Response<Bytes>, reason: Reason) -> Box<Self> {
+        Box::new(Self { answer: Answer::Ready(response), reason })
+    }
+
+    pub fn status(&self) -> StatusCode {
+        match &self.answer {
+            Answer::Error(status, _) => *status,
+            Answer::Ready(response) => response.status(),
+        }
+    }
+
+    /// Uses the error format of the client, see [`responses::failure`]. A 421 is sent to gRPC clients unchanged,
+    /// because it makes them open a new connection (RFC 9110, section 15.5.20).
+    pub fn into_response(self, grpc: Option<&HeaderValue>) -> Response<Bytes> {
+        match self.answer {
+            Answer::Error(status, message) => {
+                let grpc = grpc.filter(|_| status != StatusCode::MISDIRECTED_REQUEST);
+                responses::failure(status, &message, grpc)
+            }
+            Answer::Ready(response) => response,
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Stage `respond`: completes every response for the client, whether a backend or the gateway wrote it.
+
+pub mod alt_svc;
+pub mod body;
+pub mod compression;
+pub mod cors;
+pub mod counts;
+pub mod error_page;
+mod expiry;
+mod protocol;
+pub mod rules;
+mod substitutions;
+
+use std::mem;
+
+use http::header::{SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use http_body::Body;
+use portcullis_telemetry::reasons::Reason;
+
+use self::body::RecordedBody;
+use self::error_page::ErrorPage;
+use super::accel::Accel;
+use super::context::RequestContext;
+use super::receive::target::allows_hsts;
+use super::refusal::Refusal;
+use super::responses;
+use crate::client::body::RequestBody;
+use crate::exchange::headers::{request_id, strip_response};
+use crate::upstream::body::ResponseBody;
+use crate::upstream::error::UpstreamError;
+
+type Unfinished = Response<ResponseBody<RequestBody>>;
+
+/// A response of the gateway itself. `headers` are those of the request.
+#[cold]
+pub fn refuse(refusal: Refusal, headers: &HeaderMap, context: &mut RequestContext<'_>) -> Unfinished {
+    counts::count_refusal(&context.record, context.client, &refusal);
+    context.record.set_reason(refusal.reason.name());
+    if let Some(id) = request_id::sent(headers) {
+        context.record.set_request_id(id);
+    }
+    refusal.into_response(context.grpc.as_ref()).map(ResponseBody::from)
+}
+
+/// Ends a request whose backend sent `X-Accel-Redirect`, and returns the next one. Without a redirect that can be
+/// followed, `response` becomes the one for the client. `sent` is the request that the backend got.
+#[cold]
+pub fn redirect(
+    response: &mut Unfinished,
+    sent: &mut Request<RequestBody>,
+    authority: Option<&HeaderValue>,
+    context: &mut RequestContext<'_>,
+) -> Option<(Request<RequestBody>, Box<Accel>)> {
+    let mut accel = context.accel.take()?;
+    // These clients cannot read the response to a GET.
+    let is_stream = context.grpc.is_some()
+        || context.is_extended_connect
+        || response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    if let Some(target) = accel.target.take().filter(|_| context.is_from_backend && !is_stream) {
+        let next = match context.connection.subrequest {
+            Some(_) => Err(Refusal::new(Reason::AccelRedirect, "a subrequest cannot be redirected")),
+            None => accel.request(&target, sent, authority),
+        };
+        mem::replace(response.body_mut(), ResponseBody::Empty)
+            .discard(&context.connection.pipeline.worker.deadlines);
+        match next {
+            Ok(request) => {
+                let cookies = context.login_cookies.as_ref().map_or(&[][..], |cookies| &cookies.lines);
+                accel.keep(response, cookies, &mut context.record);
+                return Some((request, accel));
+            }
+            Err(refusal) => {
+                (context.is_from_backend, context.record.guard) = (false, None);
+                *response = refuse(*refusal, &HeaderMap::new(), context);
+            }
+        }
+    }
+    accel.complete(response.headers_mut(), context.is_from_backend);
+    None
+}
+
+/// Replaces a 2xx response, which the client would take for an open WebSocket (RFC 9110, section 9.3.6). It can come
+/// from a backend, an error page or a snippet.
+#[cold]
+pub fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'_>) {
+    let status = response.status();
+    if status.is_success() {
+        let message =
+            format!("the response to the WebSocket handshake was {} instead of 101", status.as_u16());
+        context.is_from_backend = false;
+        *response = refuse(*Refusal::new(Reason::WebSocketNotAccepted, message), &HeaderMap::new(), context);
+    } else if status == StatusCode::MISDIRECTED_REQUEST {
+        // The server refuses the stream instead, and an unsent body would be logged as a broken response.
+        *response.body_mut() = ResponseBody::Empty;
+    }
+}
+
+/// The response to a request for which no backend responded.
+#[cold]
+pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinished {
+    tracing::debug!(client = %context.connection.peer, %error, "request failed");
+    context.record.set_reason(error.reason.name());
+    responses::failure(error.status(), &error.to_string(), context.grpc.as_ref()).map(ResponseBody::from)
+}
+
+pub fn from_backend(
+    response: &mut Unfinished,
+    session: Option<HeaderValue>,
+    context: &mut RequestContext<'_>,
+) {
+    context.is_from_backend = true;
+    let (status, received) = (response.status(), response.version());
+    let headers = response.headers_mut();
+    strip_response(headers, status);
+    if let Some(rules) = &mut context.rules {
+        context.allowance.meter(|| rules.apply_to_backend_response(status, headers));
+    }
+    for name in &context.settings.hidden {
+        headers.remove(name);
+    }
+    if let Some(via) = &context.settings.via {
+        via.append_to(headers, received);
+    }
+    if !context.settings.settings.allow_backend_server_header {
+        headers.remove(SERVER);
+    }
+    if let Some(cookie) = session {
+        headers.append(SET_COOKIE, cookie);
+    }
+    if context.allowance.is_exhausted() {
+        context.is_from_backend = false;
+        *response = refuse(*Refusal::matching_limit(), &HeaderMap::new(), context);
+    }
+}
+
+/// Replaces `response` with that of the default backend (`custom-http-errors`). Only `WWW-Authenticate` is kept.
+pub async fn replace(
+    page: Box<ErrorPage>,
+    mut response: Unfinished,
+    context: &mut RequestContext<'_>,
+) -> Unfinished {
+    let (status, connection, is_from_backend) =
+        (response.status(), context.connection, context.is_from_backend);
+    // As in nginx, the page takes precedence over a redirect.
+    context.accel.iter_mut().for_each(|accel| accel.target = None);
+    if is_from_backend {
+        mem::replace(response.body_mut(), ResponseBody::Empty).discard(&connection.pipeline.worker.deadlines);
+        // The request no longer counts for its backend.
+        context.record.guard = None;
+    }
+    let page =
+        page.request(status, is_from_backend, connection, context.settings.retries, &mut context.record);
+    let mut page = match page.await {
+        Some(mut page) => {
+            from_backend(&mut page, None, context);
+            page
+        }
+        // Keep the error text of the gateway.
+        None if !is_from_backend => return response,
+        None => responses::plain(status, "the backend responded with an error").map(ResponseBody::from),
+    };
+    if page.status() == StatusCode::UNAUTHORIZED && response.headers().contains_key(WWW_AUTHENTICATE) {
+        page.headers_mut().remove(WWW_AUTHENTICATE);
+        for line in response.headers().get_all(WWW_AUTHENTICATE) {
+            page.headers_mut().append(WWW_AUTHENTICATE, line.clone());
+        }
+    }
+    page
+}
+
+#[inline]
+pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Response<RecordedBody> {
+    let status = response.status();
+    add_fields(status, response.headers_mut(), &context);
+    let is_configured = context.rules.is_some() || context.cors.is_some() || !context.is_from_backend;
+    let mut compression = context.settings.compression.as_ref();
+    // The rest of the head of a backend has passed its parser and `strip_response`.
+    if is_configured || status == StatusCode::UPGRADE_REQUIRED {
+        if let Some(rules) = &mut context.rules {
+            context.allowance.meter(|| rules.apply(&mut response, &context.record));
+            compression = rules.compression.as_ref().or(compression);
+        }
+        protocol::make_legal(status, response.headers_mut(), context.version);
+    }
+    context.record.status = status;
+    let encoder = match compression {
+        Some(compression) if !context.record.is_without_body() => {
+            let length = response.body().size_hint().exact();
+            compression.apply(&mut response, context.coding, length, |size| {
+                let namespace = context.record.route.as_ref().map(|route| route.ingress.namespace.clone());
+                context.connection.pipeline.worker.budgets.take_encoder(&namespace.unwrap_or_default(), size)
+            })
+        }
+        _ => None,
+    };
+    response.map(|body| RecordedBody::new(body, encoder, context.record))
+}
+
+fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestContext<'_>) {
+    let (connection, settings) = (context.connection, context.settings);
+    if let Some(cookies) = &context.login_cookies
+        && (cookies.for_all_statuses || rules::is_usual(status))
+    {
+        cookies.lines.iter().for_each(|line| _ = headers.append(SET_COOKIE, line.clone()));
+    }
+    if let Some(cors) = &context.cors {
+        cors.mark(headers);
+    }
+    if let Some(hsts) = settings.hsts.as_ref().filter(|_| connection.tls.is_some())
+        && context.allows_hsts.unwrap_or_else(|| connection.sni().is_some_and(allows_hsts))
+    {
+        headers.insert(STRICT_TRANSPORT_SECURITY, hsts.clone());
+    }
+    if let Some(port) = context.http3_port
+        && let Some(alt_svc) = &settings.alt_svc
+        && status != StatusCode::MISDIRECTED_REQUEST
+    {
+        alt_svc.insert_into(headers, port);
+    }
+    if settings.settings.server_tokens {
+        headers.entry(SERVER).or_insert(HeaderValue::from_static("portcullis"));
+    }
+}

@@ -1,0 +1,42 @@
+//! `Alt-Svc` (RFC 7838), from which clients learn that they can use HTTP/3.
+
+use std::cell::RefCell;
+use std::num::NonZeroU16;
+
+use http::header::ALT_SVC;
+use http::{HeaderMap, HeaderValue};
+use portcullis_settings::Settings;
+
+pub struct AltSvc {
+    port: Option<u16>,
+    seconds: u64,
+    /// The last value, with its port.
+    last: RefCell<Option<(NonZeroU16, HeaderValue)>>,
+}
+
+impl AltSvc {
+    /// Returns `None` if HTTP/3 is off.
+    pub fn new(settings: &Settings) -> Option<Self> {
+        settings.use_http3.then(|| Self {
+            port: settings.http3_advertised_port,
+            seconds: settings.http3_advertised_time.as_secs(),
+            last: RefCell::default(),
+        })
+    }
+
+    /// `requested` is the port in the client's URL. Unlike `https-port`, it is correct behind a port mapping.
+    pub fn port(&self, requested: Option<u16>) -> Option<NonZeroU16> {
+        NonZeroU16::new(self.port.or(requested).unwrap_or(443))
+    }
+
+    /// Replaces the field of the backend, which does not know the ports of the gateway.
+    pub fn insert_into(&self, headers: &mut HeaderMap, port: NonZeroU16) {
+        let mut last = self.last.borrow_mut();
+        last.take_if(|(known, _)| *known != port);
+        let (_, value) = last.get_or_insert_with(|| {
+            let value = HeaderValue::try_from(format!("h3=\":{port}\"; ma={}", self.seconds)).ok();
+            (port, value.filter(|_| self.seconds > 0).unwrap_or(HeaderValue::from_static("clear")))
+        });
+        headers.insert(ALT_SVC, value.clone());
+    }
+}

@@ -1,0 +1,177 @@
+//! Converts request bodies of clients and response bodies of backends.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use portcullis_snapshot::endpoint_load::OpenRequest;
+use portcullis_telemetry::host_events::HostError;
+use portcullis_telemetry::reasons::Cause;
+
+use super::compression::encoder::BodyEncoder;
+use crate::client::body::RequestBody;
+use crate::client::service::DownloadBody;
+use crate::exchange::guards::ExchangeGuard;
+use crate::exchange::limiter::Slot;
+use crate::exchange::record::Record;
+use crate::upstream::body::ResponseBody;
+use crate::upstream::error::{FailureReason, UpstreamError};
+use crate::upstream::upgraded::Upgraded;
+
+/// Reason in the access log.
+const CLIENT_CLOSED: &str = "client_closed";
+
+/// Response body that updates the access log record.
+pub enum RecordedBody {
+    Response(Box<Recorded>),
+    /// Replaces the body of a 101 response. `None` after the server has taken it.
+    Tunnel(Option<Box<UpgradeTunnel>>),
+}
+
+pub struct Recorded {
+    body: ResponseBody<RequestBody>,
+    /// Set if the response is compressed.
+    encoder: Option<Box<BodyEncoder>>,
+    record: Record,
+    /// The body is complete, or the reason for the abort was recorded.
+    ended: bool,
+}
+
+/// Connection to a backend after a protocol upgrade, with the resources that the request holds.
+pub struct UpgradeTunnel {
+    pub backend: Upgraded,
+    /// Closes the tunnel if a policy change denies it.
+    pub guard: Option<ExchangeGuard>,
+    pub slot: Option<Slot>,
+    pub open: Option<OpenRequest>,
+}
+
+impl RecordedBody {
+    /// For a tunnel, the record ends with the response head.
+    pub fn new(
+        body: ResponseBody<RequestBody>,
+        encoder: Option<Box<BodyEncoder>>,
+        mut record: Record,
+    ) -> Self {
+        match body {
+            ResponseBody::Upgraded(backend) => {
+                let (guard, slot, open) = (record.guard.take(), record.slot.take(), record.open.take());
+                Self::Tunnel(Some(Box::new(UpgradeTunnel { backend: *backend, guard, slot, open })))
+            }
+            body => {
+                let ended = record.is_without_body();
+                Self::Response(Box::new(Recorded { body, encoder, record, ended }))
+            }
+        }
+    }
+}
+
+impl Recorded {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
+        if self.record.guard.as_ref().is_some_and(|guard| guard.poll_denied(cx).is_ready()) {
+            self.body = ResponseBody::Empty;
+            return Poll::Ready(Some(Err(self.broken(FailureReason::PolicyChanged.into()))));
+        }
+        let frame = match &mut self.encoder {
+            None => Pin::new(&mut self.body).poll_frame(cx),
+            Some(encoder) => encoder.poll_in_turns(cx, &mut self.body),
+        };
+        match ready!(frame) {
+            Some(Ok(frame)) => {
+                self.record.sent += frame.data_ref().map_or(0, Bytes::len) as u64;
+                self.ended |= frame.is_trailers();
+                Poll::Ready(Some(Ok(frame)))
+            }
+            Some(Err(error)) => Poll::Ready(Some(Err(self.broken(error)))),
+            None => {
+                self.ended = true;
+                Poll::Ready(None)
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.encoder.as_ref().map_or_else(|| self.body.is_end_stream(), |encoder| encoder.is_end_stream())
+    }
+
+    fn broken(&mut self, error: UpstreamError) -> UpstreamError {
+        self.ended = true;
+        self.record.set_broken(error.reason.name());
+        self.record
+            .count_error(HostError::new(Cause::Exchange(error.reason.name()), Some(self.record.status)));
+        error
+    }
+}
+
+impl Drop for Recorded {
+    fn drop(&mut self) {
+        if !self.ended && !self.is_end_stream() {
+            self.record.set_broken(CLIENT_CLOSED);
+        }
+    }
+}
+
+impl DownloadBody for RecordedBody {
+    type Tunnel = Box<UpgradeTunnel>;
+
+    fn take_tunnel(&mut self) -> Option<Box<UpgradeTunnel>> {
+        match self {
+            Self::Response(_) => None,
+            Self::Tunnel(tunnel) => tunnel.take(),
+        }
+    }
+
+    fn drive_upload(&mut self, cx: &mut Context<'_>) {
+        if let Self::Response(recorded) = self {
+            recorded.body.drive_upload(cx);
+        }
+    }
+
+    fn set_queued(&mut self) {
+        if let Self::Response(recorded) = self {
+            (recorded.body, recorded.encoder, recorded.ended) = (ResponseBody::Empty, None, true);
+            recorded.record.finish();
+        }
+    }
+
+    fn set_undelivered(&mut self, bytes: u64) {
+        // If the backend has failed, the client still gets what is queued.
+        if let Self::Response(recorded) = self
+            && !recorded.record.is_broken()
+        {
+            recorded.record.sent = recorded.record.sent.saturating_sub(bytes);
+            recorded.record.set_broken(CLIENT_CLOSED);
+        }
+    }
+}
+
+impl Body for RecordedBody {
+    type Data = Bytes;
+    type Error = UpstreamError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
+        match self.get_mut() {
+            Self::Response(recorded) => recorded.poll_frame(cx),
+            Self::Tunnel(_) => Poll::Ready(None),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Response(recorded) => recorded.is_end_stream(),
+            Self::Tunnel(_) => true,
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Response(recorded) if recorded.encoder.is_some() => SizeHint::default(),
+            Self::Response(recorded) => recorded.body.size_hint(),
+            Self::Tunnel(_) => SizeHint::with_exact(0),
+        }
+    }
+}

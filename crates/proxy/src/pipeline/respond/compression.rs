@@ -1,0 +1,252 @@
+//! Compresses response bodies (RFC 9110, section 8.4), like the gzip and brotli modules of nginx.
+
+mod accepted;
+pub mod encoder;
+
+use std::borrow::Cow;
+
+use http::header::{
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, VARY,
+};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version};
+use portcullis_settings::Settings;
+use portcullis_settings::snippets::body_rules::BodyRules;
+
+use self::encoder::BodyEncoder;
+use crate::exchange::budgets::shares::Share;
+
+/// Always compressed, like in nginx.
+const ALWAYS: &str = "text/html";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coding {
+    Zstd,
+    Brotli,
+    Gzip,
+}
+
+impl Coding {
+    /// In order of preference.
+    const ALL: [Self; 3] = [Self::Zstd, Self::Brotli, Self::Gzip];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Zstd => "zstd",
+            Self::Brotli => "br",
+            Self::Gzip => "gzip",
+        }
+    }
+}
+
+pub struct Compression {
+    codings: Vec<EnabledCoding>,
+}
+
+struct EnabledCoding {
+    coding: Coding,
+    level: u32,
+    min_length: u64,
+    types: Vec<String>,
+}
+
+impl Compression {
+    /// Returns `None` if no coding is enabled.
+    pub fn new(settings: &Settings) -> Option<Self> {
+        let s = settings;
+        let enabled = |coding| match coding {
+            Coding::Zstd => (s.enable_zstd, s.zstd_level, s.gzip_min_length, &s.gzip_types),
+            Coding::Brotli => (s.enable_brotli, s.brotli_level, s.brotli_min_length, &s.brotli_types),
+            Coding::Gzip => (s.use_gzip, s.gzip_level, s.gzip_min_length, &s.gzip_types),
+        };
+        let codings = Coding::ALL.into_iter().filter_map(|coding| {
+            let (is_on, level, min_length, types) = enabled(coding);
+            is_on.then(|| EnabledCoding { coding, level, min_length, types: types.clone() })
+        });
+        let codings: Vec<_> = codings.collect();
+        (!codings.is_empty()).then_some(Self { codings })
+    }
+
+    /// With the `gzip` directives of `blocks`, which start with the outermost one. `None` if they have none.
+    pub fn of_snippets<'a>(
+        settings: &Settings,
+        blocks: impl Iterator<Item = &'a BodyRules> + Clone,
+    ) -> Option<Self> {
+        let is_on = blocks.clone().filter_map(|block| block.gzip).last();
+        let types = blocks.clone().filter_map(|block| block.gzip_types.as_deref()).last();
+        let min_length = blocks.clone().filter_map(|block| block.gzip_min_length).last();
+        let level = blocks.filter_map(|block| block.gzip_level).last();
+        if (is_on, types, min_length, level) == (None, None, None, None) {
+            return None;
+        }
+        let mut codings = Self::new(settings).map_or_else(Vec::new, |all| all.codings);
+        // Without the setting, the defaults of nginx apply.
+        let usual = EnabledCoding { coding: Coding::Gzip, level: 1, min_length: 20, types: Vec::new() };
+        let usual = codings.pop_if(|enabled| enabled.coding == Coding::Gzip).unwrap_or(usual);
+        codings.extend(is_on.unwrap_or(settings.use_gzip).then(|| EnabledCoding {
+            coding: Coding::Gzip,
+            level: level.unwrap_or(usual.level),
+            min_length: min_length.unwrap_or(usual.min_length),
+            types: types.map_or(usual.types, <[String]>::to_vec),
+        }));
+        Some(Self { codings })
+    }
+
+    /// Returns the best coding that the client accepts.
+    pub fn choose<B>(&self, request: &Request<B>) -> Option<Coding> {
+        // HTTP/1.0 clients may not support chunked responses.
+        if request.version() < Version::HTTP_11 {
+            return None;
+        }
+        accepted::best(request.headers(), self.codings.iter().map(|enabled| enabled.coding))
+    }
+
+    /// Updates the response headers and returns the encoder for the body. `length` is the length of the body, if
+    /// known. Sets `Vary` on responses that can be compressed for other clients. `reserve` gets the memory of the
+    /// encoder; without it, the response stays as it is.
+    pub fn apply<B>(
+        &self,
+        response: &mut Response<B>,
+        coding: Option<Coding>,
+        length: Option<u64>,
+        reserve: impl FnOnce(usize) -> Option<Share>,
+    ) -> Option<Box<BodyEncoder>> {
+        if !matches!(response.status(), StatusCode::OK | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND) {
+            return None;
+        }
+        let headers = response.headers_mut();
+        let is_fixed = headers.contains_key(CONTENT_ENCODING) || is_no_transform(headers);
+        let media_type = media_type(headers)?;
+        let suits = |enabled: &&EnabledCoding| {
+            length.is_none_or(|length| length >= enabled.min_length) && covers(&enabled.types, &media_type)
+        };
+        if is_fixed || !self.codings.iter().any(|enabled| suits(&enabled)) {
+            return None;
+        }
+        let chosen = self.codings.iter().filter(suits).find(|enabled| Some(enabled.coding) == coding);
+        let encoder = chosen.and_then(|&EnabledCoding { coding, level, .. }| {
+            BodyEncoder::new(coding, level, reserve(BodyEncoder::size(coding, level, length))?)
+        });
+        vary(headers);
+        let encoder = encoder?;
+        headers.remove(CONTENT_LENGTH);
+        headers.remove(ACCEPT_RANGES);
+        weaken_tag(headers);
+        headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoder.coding().name()));
+        Some(Box::new(encoder))
+    }
+}
+
+pub(super) fn covers(types: &[String], media_type: &str) -> bool {
+    media_type == ALWAYS || types.iter().any(|listed| listed == "*" || listed == media_type)
+}
+
+/// In lower case and without parameters.
+pub(super) fn media_type(headers: &HeaderMap) -> Option<Cow<'static, str>> {
+    let value = headers.get(CONTENT_TYPE)?.to_str().ok()?;
+    let media_type = value.split(';').next().unwrap_or_default().trim();
+    if media_type.eq_ignore_ascii_case(ALWAYS) {
+        return Some(ALWAYS.into());
+    }
+    Some(media_type.to_ascii_lowercase().into())
+}
+
+/// RFC 9111, section 5.2.2.6.
+fn is_no_transform(headers: &HeaderMap) -> bool {
+    let directives = headers.get_all(CACHE_CONTROL).iter().filter_map(|value| value.to_str().ok());
+    directives.flat_map(|value| value.split(',')).any(|it| it.trim().eq_ignore_ascii_case("no-transform"))
+}
+
+fn vary(headers: &mut HeaderMap) {
+    let values = headers.get_all(VARY).iter().filter_map(|value| value.to_str().ok());
+    let names = |it: &str| matches!(it.trim(), "*") || it.trim().eq_ignore_ascii_case("accept-encoding");
+    if !values.flat_map(|value| value.split(',')).any(names) {
+        headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
+    }
+}
+
+/// A strong entity tag would identify the uncompressed body (RFC 9110, section 8.8.1).
+pub(super) fn weaken_tag(headers: &mut HeaderMap) {
+    if let Some(tag) = headers.get(ETAG).filter(|tag| tag.as_bytes().starts_with(b"\""))
+        && let Ok(weak) = HeaderValue::from_bytes(&[b"W/", tag.as_bytes()].concat())
+    {
+        headers.insert(ETAG, weak);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exchange::budgets::shares::Shares;
+    use http::header::ACCEPT_ENCODING;
+
+    fn compression(change: impl FnOnce(&mut Settings)) -> Compression {
+        let mut settings = Settings { use_gzip: true, enable_brotli: true, ..Settings::default() };
+        change(&mut settings);
+        Compression::new(&settings).unwrap()
+    }
+
+    /// Returns the headers after compression with gzip, and whether the response is compressed.
+    fn applied(fields: &[(&'static str, &'static str)], length: Option<u64>) -> (HeaderMap, bool) {
+        let mut response = Response::new(());
+        for (name, value) in fields {
+            response.headers_mut().append(*name, HeaderValue::from_static(value));
+        }
+        let reserve = |size| Shares::default().take(&"default".into(), size, usize::MAX);
+        let encoder = compression(|_| {}).apply(&mut response, Some(Coding::Gzip), length, reserve);
+        (response.into_parts().0.headers, encoder.is_some())
+    }
+
+    #[test]
+    fn nothing_is_enabled_by_default() {
+        assert!(Compression::new(&Settings::default()).is_none());
+    }
+
+    #[test]
+    fn updates_the_headers() {
+        let fields = [
+            ("content-type", "Text/HTML; charset=utf-8"),
+            ("content-length", "5000"),
+            ("accept-ranges", "bytes"),
+            ("etag", "\"abc\""),
+            ("vary", "Origin"),
+        ];
+        let (headers, compressed) = applied(&fields, Some(5000));
+        assert!(compressed);
+        assert_eq!(headers["content-encoding"], "gzip");
+        assert_eq!(headers["etag"], "W/\"abc\"");
+        assert_eq!(headers.get_all("vary").iter().collect::<Vec<_>>(), ["Origin", "Accept-Encoding"]);
+        assert!(!headers.contains_key("content-length") && !headers.contains_key("accept-ranges"));
+    }
+
+    #[test]
+    fn skips_unsuitable_responses() {
+        let html = ("content-type", "text/html");
+        for (fields, length) in [
+            (vec![], Some(5000)),
+            (vec![("content-type", "image/png")], Some(5000)),
+            (vec![("content-type", "application/grpc")], None),
+            (vec![html, ("content-encoding", "br")], Some(5000)),
+            (vec![html, ("cache-control", "public, No-Transform")], Some(5000)),
+            (vec![html], Some(10)),
+        ] {
+            let (headers, compressed) = applied(&fields, length);
+            assert!(!compressed && !headers.contains_key("vary"), "{fields:?}");
+            assert_eq!(headers.len(), fields.len());
+        }
+    }
+
+    #[test]
+    fn selects_a_coding_that_the_client_accepts() {
+        let compression = compression(|_| {});
+        let chosen = |version, accepted: &'static str| {
+            let mut request = Request::new(());
+            *request.version_mut() = version;
+            request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(accepted));
+            compression.choose(&request)
+        };
+        assert_eq!(chosen(Version::HTTP_2, "gzip, deflate, br, zstd"), Some(Coding::Brotli));
+        assert_eq!(chosen(Version::HTTP_11, "gzip"), Some(Coding::Gzip));
+        assert_eq!(chosen(Version::HTTP_10, "gzip"), None);
+        assert_eq!(compression.choose(&Request::new(())), None);
+    }
+}

@@ -1,0 +1,44 @@
+//! Answers preflight requests and sets the `Access-Control-*` headers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use portcullis_snapshot::cors::Cors;
+use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_telemetry::reasons::Reason;
+
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+
+/// CORS rules of a route, for a single request.
+pub struct CrossOrigin {
+    cors: Arc<Cors>,
+    origin: Option<HeaderValue>,
+}
+
+impl CrossOrigin {
+    /// Answers preflight requests (Fetch standard, section 3.2.2). Other `OPTIONS` requests go to the backend.
+    #[inline]
+    pub fn check(request: &ClientRequest<'_>, route: &Route) -> Result<Option<Self>, Box<Refusal>> {
+        let cors = route.policy.cors.as_ref().filter(|_| !matches!(route.action, RouteAction::Refuse(_)));
+        let Some(cors) = cors else { return Ok(None) };
+        let headers = request.headers();
+        let origin = headers.get(ORIGIN).cloned();
+        let is_preflight = *request.method() == Method::OPTIONS
+            && origin.is_some()
+            && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+        if is_preflight {
+            let mut response = Response::new(Bytes::new());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            *response.headers_mut() = cors.preflight(headers);
+            return Err(Refusal::ready(response, Reason::Preflight));
+        }
+        Ok(Some(Self { cors: cors.clone(), origin }))
+    }
+
+    pub fn mark(&self, headers: &mut HeaderMap) {
+        self.cors.mark(headers, self.origin.as_ref());
+    }
+}

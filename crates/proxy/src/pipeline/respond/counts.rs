@@ -1,0 +1,43 @@
+//! Counts failed and denied requests by host and reason, for the admin page. Successful requests never get here.
+
+use std::net::IpAddr;
+
+use http::Response;
+use portcullis_telemetry::host_events::HostError;
+use portcullis_telemetry::reasons::Cause;
+
+use crate::exchange::guards::ExchangeGuard;
+use crate::exchange::record::Record;
+use crate::pipeline::connection::ClientConnection;
+use crate::pipeline::refusal::Refusal;
+use crate::upstream::error::UpstreamError;
+
+/// For a response of the gateway itself. Redirects are no errors.
+#[cold]
+pub fn count_refusal(record: &Record, client: IpAddr, refusal: &Refusal) {
+    let status = refusal.status();
+    if status.is_client_error() || status.is_server_error() {
+        record.count_error(HostError::new(Cause::Refusal(refusal.reason), Some(status)).with_client(client));
+    }
+}
+
+/// For a request without a response from the backend, or with a 5xx response.
+#[cold]
+pub fn count_failure<B>(
+    connection: &ClientConnection,
+    record: &Record,
+    guard: &ExchangeGuard,
+    forwarded: &Result<Response<B>, UpstreamError>,
+) {
+    let mut error = match forwarded {
+        Ok(response) => HostError::new(Cause::Backend, Some(response.status())),
+        Err(error) => HostError::new(Cause::Exchange(error.reason.name()), Some(error.status())),
+    };
+    let authorization = guard.authorization();
+    if error.is_denial() {
+        error.policy = authorization.policy;
+    } else {
+        error.endpoint = authorization.endpoint;
+    }
+    record.count_error(error.with_client(connection.peer.ip()));
+}

@@ -1,0 +1,125 @@
+//! The request for an error page of the default backend (`custom-http-errors`). It is made from the request of the
+//! client, without what is meant for the backend of the route.
+
+use std::sync::Arc;
+
+use http::header::{
+    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
+    IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
+};
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use portcullis_snapshot::error_pages::ErrorPages;
+use portcullis_snapshot::hosts::{BackendProtocol, Route, RoutePolicy};
+
+use crate::client::body::RequestBody;
+use crate::exchange::headers::{X_FORWARDED_CLIENT_CERT, X_FORWARDED_HOST, X_REQUEST_ID};
+use crate::exchange::record::Record;
+use crate::pipeline::accel;
+use crate::pipeline::connection::ClientConnection;
+use crate::pipeline::fields::{self, OutgoingFields};
+use crate::pipeline::forward::send::send;
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::scripted::{self, Scripted};
+use crate::upstream::SelectedBackend;
+use crate::upstream::body::ResponseBody;
+use crate::upstream::error::UpstreamError;
+use crate::upstream::retries::Retries;
+
+/// Request headers that do not apply to the error page.
+const OF_ORIGINAL: [HeaderName; 10] = [
+    CONTENT_ENCODING,
+    CONTENT_LENGTH,
+    CONTENT_TYPE,
+    IF_MATCH,
+    IF_MODIFIED_SINCE,
+    IF_NONE_MATCH,
+    IF_RANGE,
+    IF_UNMODIFIED_SINCE,
+    RANGE,
+    X_FORWARDED_CLIENT_CERT,
+];
+
+pub struct ErrorPage {
+    pages: Arc<ErrorPages>,
+    route: Arc<Route>,
+    method: Method,
+    /// Of the client.
+    target: HeaderValue,
+    fields: OutgoingFields,
+}
+
+impl ErrorPage {
+    /// `None` if the route replaces no errors.
+    pub fn new(
+        request: &ClientRequest<'_>,
+        route: &Arc<Route>,
+        scripted: Option<&Scripted>,
+    ) -> Option<Box<Self>> {
+        let pages = route.policy.error_pages.clone()?;
+        let rules = scripted::header_rules(scripted, route.policy.headers.as_deref());
+        let mut fields = request.copy_fields();
+        fields.writer().remove_vouched(&fields::vouched(
+            &route.policy,
+            rules,
+            &request.visitor().settings.settings,
+        ));
+        let target = HeaderValue::from_str(request.values().target).unwrap_or(HeaderValue::from_static("/"));
+        Some(Box::new(Self { pages, route: route.clone(), method: request.method().clone(), target, fields }))
+    }
+
+    /// Whether responses with this status are replaced.
+    pub fn replaces(&self, status: StatusCode, is_from_backend: bool) -> bool {
+        self.pages.statuses.contains(&status) && (self.pages.replaces_backend || !is_from_backend)
+    }
+
+    /// Returns `None` if there is no default backend or it does not respond.
+    pub async fn request(
+        mut self: Box<Self>,
+        status: StatusCode,
+        is_from_backend: bool,
+        connection: &ClientConnection,
+        retries: Retries<'_>,
+        record: &mut Record,
+    ) -> Option<Response<ResponseBody<RequestBody>>> {
+        let key = self.pages.default_backend.clone()?;
+        // The gateway rejected the request, so its backend must not get it as a request for a page either.
+        if !is_from_backend && self.route.backends().iter().any(|own| own.service == key.service) {
+            return None;
+        }
+        let cluster =
+            connection.pipeline.worker.with_snapshot(|snapshot| snapshot.clusters.get(&key).cloned())?;
+        self.describe(status);
+        let Self { route, method, target, fields, .. } = *self;
+        if let Some(id) = fields.headers.get(X_REQUEST_ID) {
+            record.set_request_id(id);
+        }
+        let query = target.to_str().ok().and_then(|target| target.split_once('?'));
+        let target = query.and_then(|(_, query)| format!("/?{query}").parse().ok());
+        let mut request = Request::new(RequestBody::Empty);
+        *request.method_mut() = method;
+        *request.uri_mut() = target.unwrap_or(Uri::from_static("/"));
+        *request.headers_mut() = fields.headers;
+        let policy =
+            RoutePolicy { protocol: BackendProtocol::Http1, backend_mtls: false, ..(*route.policy).clone() };
+        let backend = SelectedBackend { cluster: &cluster, policy: &policy, preference: None, stats: None };
+        let (guard, page) =
+            send(connection, backend, &fields.about_client, &mut request, &retries, None).await;
+        let failed = |error: &UpstreamError| tracing::debug!(client = %connection.peer, backend = %key, %error, "no error page");
+        let mut page = page.inspect_err(failed).ok()?;
+        if policy.follows_accel {
+            accel::strip(page.headers_mut());
+        }
+        record.guard = Some(guard);
+        Some(page)
+    }
+
+    /// Sets the fields of ingress-nginx about the error.
+    fn describe(&mut self, status: StatusCode) {
+        let host = self.fields.headers.get(X_FORWARDED_HOST).cloned();
+        let mut writer = self.fields.writer();
+        writer.remove_vouched(&OF_ORIGINAL);
+        writer.describe_error(&self.route, status);
+        writer.set(&HeaderName::from_static("x-original-uri"), Some(self.target.clone()));
+        writer.set(&HOST, host);
+    }
+}

@@ -1,0 +1,29 @@
+//! `expires`: replaces `Expires` and `Cache-Control` (RFC 9111, sections 5.2 and 5.3).
+
+use std::time::{Duration, SystemTime};
+
+use http::header::{CACHE_CONTROL, EXPIRES};
+use http::{HeaderMap, HeaderValue};
+use portcullis_base::clock;
+use portcullis_settings::snippets::header_rules::Expiry;
+
+/// The values of nginx for `max`: the end of 2037, and ten years.
+const LATEST: Duration = Duration::from_secs(2_145_916_555);
+const LONGEST: Duration = Duration::from_secs(315_360_000);
+
+pub fn apply(expiry: Expiry, headers: &mut HeaderMap) {
+    let now = clock::since_epoch();
+    let (time, age) = match expiry {
+        Expiry::Off => return,
+        Expiry::Epoch => (Duration::from_secs(1), None),
+        Expiry::Max => (LATEST, Some(LONGEST)),
+        Expiry::After(age) => (now + age, Some(age)),
+        Expiry::Past(age) => (now.saturating_sub(age), None),
+    };
+    let control = age.map_or_else(|| "no-cache".to_owned(), |age| format!("max-age={}", age.as_secs()));
+    for (name, value) in
+        [(EXPIRES, httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + time)), (CACHE_CONTROL, control)]
+    {
+        HeaderValue::try_from(value).into_iter().for_each(|value| _ = headers.insert(&name, value));
+    }
+}

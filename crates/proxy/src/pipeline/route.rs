@@ -1,0 +1,127 @@
+//! Stage `route`: selects the route, and responds where the configuration does so before access control: with
+//! redirects, snippets and to preflight requests. Never waits, and keeps only the route from the snapshot.
+
+mod local;
+mod matching;
+mod misdirected;
+pub mod redirects;
+mod snippets;
+mod trace;
+pub mod view;
+mod waypoint;
+
+use std::sync::Arc;
+
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::hosts::Route;
+
+use super::access::certificate::{self, CertificateFields};
+use super::access::closed;
+use super::context::RequestContext;
+use super::receive::request::ClientRequest;
+use super::refusal::Refusal;
+use super::respond::cors::CrossOrigin;
+use super::{scripted, weighted};
+use crate::exchange::headers::has_reserved_names;
+
+pub struct Matched {
+    pub route: Arc<Route>,
+    /// Set if the host requests client certificates.
+    pub certificate: Option<Box<CertificateFields>>,
+    /// At a waypoint: the Service of the tunnel.
+    pub service: Option<Arc<Cluster>>,
+}
+
+#[inline]
+pub fn select(
+    request: &mut ClientRequest<'_>,
+    context: &mut RequestContext<'_>,
+) -> Result<Matched, Box<Refusal>> {
+    let worker = &context.connection.pipeline.worker;
+    let matched = worker.with_snapshot(|snapshot| find(request, snapshot, context))?;
+    if matched.route.policy.follows_accel && loses_fields(request, &matched, context) {
+        context.accel.get_or_insert_default().client_fields = Some(request.headers().clone());
+    }
+    let (scripted, of_route) = (context.scripted.as_deref(), matched.route.policy.headers.as_deref());
+    if scripted.is_some() || of_route.is_some() {
+        for rules in scripted::header_rules(scripted, of_route) {
+            request.apply_input_rules(
+                &rules.input,
+                scripted.map(|scripted| &scripted.assigned),
+                &matched.route,
+            );
+        }
+    }
+    Refusal::check_work()?;
+    Ok(matched)
+}
+
+/// Whether the header of the client cannot be recovered from the request for the backend. Most requests need no copy.
+fn loses_fields(request: &ClientRequest<'_>, matched: &Matched, context: &RequestContext<'_>) -> bool {
+    let (route, policy, visitor) = (&matched.route, &matched.route.policy, request.visitor());
+    policy.headers.is_some()
+        || policy.auth.is_some()
+        || policy.external_auth.is_some()
+        || route.rewrite.is_some()
+        || route.fallback.is_some()
+        || matched.certificate.is_some()
+        || context.scripted.is_some()
+        || context.record.trace.is_some()
+        || visitor.settings.via.is_some()
+        || visitor.forwarded.is_some()
+        || visitor.connection.mesh_client().is_some()
+        || has_reserved_names(request.headers())
+}
+
+fn find(
+    request: &ClientRequest<'_>,
+    snapshot: &Snapshot,
+    context: &mut RequestContext<'_>,
+) -> Result<Matched, Box<Refusal>> {
+    let connection = context.connection;
+    closed::check_blocklists(request)?;
+    // The gateway's own 2xx must not pass for the decision of an authentication service.
+    let is_visitor = connection.subrequest.is_none();
+    if is_visitor {
+        local::limit_forwards(request)?;
+    }
+    if let Some(tunnel) = &connection.tunnel {
+        let (route, cluster) = waypoint::destination(snapshot, tunnel, request.head())?;
+        return Ok(Matched { route, certificate: None, service: Some(cluster) });
+    }
+    let (view, route) = matching::find(request, snapshot);
+    let view = &view;
+    if is_visitor {
+        local::answer_health_check(view)?;
+        local::answer_acme_challenge(view)?;
+        misdirected::check(view)?;
+        matching::check_escapes(view, route)?;
+    }
+
+    // Variables of snippets read the result.
+    let certificate = certificate::check(view);
+    let (route, answer) = snippets::at_host(view, route, &mut context.scripted);
+    let route = route.map(|route| weighted::choose_early(route, request.headers(), &snapshot.clusters));
+    let matched = view.rules.zip(route).or_else(|| matching::unmatched(view));
+    context.record.route = matched.map(|(_, route)| route.clone());
+    if context.settings.settings.otlp_collector_host.is_some() {
+        context.record.trace = trace::start(view, route.map(|route| &**route));
+    }
+    // Nothing that the host configures may be sent to a client that fails this check.
+    let certificate = certificate?;
+    if let Some((_, route)) = matched.filter(|_| is_visitor) {
+        context.cors = CrossOrigin::check(request, route)?;
+    }
+    answer.map_or(Ok(()), Err)?;
+
+    let Some((host, route)) = matched else { return Err(Refusal::no_route()) };
+    let route = snippets::at_route(view, host, route, context)?;
+    if is_visitor {
+        redirects::to_https(view, host, &route)?;
+    }
+    let certificate = certificate.or(certificate::check_unencrypted(view, host, &route)?);
+    closed::check_settings(context.settings, &route)?;
+    redirects::follow(request, &route, context.scripted.as_deref())?;
+    Ok(Matched { route, certificate, service: None })
+}

@@ -1,0 +1,53 @@
+//! Requests that the gateway answers itself: health checks of load balancers, ACME challenges, and OPTIONS requests
+//! with `Max-Forwards: 0`.
+
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::hosts::Host;
+use portcullis_telemetry::reasons::Reason;
+
+use super::view::RouteView;
+use crate::pipeline::receive::head::forwards_left;
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::responses;
+
+/// Path that cloud load balancers check on the HTTP and HTTPS ports, with an IP address as Host.
+const HEALTH_CHECK: &str = "/healthz";
+
+/// Returns 200 for the health check path, like the default server of ingress-nginx, unless a rule for the host or the
+/// path exists. A rule without a host for `/` does not count, because its backend would then determine the health of
+/// the gateway.
+pub fn answer_health_check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
+    if view.request.path() == HEALTH_CHECK && view.rules.is_none_or(|host| !names_health_check(host)) {
+        return Err(Refusal::ready(responses::ok(), Reason::HealthCheck));
+    }
+    Ok(())
+}
+
+/// Answers a pending HTTP-01 challenge, before the redirects and the access control of the host.
+#[inline]
+pub fn answer_acme_challenge(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
+    match view
+        .snapshot
+        .challenges
+        .as_ref()
+        .and_then(|acme| acme.http_response(view.request.host()?, view.request.path()))
+    {
+        Some(body) => Err(Refusal::ready(http::Response::new(body), Reason::AcmeChallenge)),
+        None => Ok(()),
+    }
+}
+
+fn names_health_check(host: &Host) -> bool {
+    let route = || host.routes.find(HEALTH_CHECK);
+    host.pattern != HostPattern::Any || route().is_some_and(|route| &*route.path != "/")
+}
+
+/// Answers OPTIONS requests with `Max-Forwards: 0` (RFC 9110, section 7.6.2).
+#[inline]
+pub fn limit_forwards(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>> {
+    match forwards_left(request.head()) {
+        Some(0) => Err(Refusal::ready(responses::options(), Reason::MaxForwards)),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,132 @@
+//! Redirects to HTTPS, and redirects of a route.
+
+use http::uri::PathAndQuery;
+use http::{HeaderValue, StatusCode, Uri};
+use portcullis_base::names::canonical_host;
+use portcullis_settings::snippets::request_text::RequestValues;
+use portcullis_snapshot::client_auth::ClientAuth;
+use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
+use portcullis_snapshot::redirects::{Redirect, RedirectScope, RequestedUrl};
+use portcullis_telemetry::reasons::Reason;
+
+use super::view::RouteView;
+use crate::exchange::headers::forwarded::{forwarded_https, is_private};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::responses;
+use crate::pipeline::scripted::{self, Scripted};
+
+/// Redirects if the route does, or if its `rewrite-target` is a URL.
+#[inline]
+pub fn follow(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    scripted: Option<&Scripted>,
+) -> Result<(), Box<Refusal>> {
+    let values = || scripted::values(scripted, request, Some(route));
+    let rewrite = route.rewrite.as_ref().and_then(|rewrite| Some((rewrite, rewrite.redirect.as_ref()?)));
+    let (status, location) = match (&route.action, rewrite) {
+        (RouteAction::Redirect(redirect), _) => (
+            redirect.status,
+            fill(request, redirect, &values())
+                .ok_or("the request has no Host header, or results in an invalid redirect"),
+        ),
+        (RouteAction::Forward(_) | RouteAction::Split(_), Some((rewrite, url))) => {
+            let location = HeaderValue::try_from(url.fill(&rewrite.captures(request.path()), &values()));
+            (StatusCode::FOUND, location.map_err(|_| "the request results in an invalid redirect"))
+        }
+        _ => return Ok(()),
+    };
+    Err(Refusal::ready(
+        responses::redirect(status, location.map_err(Refusal::bad_request)?),
+        Reason::Redirect,
+    ))
+}
+
+/// Redirects to an error page. Returns `None` if the request is for that page.
+pub fn to_error_page(
+    request: &ClientRequest<'_>,
+    redirect: &Redirect,
+    reason: Reason,
+) -> Option<Box<Refusal>> {
+    let location = fill(request, redirect, &request.values())?;
+    let target: Uri = location.to_str().ok()?.parse().ok()?;
+    let is_ours = target
+        .host()
+        .is_none_or(|host| canonical_host(host).ok().as_deref() == request.origin().0.as_deref());
+    let is_same = is_ours && target.path() == request.uri().path();
+    (!is_same).then(|| Refusal::ready(responses::redirect(redirect.status, location), reason))
+}
+
+fn fill(request: &ClientRequest<'_>, redirect: &Redirect, values: &RequestValues<'_>) -> Option<HeaderValue> {
+    let (host, port) = request.origin();
+    let requested = RequestedUrl { host: host.as_deref(), port, ..request.url() };
+    redirect.location.fill_with(&requested, Some(values)).and_then(|text| HeaderValue::try_from(text).ok())
+}
+
+/// Redirects plain HTTP requests to HTTPS. Precedes redirects of the route within the same host, so that browsers
+/// learn HSTS for that host.
+pub fn to_https(view: &RouteView<'_>, rules: &Host, route: &Route) -> Result<(), Box<Refusal>> {
+    match https_location(view, rules, route) {
+        Some(location) => {
+            report_untrusted(view);
+            let status = Redirect::status(view.settings().http_redirect_code);
+            Err(Refusal::ready(responses::redirect(status, location), Reason::HttpsRedirect))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Reports a peer that is not trusted, but sent `X-Forwarded-Proto: https` in a request that is redirected to HTTPS:
+/// probably a load balancer, behind which the redirect loops.
+fn report_untrusted(view: &RouteView<'_>) {
+    let peer = view.connection().peer.ip();
+    // Any client on the internet can send this header if no load balancer is expected.
+    let is_likely = view.settings().use_forwarded_headers || is_private(peer);
+    if is_likely && forwarded_https(view.request.headers()) == Some(true) {
+        view.connection().pipeline.untrusted_peers.note(peer);
+    }
+}
+
+fn https_location(view: &RouteView<'_>, rules: &Host, route: &Route) -> Option<HeaderValue> {
+    let wanted = match (route.policy.redirect, rules.client_auth.as_deref()) {
+        (_, Some(ClientAuth::Refused)) => false,
+        (HttpsRedirect::Never | HttpsRedirect::Exempt, _) => false,
+        // Client certificates require TLS.
+        (HttpsRedirect::IfTls, Some(auth)) if auth.requires_tls() => true,
+        (HttpsRedirect::IfTls, _) => rules.has_tls,
+        (HttpsRedirect::Always, _) => true,
+    };
+    if view.request.visitor().is_https() || !wanted {
+        return None;
+    }
+    let (host, requested_port) = view.request.origin();
+    let host = host?;
+    if let RouteAction::Redirect(redirect) = &route.action {
+        let comes_second = match redirect.location.scope() {
+            RedirectScope::Host => true,
+            // Without a certificate for this host, browsers would show a warning instead of following the redirect.
+            RedirectScope::Scheme => {
+                view.listener.is_some() || view.snapshot.certificates.find(&host).is_some()
+            }
+            RedirectScope::Anywhere => false,
+        };
+        if !comes_second {
+            return None;
+        }
+    }
+    // `https://host` and `https://host/` are equivalent (RFC 3986, section 6.2.3); ingress-nginx sends the former.
+    let target = match view.request.uri().path_and_query().map_or("/", PathAndQuery::as_str) {
+        "/" if !route.policy.preserve_trailing_slash => "",
+        target => target,
+    };
+    // A client that names the HTTP port reaches the gateway directly, without a load balancer that maps ports.
+    let is_direct = requested_port == Some(view.settings().http_port);
+    let port = match view.settings().https_port {
+        port if (route.policy.port_in_redirects || is_direct) && !matches!(port, 0 | 443) => {
+            format!(":{port}")
+        }
+        _ => String::new(),
+    };
+    HeaderValue::from_str(&format!("https://{host}{port}{target}")).ok()
+}

@@ -1,0 +1,140 @@
+//! The equivalent of nginx's rewrite phase, for the snippets of the host and the route.
+
+mod forwarding;
+mod locations;
+mod statements;
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route};
+use portcullis_telemetry::reasons::Reason;
+
+use self::statements::Step;
+use super::matching::{self, is_for_ingresses};
+use super::view::RouteView;
+use crate::pipeline::access::closed;
+use crate::pipeline::context::RequestContext;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::scripted::Scripted;
+use crate::pipeline::weighted;
+
+/// Limit for internal redirects by `rewrite … last`.
+const MAX_REWRITES: usize = 10;
+
+/// Runs the snippet of the host. `route` is the one for the path that was requested. Returns the route after a rewrite,
+/// and the response of the snippet.
+#[inline]
+pub fn at_host<'a>(
+    view: &RouteView<'a>,
+    mut route: Option<&'a Arc<Route>>,
+    scripted: &mut Option<Box<Scripted>>,
+) -> (Option<&'a Arc<Route>>, Option<Box<Refusal>>) {
+    let unmatched = || view.snapshot.hosts.unmatched.as_ref().filter(|_| is_for_ingresses(view));
+    let host = view.rules.or_else(unmatched);
+    let Some((host, snippet)) = host.and_then(|host| Some((host, host.snippet.as_ref()?))) else {
+        return (route, None);
+    };
+    if route.is_some_and(|route| route.policy.redirect == HttpsRedirect::Exempt) {
+        return (route, None);
+    }
+    let scripted = scripted.insert(Box::new(Scripted { host: Some(snippet.clone()), ..Scripted::default() }));
+    let outcome = statements::run(view.request, None, snippet, &snippet.statements, scripted);
+    if let Some(path) = scripted.path.as_ref().filter(|_| scripted.course.is_rewritten) {
+        route = matching::rewritten(view, host, path);
+    }
+    // `break` only ends the statements of the server.
+    scripted.is_final = false;
+    let answer = outcome.and_then(|_| in_locations_of_host(view, host, &mut route, scripted)).err();
+    scripted.is_answered_by_host = answer.is_some();
+    (view.rules.and(route), answer)
+}
+
+/// Enters the location of the host's snippet that takes precedence over `route`, and replaces that.
+fn in_locations_of_host<'a>(
+    view: &RouteView<'_>,
+    host: &'a Host,
+    route: &mut Option<&'a Arc<Route>>,
+    scripted: &mut Scripted,
+) -> Result<(), Box<Refusal>> {
+    let Some(snippet) = host.snippet.as_ref().filter(|snippet| !snippet.locations.is_empty()) else {
+        return Ok(());
+    };
+    for _ in 0..MAX_REWRITES {
+        scripted.leave_route();
+        if route.is_none_or(|route| *route.path != *scripted.path(view.request)) {
+            locations::add_slash(view.request, snippet, scripted)?;
+        }
+        let Some(location) = host.location_for(scripted.path(view.request), *route) else { return Ok(()) };
+        if locations::enter(view.request, None, location, scripted)? == Step::Moves {
+            *route = matching::rewritten(view, host, scripted.path(view.request));
+            continue;
+        }
+        let rules = &scripted.innermost_rules().unwrap_or(snippet).access;
+        if !view.request.visitor().address.all(|address| rules.admit(address)) {
+            return Err(Refusal::address_denied());
+        }
+        // A subrequest stays in the namespace that received it.
+        let subrequest = view.connection().subrequest.as_ref();
+        let may_forward = |own: &&Arc<Route>| {
+            scripted.pass().is_some()
+                && subrequest.is_none_or(|it| it.route.ingress.namespace == own.ingress.namespace)
+        };
+        *route = Some(host.location_route.as_ref().filter(may_forward).ok_or_else(Refusal::no_route)?);
+        return Ok(());
+    }
+    Err(rewrite_loop())
+}
+
+/// Runs the snippet of `route`, and those of the routes that it sends the request to. Returns the last one.
+#[inline]
+pub fn at_route(
+    view: &RouteView<'_>,
+    host: &Host,
+    route: &Arc<Route>,
+    context: &mut RequestContext<'_>,
+) -> Result<Arc<Route>, Box<Refusal>> {
+    if route.policy.snippet.is_none() { Ok(route.clone()) } else { in_routes(view, host, route, context) }
+}
+
+#[inline(never)]
+fn in_routes<'a>(
+    view: &RouteView<'_>,
+    host: &'a Host,
+    mut route: &'a Arc<Route>,
+    context: &mut RequestContext<'_>,
+) -> Result<Arc<Route>, Box<Refusal>> {
+    let request = view.request;
+    for _ in 0..MAX_REWRITES {
+        let Some(snippet) = &route.policy.snippet else { return Ok(route.clone()) };
+        closed::check_settings(context.settings, route)?;
+        let scripted = context.scripted.get_or_insert_default();
+        let variables = scripted.assigned.variables.clone();
+        if locations::run_route(request, route, snippet, scripted)? == Step::Stays {
+            let is_of_host = host.location_route.as_ref().is_some_and(|it| Arc::ptr_eq(it, route));
+            let route = forwarding::route_for(request, route, is_of_host, scripted)?;
+            return Ok(context.record.route.insert(route).clone());
+        }
+        scripted.leave_route();
+        let mut next = matching::rewritten(view, host, scripted.path(request));
+        let location = host.location_for(scripted.path(request), next);
+        let target = if location.is_some() { host.location_route.as_ref() } else { next };
+        // No namespace may pass the conditions of another with its variables, or reach its internal locations.
+        if target
+            .or_else(|| matching::covering(view, host))
+            .is_some_and(|it| it.ingress.namespace != route.ingress.namespace)
+        {
+            (scripted.assigned.variables, scripted.has_left_namespace) = (variables, true);
+        }
+        in_locations_of_host(view, host, &mut next, scripted)
+            .inspect_err(|_| scripted.is_answered_by_host = true)?;
+        route = next.or_else(|| matching::covering(view, host)).ok_or_else(Refusal::no_route)?;
+        route = weighted::choose_early(route, view.request.headers(), &view.snapshot.clusters);
+        context.record.route = Some(route.clone());
+    }
+    Err(rewrite_loop())
+}
+
+fn rewrite_loop() -> Box<Refusal> {
+    Refusal::with_status(StatusCode::INTERNAL_SERVER_ERROR, Reason::Rewrite, "rewrite loop")
+}

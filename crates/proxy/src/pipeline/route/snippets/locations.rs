@@ -1,0 +1,90 @@
+//! Enters the `location` blocks of snippets. As in nginx, only the statements of the innermost block run.
+
+use http::StatusCode;
+use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::locations::{self, LocationBlock, LocationPath};
+use portcullis_settings::snippets::variables::decoded_path;
+use portcullis_snapshot::hosts::Route;
+
+use super::statements::{self, Step};
+use crate::pipeline::accel::Redirected;
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::scripted::Scripted;
+
+/// Runs the snippet of a route, or the location in it that matches.
+pub fn run_route(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    snippet: &Snippet,
+    scripted: &mut Scripted,
+) -> Result<Step, Box<Refusal>> {
+    let Some(location) = nested(request, snippet, scripted)? else {
+        check_method(request, snippet)?;
+        return statements::run(request, Some(route), snippet, &snippet.statements, scripted);
+    };
+    let common = snippet.statements.get(..snippet.common_statements).unwrap_or(&snippet.statements);
+    match statements::run(request, Some(route), snippet, common, scripted)? {
+        Step::Moves => Ok(Step::Moves),
+        Step::Stays => enter(request, Some(route), location, scripted),
+    }
+}
+
+pub fn enter(
+    request: &ClientRequest<'_>,
+    route: Option<&Route>,
+    location: &LocationBlock,
+    scripted: &mut Scripted,
+) -> Result<Step, Box<Refusal>> {
+    let block = &location.snippet;
+    let is_redirected = || request.head().extensions().get::<Redirected>().is_some();
+    if block.is_internal
+        && (scripted.has_left_namespace || scripted.path(request) == request.path() && !is_redirected())
+    {
+        return Err(Refusal::no_route());
+    }
+    scripted.locations.push(block.clone());
+    if let LocationPath::Pattern(pattern) = &location.path {
+        scripted.assigned.groups = pattern.groups(&decoded_path(scripted.path(request))).unwrap_or_default();
+    }
+    if let Some(inner) = nested(request, block, scripted)? {
+        return enter(request, route, inner, scripted);
+    }
+    check_method(request, block)?;
+    statements::run(request, route, block, &block.statements, scripted)
+}
+
+fn nested<'a>(
+    request: &ClientRequest<'_>,
+    block: &'a Snippet,
+    scripted: &Scripted,
+) -> Result<Option<&'a LocationBlock>, Box<Refusal>> {
+    if block.locations.is_empty() {
+        return Ok(None);
+    }
+    add_slash(request, block, scripted)?;
+    Ok(locations::find(&block.locations, &decoded_path(scripted.path(request)), None))
+}
+
+/// Redirects `/docs` to `/docs/` if a location of `block` forwards that.
+pub fn add_slash(
+    request: &ClientRequest<'_>,
+    block: &Snippet,
+    scripted: &Scripted,
+) -> Result<(), Box<Refusal>> {
+    let path = scripted.path(request);
+    if !locations::lacks_slash(&block.locations, path) {
+        return Ok(());
+    }
+    Err(statements::redirect(
+        request,
+        StatusCode::MOVED_PERMANENTLY,
+        scripted.with_query(request, &format!("{path}/")),
+    ))
+}
+
+/// `limit_except`. It precedes the statements, because nginx does not run them for the methods that it limits.
+pub fn check_method(request: &ClientRequest<'_>, block: &Snippet) -> Result<(), Box<Refusal>> {
+    let is_allowed = request.visitor().address.all(|address| block.admits_method(request.method(), address));
+    if is_allowed { Ok(()) } else { Err(Refusal::address_denied()) }
+}

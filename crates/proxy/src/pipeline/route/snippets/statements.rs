@@ -1,0 +1,108 @@
+//! Runs the statements of a block, and turns a `return` into a response.
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response, StatusCode};
+use portcullis_base::work;
+use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::script::{Run, ScriptOutcome, Statement};
+use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::paths::assembled_path;
+use portcullis_telemetry::reasons::Reason;
+
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::responses;
+use crate::pipeline::scripted::{self, Scripted};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    /// The request stays in its block, even if its path has changed.
+    Stays,
+    /// The new path selects the route or location.
+    Moves,
+}
+
+/// `statements` are those of `block`, or their start.
+pub fn run(
+    request: &ClientRequest<'_>,
+    route: Option<&Route>,
+    block: &Snippet,
+    statements: &[Statement],
+    scripted: &mut Scripted,
+) -> Result<Step, Box<Refusal>> {
+    let before = scripted.assigned.target.clone();
+    scripted.course.is_rewritten = false;
+    let mut run = Run {
+        request: scripted::values(None, request, route),
+        path: scripted.path.as_deref().unwrap_or(request.path()),
+        assigned: &mut scripted.assigned,
+        fields: &mut scripted.fields,
+        course: &mut scripted.course,
+    };
+    let stays = match run.run(statements) {
+        ScriptOutcome::Continue { stays } => stays,
+        ScriptOutcome::Reply { status, text } => {
+            scripted.has_own_body = text.is_some();
+            let inherited = || scripted.host.as_ref()?.media_type.as_deref();
+            return Err(reply(request, status, text, block.media_type.as_deref().or_else(inherited)));
+        }
+    };
+    Refusal::check_work()?;
+    if let Some(target) = &scripted.assigned.target {
+        scripted.path = Some(canonical(target)?);
+    }
+    let is_changed = scripted.assigned.target != before;
+    scripted.is_final |= is_changed && stays;
+    Ok(if is_changed && scripted.course.is_rewritten && !stays { Step::Moves } else { Step::Stays })
+}
+
+/// The path of a target that a snippet wrote.
+pub fn canonical(target: &str) -> Result<String, Box<Refusal>> {
+    work::spend(10 * target.len());
+    let path = assembled_path(target.split('?').next().unwrap_or_default());
+    let path = path.map_err(|error| format!("the path of the request cannot be rewritten: {error}"));
+    Ok(path.map_err(Refusal::bad_request)?.into_owned())
+}
+
+fn reply(
+    request: &ClientRequest<'_>,
+    status: StatusCode,
+    text: Option<String>,
+    media_type: Option<&str>,
+) -> Box<Refusal> {
+    let mut response = match text.filter(|_| !matches!(status.as_u16(), 204 | 304)) {
+        None if status.is_client_error() || status.is_server_error() => {
+            return Refusal::with_status(status, Reason::Snippet, "refused by the configuration of the host");
+        }
+        None => responses::ok(),
+        Some(location) if matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308) => {
+            return redirect(request, status, location);
+        }
+        Some(text) => {
+            // Pages start with a tag; variables cannot turn a plain text into one.
+            let usual = if text.starts_with('<') { "text/html" } else { "text/plain" };
+            let media_type = HeaderValue::from_str(media_type.unwrap_or(usual));
+            let mut response = Response::new(text.into());
+            response.headers_mut().extend(media_type.ok().map(|media_type| (CONTENT_TYPE, media_type)));
+            response
+        }
+    };
+    *response.status_mut() = status;
+    Refusal::ready(response, Reason::Snippet)
+}
+
+/// A redirect to a URL, or to a path of the same host.
+pub fn redirect(request: &ClientRequest<'_>, status: StatusCode, location: String) -> Box<Refusal> {
+    let location = if location.starts_with('/') {
+        let (host, port) = request.origin();
+        let scheme = if request.visitor().is_https() { "https" } else { "http" };
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        format!("{scheme}://{}{port}{location}", host.unwrap_or_default())
+    } else {
+        location
+    };
+    match HeaderValue::try_from(location) {
+        Ok(location) => Refusal::ready(responses::redirect(status, location), Reason::Redirect),
+        Err(_) => Refusal::bad_request("the redirect location is invalid"),
+    }
+}

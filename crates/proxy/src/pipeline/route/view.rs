@@ -1,0 +1,31 @@
+//! A request with the configuration of its host.
+
+use std::sync::Arc;
+
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::Listener;
+use portcullis_snapshot::hosts::Host;
+
+use crate::pipeline::connection::ClientConnection;
+use crate::pipeline::receive::request::ClientRequest;
+
+#[derive(Clone, Copy)]
+pub struct RouteView<'a> {
+    pub request: &'a ClientRequest<'a>,
+    pub snapshot: &'a Snapshot,
+    /// Routes and TLS settings of the host.
+    pub rules: Option<&'a Arc<Host>>,
+    /// The listener of a Gateway that serves the host.
+    pub listener: Option<&'a Arc<Listener>>,
+}
+
+impl<'a> RouteView<'a> {
+    pub fn connection(&self) -> &'a ClientConnection {
+        self.request.visitor().connection
+    }
+
+    pub fn settings(&self) -> &'a Settings {
+        &self.request.visitor().settings.settings
+    }
+}

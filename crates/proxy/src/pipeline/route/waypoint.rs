@@ -1,0 +1,37 @@
+//! Requests in an HBONE tunnel go to the Service of the tunnel, whatever their host.
+
+use std::sync::Arc;
+
+use http::{Request, Version};
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::mesh_services::AppProtocol;
+use portcullis_telemetry::reasons::Reason;
+
+use crate::client::body::RequestBody;
+use crate::exchange::guards::ServiceTunnel;
+use crate::exchange::headers::websocket::ExtendedConnect;
+use crate::pipeline::refusal::Refusal;
+
+#[inline(never)]
+pub fn destination(
+    snapshot: &Snapshot,
+    tunnel: &ServiceTunnel,
+    request: &Request<RequestBody>,
+) -> Result<(Arc<Route>, Arc<Cluster>), Box<Refusal>> {
+    // Some backends ignore the case, so `delete` would bypass a DENY policy for `DELETE`.
+    if request.method().as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
+        return Err(Refusal::bad_request("the method must be in upper case"));
+    }
+    let services = &snapshot.mesh_services;
+    let Some((port, routes)) =
+        services.port(&tunnel.service, tunnel.address.port()).zip(services.routes.as_ref())
+    else {
+        return Err(Refusal::new(Reason::NoBackend, "the port of the Service no longer exists"));
+    };
+    let keeps_http2 = request.version() == Version::HTTP_2 && !ExtendedConnect::marks(request);
+    let is_http2 = port.protocol == AppProtocol::Http2 || keeps_http2;
+    let route = if is_http2 { &routes.http2 } else { &routes.http1 };
+    Ok((route.clone(), port.cluster.clone()))
+}

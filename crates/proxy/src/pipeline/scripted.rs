@@ -1,0 +1,94 @@
+//! The results of the snippets that ran for a request.
+
+use std::sync::Arc;
+
+use http::Uri;
+use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
+use portcullis_settings::snippets::proxying::ProxyPass;
+use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
+use portcullis_settings::snippets::script::Course;
+use portcullis_snapshot::hosts::Route;
+
+use super::receive::request::ClientRequest;
+
+#[derive(Default)]
+pub struct Scripted {
+    /// The snippet of the host.
+    pub host: Option<Arc<Snippet>>,
+    /// The `location` blocks that the request is in, the outermost first.
+    pub locations: Vec<Arc<Snippet>>,
+    /// Rules that apply in these locations before their own.
+    pub implied: Option<HeaderRules>,
+    /// The route in the snapshot, if the request has one that is derived from it.
+    pub base: Option<Arc<Route>>,
+    pub assigned: Assigned,
+    pub course: Course,
+    /// Of the `if` blocks that were entered.
+    pub fields: Vec<ResponseRule>,
+    /// The canonical path after a rewrite.
+    pub path: Option<String>,
+    /// The target that `proxy_pass` writes. Variables do not see it.
+    pub passed_target: Option<Uri>,
+    /// The route's own rewrite does not apply to this path.
+    pub is_final: bool,
+    /// A snippet rewrote the path to one of another namespace, which counts as a request of the client.
+    pub has_left_namespace: bool,
+    /// The snippet of the host responded, so the rules of the route do not apply.
+    pub is_answered_by_host: bool,
+    /// A snippet wrote the response, which error pages do not replace.
+    pub has_own_body: bool,
+}
+
+impl Scripted {
+    /// The current path, in canonical form.
+    pub fn path<'a>(&'a self, request: &'a ClientRequest<'_>) -> &'a str {
+        self.path.as_deref().unwrap_or(request.path())
+    }
+
+    /// Appends the current query.
+    pub fn with_query(&self, request: &ClientRequest<'_>, path: &str) -> String {
+        let query = match &self.assigned.target {
+            Some(target) => target.split_once('?').map(|(_, query)| query),
+            None => request.uri().query(),
+        };
+        query.map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"))
+    }
+
+    /// The `proxy_pass` that replaces that of the route.
+    pub fn pass(&self) -> Option<&Arc<ProxyPass>> {
+        self.course.pass.as_ref().or_else(|| self.locations.last()?.pass.as_ref())
+    }
+
+    /// The location whose `allow` and `deny` replace those around it.
+    pub fn innermost_rules(&self) -> Option<&Arc<Snippet>> {
+        self.locations.iter().rfind(|block| !block.access.is_empty())
+    }
+
+    /// Forgets what holds only for the current route or location.
+    pub fn leave_route(&mut self) {
+        (self.locations, self.course, self.is_final) = Default::default();
+    }
+}
+
+/// The header rules of the host, then those of the route, then those of the locations.
+pub fn header_rules<'a>(
+    scripted: Option<&'a Scripted>,
+    route: Option<&'a HeaderRules>,
+) -> impl Iterator<Item = &'a HeaderRules> + Clone {
+    let host = scripted.and_then(|scripted| scripted.host.as_ref());
+    let implied = scripted.and_then(|scripted| scripted.implied.as_ref());
+    let locations =
+        scripted.map_or(&[][..], |scripted| &scripted.locations).iter().map(|block| &block.headers);
+    host.map(|snippet| &snippet.headers).into_iter().chain(route).chain(implied).chain(locations)
+}
+
+/// The variables of `request`, with those of its route and those that snippets assigned.
+pub fn values<'a>(
+    scripted: Option<&'a Scripted>,
+    request: &'a ClientRequest<'_>,
+    route: Option<&'a Route>,
+) -> RequestValues<'a> {
+    let (assigned, route) = (scripted.map(|scripted| &scripted.assigned), route.map(|route| route as _));
+    RequestValues { assigned, route, ..request.values() }
+}

@@ -1,0 +1,73 @@
+//! Settings in the form that requests need, for example as header values. A worker updates them when the settings
+//! change.
+
+use std::sync::Arc;
+
+use http::{HeaderName, HeaderValue};
+use portcullis_settings::Settings;
+use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snapshot::access::Networks;
+
+use super::access::blocked::BlockedFields;
+use super::respond::alt_svc::AltSvc;
+use super::respond::compression::Compression;
+use crate::client::service::ClientLimits;
+use crate::exchange::headers::{ViaEntry, X_FORWARDED_FOR};
+use crate::upstream::retries::Retries;
+
+pub struct RequestSettings {
+    pub settings: Arc<Settings>,
+    pub hsts: Option<HeaderValue>,
+    pub alt_svc: Option<AltSvc>,
+    pub via: Option<ViaEntry>,
+    /// Client addresses that are denied.
+    pub blocked: Networks,
+    /// Header values that are denied.
+    pub blocked_fields: Option<BlockedFields>,
+    /// Header in which trusted proxies send the client address.
+    pub forwarded_for: HeaderName,
+    /// `None` if compression is off.
+    pub compression: Option<Compression>,
+    /// Response headers that are removed.
+    pub hidden: Vec<HeaderName>,
+    /// The variables of snippets in the format of the access log, by name.
+    pub logged: Vec<(Box<str>, RequestText)>,
+    pub limits: ClientLimits,
+    pub retries: Retries<'static>,
+}
+
+impl RequestSettings {
+    pub fn new(settings: &Arc<Settings>) -> Self {
+        Self {
+            hsts: hsts(settings),
+            alt_svc: AltSvc::new(settings),
+            via: settings.via.as_deref().and_then(ViaEntry::new),
+            blocked: Networks::new(&settings.block_cidrs),
+            blocked_fields: BlockedFields::new(settings),
+            forwarded_for: settings.forwarded_for_header.parse().unwrap_or(X_FORWARDED_FOR),
+            compression: Compression::new(settings),
+            hidden: settings.hide_headers.iter().filter_map(|name| name.parse().ok()).collect(),
+            logged: (settings.log_format_upstream.iter().flat_map(|format| format.others()))
+                .map(|(name, text)| (name.into(), text))
+                .collect(),
+            limits: ClientLimits::new(settings),
+            retries: Retries::new(settings),
+            settings: settings.clone(),
+        }
+    }
+}
+
+/// RFC 6797, section 6.1.
+fn hsts(settings: &Settings) -> Option<HeaderValue> {
+    if !settings.hsts {
+        return None;
+    }
+    let mut value = format!("max-age={}", settings.hsts_max_age);
+    if settings.hsts_include_subdomains {
+        value.push_str("; includeSubDomains");
+    }
+    if settings.hsts_preload {
+        value.push_str("; preload");
+    }
+    HeaderValue::from_str(&value).ok()
+}

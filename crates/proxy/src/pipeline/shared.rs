@@ -1,0 +1,70 @@
+//! State that all requests of a worker share.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use portcullis_telemetry::untrusted_peers::UntrustedPeers;
+
+use super::access::login_cache::LoginCache;
+use super::access::password_checks::Passwords;
+use super::settings::RequestSettings;
+use crate::exchange::limiter::Limiter;
+use crate::exchange::password_cache::PasswordCache;
+use crate::exchange::spool::Spool;
+use crate::exchange::worker_state::WorkerState;
+use crate::upstream::Upstream;
+use crate::upstream::pool::PoolLimits;
+
+pub struct Pipeline {
+    pub worker: Rc<WorkerState>,
+    pub upstream: Upstream,
+    pub limiter: Arc<Limiter>,
+    pub untrusted_peers: Arc<UntrustedPeers>,
+    pub passwords: Passwords,
+    pub login_cache: LoginCache,
+    pub spool: Arc<Spool>,
+    /// The worker has a socket for HTTP/3.
+    pub serves_http3: Cell<bool>,
+    settings: RefCell<Rc<RequestSettings>>,
+}
+
+impl Pipeline {
+    pub fn new(
+        worker: Rc<WorkerState>,
+        upstream: Upstream,
+        limiter: Arc<Limiter>,
+        password_cache: Arc<PasswordCache>,
+        untrusted_peers: Arc<UntrustedPeers>,
+        spool: Arc<Spool>,
+    ) -> Rc<Self> {
+        let settings = RefCell::new(Rc::new(RequestSettings::new(&worker.settings())));
+        Rc::new(Self {
+            worker,
+            upstream,
+            limiter,
+            untrusted_peers,
+            passwords: Passwords::new(password_cache),
+            login_cache: LoginCache::default(),
+            spool,
+            serves_http3: Cell::default(),
+            settings,
+        })
+    }
+
+    pub fn settings(&self) -> Rc<RequestSettings> {
+        self.refresh();
+        self.settings.borrow().clone()
+    }
+
+    /// Switches to the current snapshot, which releases the previous one.
+    pub fn refresh(&self) {
+        self.worker.with_snapshot(|snapshot| {
+            if !Arc::ptr_eq(&snapshot.settings, &self.settings.borrow().settings) {
+                self.upstream.set_limits(PoolLimits::new(&snapshot.settings));
+                self.worker.journal.apply(&snapshot.settings);
+                *self.settings.borrow_mut() = Rc::new(RequestSettings::new(&snapshot.settings));
+            }
+        });
+    }
+}

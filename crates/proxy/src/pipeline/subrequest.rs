@@ -1,0 +1,309 @@
+//! Requests of the gateway on behalf of a visitor: for `auth-url` and for mirrors.
+//!
+//! [`Snapshot::resolve`] decides who receives one. If that is a route of the gateway, the subrequest passes all stages
+//! on a connection of its own, which has no more rights than that of the visitor.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use http::response::Parts;
+use http::{HeaderValue, Method, Request, Uri};
+use http_body::Body;
+use portcullis_base::names::HostName;
+use portcullis_base::names::object::ServicePortRef;
+use portcullis_settings::Settings;
+use portcullis_settings::flags::NGINX_CONTROLLER;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::conditions::Head;
+use portcullis_snapshot::hosts::{BackendProtocol, Passthrough, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::subrequests::server::Server;
+use portcullis_snapshot::subrequests::{
+    Fault, MAX_DEPTH, Purpose, Question, Reach, Target, is_same_resource,
+};
+use tokio::task::spawn_local;
+
+use super::connection::{ClientConnection, Subrequest};
+use super::fields::OutgoingFields;
+use super::receive::request::ClientRequest;
+use super::shared::Pipeline;
+use crate::client::body::RequestBody;
+use crate::client::service::Service;
+use crate::exchange::guards::Peer;
+use crate::exchange::headers::forwarded::ForwardedInfo;
+use crate::exchange::headers::{X_FORWARDED_HOST, strip_response};
+use crate::upstream::SelectedBackend;
+use crate::upstream::admission::admit;
+use crate::upstream::error::UpstreamError;
+use crate::upstream::retries::Retries;
+
+/// Bytes of a response body that are read, so that its connection can be reused.
+const MAX_DRAINED: usize = 64 << 10;
+/// Time for that, if the response was only needed for its head.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
+
+pub struct Outgoing {
+    pub method: Method,
+    pub target: Uri,
+    pub fields: OutgoingFields,
+    pub body: RequestBody,
+}
+
+pub fn target_of(url: &Uri) -> Uri {
+    url.path_and_query().map_or_else(Uri::default, |target| target.clone().into())
+}
+
+/// ingress-nginx omits the port.
+pub fn host_field(url: &Uri, settings: &Settings) -> Option<HeaderValue> {
+    let authority = url.authority()?;
+    let host =
+        if settings.controller_class == NGINX_CONTROLLER { authority.host() } else { authority.as_str() };
+    HeaderValue::from_str(host).ok()
+}
+
+pub struct Receiver {
+    pipeline: Rc<Pipeline>,
+    /// The visitor, whom the mesh policies of a server may deny.
+    peer: Peer,
+    place: Place,
+}
+
+enum Place {
+    Outside(Outside),
+    Inside(Box<ClientConnection>),
+    /// Inside if the name resolves to an address of this gateway, else outside.
+    Either(Endpoint, Outside, Result<Box<ClientConnection>, Fault>),
+}
+
+struct Outside {
+    cluster: Arc<Cluster>,
+    /// Timeouts and protocol for connections to the server.
+    policy: Arc<RoutePolicy>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum SubrequestError {
+    #[error(transparent)]
+    Upstream(#[from] UpstreamError),
+    #[error(transparent)]
+    Fault(#[from] Fault),
+}
+
+impl Receiver {
+    pub fn service(connection: &ClientConnection, cluster: Arc<Cluster>, policy: Arc<RoutePolicy>) -> Self {
+        Self::new(connection, Place::Outside(Outside { cluster, policy }))
+    }
+
+    fn new(connection: &ClientConnection, place: Place) -> Self {
+        Self { pipeline: connection.pipeline.clone(), peer: connection.policy_peer(), place }
+    }
+
+    /// The receiver of `outgoing` for `url`, which the route `from` of `request` names.
+    pub fn find(
+        request: &ClientRequest<'_>,
+        from: &Route,
+        purpose: Purpose<'_>,
+        server: &Server,
+        url: &Uri,
+        outgoing: &Outgoing,
+    ) -> Result<Self, Fault> {
+        let connection = request.visitor().connection;
+        let is_https = url.scheme_str() == Some("https");
+        let place = connection.pipeline.worker.with_snapshot(|snapshot| {
+            let endpoint = match server {
+                Server::Service(key, endpoint) => {
+                    let mut named = Outside::named(endpoint, is_https, from);
+                    let known = snapshot.clusters.get(key).filter(|cluster| !cluster.endpoints.is_empty());
+                    named.cluster = known.cloned().unwrap_or(named.cluster);
+                    return Ok(Place::Outside(named));
+                }
+                Server::Name(endpoint) => Some(endpoint),
+                Server::Variable => None,
+            };
+            let head =
+                Head { method: &outgoing.method, query: url.query(), headers: &outgoing.fields.headers };
+            let (site, host) = (connection.site, request.host());
+            let question = Question { from, site, host, purpose, url, is_named: endpoint.is_some(), head };
+            let named = || endpoint.map(|endpoint| (endpoint, Outside::named(endpoint, is_https, from)));
+            let Some(found) = snapshot.resolve(&question) else {
+                return named().map(|(_, named)| Place::Outside(named)).ok_or(Fault::NoRoute);
+            };
+            let inside = |target| connect(request, url, target, found.reach, outgoing);
+            match (found.reach, found.target.clone()) {
+                (Reach::Dns, Ok(Target { passthrough: Some(_), .. })) => {
+                    named().map(|(_, named)| Place::Outside(named)).ok_or(Fault::NoRoute)
+                }
+                (Reach::Dns, target) => {
+                    let (endpoint, named) = named().ok_or(Fault::NoRoute)?;
+                    Ok(Place::Either(endpoint.clone(), named, target.and_then(inside)))
+                }
+                (_, Ok(Target { passthrough: Some(passthrough), .. })) => {
+                    Outside::passed_through(request, &passthrough, snapshot)
+                        .map(Place::Outside)
+                        .ok_or(Fault::NoRoute)
+                }
+                (_, target) => target.and_then(inside).map(Place::Inside),
+            }
+        });
+        place.map(|place| Self::new(connection, place))
+    }
+
+    /// Returns the response head as soon as it has arrived, however slow the body is.
+    pub async fn send(self, outgoing: Outgoing, retries: Retries<'_>) -> Result<Parts, SubrequestError> {
+        let deadlines = self.pipeline.worker.deadlines.clone();
+        let (head, mut body) = self.exchange(outgoing, retries).await?;
+        if poll_fn(|cx| Poll::Ready(body.as_mut().poll(cx))).await.is_pending() {
+            spawn_local(deadlines.timeout(DRAIN_TIME, body));
+        }
+        Ok(head)
+    }
+
+    /// Returns the response head, and a future that discards the body.
+    pub async fn exchange(
+        self,
+        outgoing: Outgoing,
+        retries: Retries<'_>,
+    ) -> Result<(Parts, LocalBoxFuture<'static, ()>), SubrequestError> {
+        let Self { pipeline, peer, place } = self;
+        let outside = match place {
+            Place::Inside(connection) => return Ok(enter(*connection, outgoing).await),
+            Place::Outside(outside) => outside,
+            Place::Either(endpoint, outside, inside) => {
+                let namespace = &outside.cluster.key.service.namespace;
+                let lookup = pipeline.upstream.look_up(&endpoint, namespace, outside.policy.connect_timeout);
+                let addresses = lookup.await?;
+                if pipeline
+                    .worker
+                    .with_snapshot(|snapshot| addresses.iter().any(|it| snapshot.is_served_at(*it)))
+                {
+                    return Ok(enter(*inside?, outgoing).await);
+                }
+                outside
+            }
+        };
+        let (cluster, policy) = (&*outside.cluster, &*outside.policy);
+        let guard = pipeline.worker.exchanges.register(peer);
+        let admit =
+            |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, policy.backend_mtls, endpoint);
+        let backend = SelectedBackend { cluster, policy, preference: None, stats: None };
+        let about_client = outgoing.fields.about_client.clone();
+        let request = &mut outgoing.into_request();
+        let response =
+            pipeline.upstream.forward(backend, &retries, &admit, &about_client, None, request, None).await?;
+        let (mut head, body) = response.into_parts();
+        strip_response(&mut head.headers, head.status);
+        // The request is in flight until its body ends.
+        Ok((head, discard(body).map(move |()| drop(guard)).boxed_local()))
+    }
+}
+
+impl Outside {
+    /// The route provides the timeouts, but not its credentials.
+    fn named(endpoint: &Endpoint, is_https: bool, route: &Route) -> Self {
+        let key =
+            ClusterKey { service: route.ingress.clone(), port: ServicePortRef::First, by_service: false };
+        let cluster = Cluster::new(Arc::new(key), [Arc::new(endpoint.clone())], None);
+        Self { cluster: Arc::new(cluster), policy: without_credentials(route, is_https) }
+    }
+
+    /// The backend that terminates TLS for a host. `None` if the gateway would close the visitor's connection to it.
+    fn passed_through(
+        request: &ClientRequest<'_>,
+        passthrough: &Passthrough,
+        snapshot: &Snapshot,
+    ) -> Option<Self> {
+        let Passthrough { route, proxy_header: None, closed_by: None } = passthrough else { return None };
+        let sources = route.policy.sources.as_deref();
+        let is_allowed = request.visitor().address.all(|address| sources.is_none_or(|it| it.admit(address)));
+        let route = match &route.action {
+            RouteAction::Split(split) => split.choose()?,
+            _ => route,
+        };
+        let RouteAction::Forward(key) = &route.action else { return None };
+        let cluster = snapshot.clusters.get(key).filter(|_| is_allowed)?.clone();
+        Some(Self { cluster, policy: without_credentials(route, true) })
+    }
+}
+
+fn without_credentials(route: &Route, is_https: bool) -> Arc<RoutePolicy> {
+    let protocol = if is_https { BackendProtocol::Https } else { BackendProtocol::Http1 };
+    Arc::new(RoutePolicy { protocol, backend_mtls: false, backend_tls: None, ..(*route.policy).clone() })
+}
+
+/// The connection on which a subrequest of `request` arrives at `target`.
+fn connect(
+    request: &ClientRequest<'_>,
+    url: &Uri,
+    target: Target,
+    reach: Reach,
+    outgoing: &Outgoing,
+) -> Result<Box<ClientConnection>, Fault> {
+    let (visitor, parent) = (request.visitor(), request.visitor().connection);
+    let mut chain = parent.subrequest.as_ref().map_or_else(Vec::new, |parent| parent.chain.clone());
+    let is_repeated = parent.subrequest.is_some() && is_same_resource(url, &request.url());
+    if chain.len() >= MAX_DEPTH || chain.contains(url) || is_repeated {
+        return Err(Fault::Loop);
+    }
+    chain.push(url.clone());
+    let host = url.host().and_then(|host| HostName::new(host).ok()).ok_or(Fault::NoRoute)?;
+    let is_https = url.scheme_str() == Some("https") || visitor.is_https();
+    let forwarded = ForwardedInfo {
+        client: Some(visitor.address.client),
+        https: Some(is_https),
+        // Another namespace gets nothing that a visitor could not send.
+        host: outgoing.fields.headers.get(X_FORWARDED_HOST).filter(|_| reach == Reach::Trusted).cloned(),
+        port: None,
+        chain: visitor.forwarded.as_ref().and_then(|forwarded| forwarded.chain.clone()),
+    };
+    let Target { site, listener, host: Some(rules), route, .. } = target else { return Err(Fault::NoRoute) };
+    let mut connection = ClientConnection::new(parent.pipeline.clone(), parent.peer, None, None).at(site);
+    connection.counted = parent.counted.clone();
+    connection.subrequest = Some(Box::new(Subrequest {
+        certificate: parent.client_certificate().filter(|_| request.host() == Some(host.as_str())).cloned(),
+        mesh_client: parent.mesh_client().cloned(),
+        address: visitor.address.clone(),
+        forwarded: Some(Box::new(forwarded)),
+        host,
+        rules,
+        route,
+        listener,
+        chain,
+    }));
+    Ok(Box::new(connection))
+}
+
+/// Boxed, because the stages can get here again.
+fn enter(
+    connection: ClientConnection,
+    outgoing: Outgoing,
+) -> LocalBoxFuture<'static, (Parts, LocalBoxFuture<'static, ()>)> {
+    Box::pin(async move {
+        let (head, body) = connection.call(outgoing.into_request(), None).await.into_parts();
+        (head, discard(body).boxed_local())
+    })
+}
+
+async fn discard(body: impl Body<Data = Bytes>) {
+    let (mut body, mut read) = (pin!(body), 0);
+    while read <= MAX_DRAINED
+        && let Some(Ok(frame)) = poll_fn(|cx| body.as_mut().poll_frame(cx)).await
+    {
+        read += frame.data_ref().map_or(0, Bytes::len);
+    }
+}
+
+impl Outgoing {
+    fn into_request(self) -> Request<RequestBody> {
+        let mut request = Request::new(self.body);
+        (*request.method_mut(), *request.uri_mut()) = (self.method, self.target);
+        *request.headers_mut() = self.fields.headers;
+        request
+    }
+}

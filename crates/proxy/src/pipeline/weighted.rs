@@ -1,0 +1,49 @@
+//! Selects one of the weighted backends of a rule.
+
+use std::sync::Arc;
+
+use http::HeaderMap;
+use portcullis_snapshot::affinity::{AffinityMode, Token};
+use portcullis_snapshot::clusters::{Cluster, ClusterMap};
+use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::split::Split;
+
+use super::cookies;
+
+/// The route of a backend if it has to be selected before access control, otherwise `route`.
+#[inline]
+pub fn choose_early<'a>(route: &'a Arc<Route>, headers: &HeaderMap, clusters: &ClusterMap) -> &'a Arc<Route> {
+    match &route.action {
+        RouteAction::Split(split) if split.is_early => choose(route, split, headers, clusters),
+        _ => route,
+    }
+}
+
+/// A session stays with its backend regardless of the weights (GEP-1619), as long as that has a usable endpoint.
+#[inline(never)]
+pub fn choose<'a>(
+    main: &'a Arc<Route>,
+    split: &'a Split<Route>,
+    headers: &HeaderMap,
+    clusters: &ClusterMap,
+) -> &'a Arc<Route> {
+    let of_session = main.policy.affinity.as_ref().and_then(|affinity| {
+        let token = cookies::session(headers, affinity)?;
+        let named = split.routes().find(|leg| is_named(leg, token, clusters));
+        // Rules with other backends can share the cookie and replace its tag, but they keep a balanced key.
+        let by_key = || split.for_key(token.key).filter(|_| affinity.mode == AffinityMode::Balanced);
+        named.or_else(|| by_key().filter(|leg| usable_cluster(leg, clusters).is_some()))
+    });
+    of_session.or_else(|| split.choose()).unwrap_or(main)
+}
+
+fn is_named(leg: &Route, token: Token, clusters: &ClusterMap) -> bool {
+    let share = leg.policy.affinity.as_ref().and_then(|affinity| affinity.share);
+    let repetition = share.map_or(0, |share| share.repetition);
+    usable_cluster(leg, clusters).is_some_and(|cluster| cluster.tag().wrapping_add(repetition) == token.tag)
+}
+
+fn usable_cluster<'a>(leg: &Route, clusters: &'a ClusterMap) -> Option<&'a Arc<Cluster>> {
+    let RouteAction::Forward(key) = &leg.action else { return None };
+    clusters.get(key).filter(|cluster| cluster.is_usable())
+}

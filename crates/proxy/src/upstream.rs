@@ -1,0 +1,461 @@
+//! Forwards requests to backends: selects an endpoint, gets a connection, sends the request, and retries if that is
+//! safe.
+//!
+//! Each worker has one [`Upstream`]. Invariant: a request that a backend may have processed is sent again only if its
+//! method is idempotent or the [retry policy](retries) is configured to do so.
+
+pub mod admission;
+pub mod body;
+pub mod bound;
+pub mod choice;
+mod connect;
+pub mod error;
+mod head;
+mod http1;
+mod http2;
+mod idle;
+mod multiplexed;
+mod pieces;
+pub mod pool;
+mod pools;
+mod relayed;
+mod replay;
+pub mod resolver;
+pub mod retries;
+mod spare;
+pub mod stream;
+pub mod substitution;
+mod tcp;
+#[cfg(test)]
+mod tests;
+mod throttle;
+mod timer;
+mod trailers;
+mod tunnel;
+pub mod upgraded;
+pub mod upload_body;
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::mem;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
+use std::ptr;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use http::request::Parts;
+use http::uri::Scheme;
+use http::{Method, Request, Response, header};
+use http_body::Body;
+use portcullis_base::names::canonical_host;
+use portcullis_net::deadlines::Deadlines;
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::hosts::{BackendProtocol, RoutePolicy};
+use portcullis_telemetry::route_stats::RouteStats;
+use portcullis_tls::client::{ClientTls, MeshTls};
+use portcullis_tls::hbone_client::Via;
+use portcullis_tls::own_identity::OwnIdentity;
+use portcullis_tls::spiffe::SpiffeId;
+
+use self::body::ResponseBody;
+use self::bound::{Binding, BoundConnections};
+use self::choice::{Attempts, Choice, Preference};
+use self::connect::Connector;
+use self::error::{FailureReason, Retry, UpstreamError, connect_timeout};
+use self::head::OutgoingHead;
+use self::http1::connection::{IdleCheck, UpstreamConnection};
+use self::multiplexed::connection::SharedConnection;
+use self::multiplexed::windows::UploadSize;
+use self::pool::{PoolKey, PoolLimits, PoolProtocol, TlsIdentity};
+use self::pools::Pools;
+use self::replay::{AttemptBody, Replay};
+use self::resolver::ApiServerAddresses;
+use self::retries::{Failure, Retries};
+use self::stream::BackendStream;
+use self::timer::Timeouts;
+use self::upload_body::UploadBody;
+use super::exchange::headers::X_ACCEL_REDIRECT;
+use super::exchange::headers::client_fields::ClientFields;
+use super::exchange::in_place::pin_in_place;
+use super::exchange::interim::Interim;
+
+/// Authorizes the client for an endpoint, and returns the transport.
+pub type Admit<'a> = dyn Fn(&Endpoint) -> Result<Transport, UpstreamError> + 'a;
+
+#[derive(Clone, Debug, Default)]
+pub struct Transport {
+    /// HBONE tunnel to the workload.
+    pub tunnel: Option<Via>,
+    /// Required identity in the certificate of the backend.
+    pub identity: Option<SpiffeId>,
+}
+
+#[derive(Clone, Copy)]
+pub struct SelectedBackend<'a> {
+    pub cluster: &'a Cluster,
+    pub policy: &'a RoutePolicy,
+    /// Set for session affinity and `upstream-hash-by`; otherwise round robin applies.
+    pub preference: Option<&'a dyn Preference>,
+    /// `None` for requests of the gateway itself.
+    pub stats: Option<&'a RouteStats>,
+}
+
+/// One attempt to send a request.
+struct Attempt<'a> {
+    pools: &'a Pools,
+    key: &'a PoolKey,
+    choice: &'a Choice<'a>,
+    policy: &'a RoutePolicy,
+    /// For an idle HTTP/1.1 connection. `None` requires a new one.
+    check: Option<IdleCheck>,
+}
+
+/// Connections of a worker to all backends.
+pub struct Upstream {
+    deadlines: Deadlines,
+    connector: Connector,
+    pools: Pools,
+    /// The pools of logins, to sweep them.
+    bound: RefCell<Vec<Weak<Pools>>>,
+    /// Limit for the idle connections of all pools.
+    max_idle: usize,
+    /// Connections that were opened since it was last applied.
+    opened: Cell<usize>,
+    tls: ClientTls,
+    mesh: MeshTls,
+}
+
+impl Upstream {
+    /// `tls` is for backends with HTTPS and GRPCS.
+    pub fn new(limits: PoolLimits, tls: ClientTls, deadlines: Deadlines) -> Self {
+        Self {
+            connector: Connector::new(deadlines.clone()),
+            pools: Pools::shared(limits, &deadlines),
+            bound: RefCell::default(),
+            max_idle: usize::MAX,
+            opened: Cell::default(),
+            tls,
+            // Without an identity these handshakes fail.
+            mesh: MeshTls::new(&OwnIdentity::default()),
+            deadlines,
+        }
+    }
+
+    /// `mesh` is for workloads of the mesh.
+    #[must_use]
+    pub fn with_mesh(self, mesh: MeshTls) -> Self {
+        Self { mesh, ..self }
+    }
+
+    /// Prevents ExternalName Services from resolving to addresses to which policies can apply.
+    #[must_use]
+    pub fn protecting_addresses(mut self, is_protected: impl Fn(IpAddr) -> bool + 'static) -> Self {
+        self.connector.protect_addresses(Box::new(is_protected));
+        self
+    }
+
+    /// With the addresses of an API server, the address rule applies to the names of tenants.
+    #[must_use]
+    pub fn in_cluster(mut self, api_server: Option<Arc<ApiServerAddresses>>) -> Self {
+        self.connector.resolver.api_server = api_server;
+        self
+    }
+
+    /// The next [`Self::sweep`] closes idle connections above the new limits.
+    pub fn set_limits(&self, limits: PoolLimits) {
+        self.pools.http1.set_limits(limits);
+        self.pools.http2.set_idle_timeout(limits.idle_timeout);
+    }
+
+    /// Takes `request`, sends it to an endpoint of `backend` and waits for the response head. `admit` is called for each
+    /// endpoint before anything is sent to it.
+    ///
+    /// Hop-by-hop fields must be removed before, except `Upgrade` in an upgrade request; a 101 then has the body
+    /// [`ResponseBody::Upgraded`]. `Upgrade` is not sent to HTTP/2 backends, and CONNECT is not forwarded. Interim
+    /// responses other than 100 are added to `interim`. `bound` belongs to the client connection, and is `None` for
+    /// subrequests. `request` gets its head back if the response has an `X-Accel-Redirect` to follow.
+    #[expect(clippy::too_many_arguments, reason = "a struct would be stored twice in the future")]
+    pub async fn forward<B: UploadBody>(
+        &self,
+        backend: SelectedBackend<'_>,
+        retries: &Retries<'_>,
+        admit: &Admit<'_>,
+        client_fields: &ClientFields,
+        bound: Option<&BoundConnections>,
+        request: &mut Request<B>,
+        interim: Option<&Interim>,
+    ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+        // Passed by reference, because each `async fn` on the way would store a value twice.
+        let (parts, body) = mem::take(request).into_parts();
+        if parts.method == Method::CONNECT {
+            return Err(FailureReason::Method.into());
+        }
+        let RoutePolicy { persistence, keeps_case, .. } = *backend.policy;
+        let head = OutgoingHead { parts: &parts, client_fields, interim, persistence, keeps_case };
+        let SelectedBackend { cluster, policy, preference, stats } = backend;
+        let binding = Binding::of(head, bound, cluster, preference);
+        let preference = binding.as_ref().map_or(preference, |binding| binding.preference());
+        let mut tried = Attempts::default();
+        let started = self.deadlines.now();
+        let mut check = Some(idle_check(&parts.method, &body));
+        let body = Replay::new(body);
+        loop {
+            let Some(mut choice) = tried.next(cluster, preference) else {
+                return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
+            };
+            choice.stats = stats;
+            let endpoint = choice.endpoint;
+            let transport = admit(endpoint)?;
+            let key = self.key(endpoint, transport, policy, head);
+            let of_login = binding.as_ref().and_then(|binding| binding.pools(&key, || self.bound_pools()));
+            let pools = of_login.as_deref().unwrap_or(&self.pools);
+            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check };
+            let delay = {
+                let outcome = match (retries.rule.and_then(|rule| rule.backend_timeout), key.protocol) {
+                    (None, PoolProtocol::Http1) => self.send_http1(&attempt, head, body.start()).await,
+                    // Boxed, as is connecting, to keep the future of the common case small.
+                    (timeout, _) => {
+                        pin_in_place(|| self.send_within(timeout, &attempt, head, body.start())).await
+                    }
+                };
+                let failure = match &outcome {
+                    Ok(response) => {
+                        choice.answered();
+                        if let Some(binding) = &binding {
+                            binding.answered(response);
+                        }
+                        if policy.follows_accel && response.headers().contains_key(X_ACCEL_REDIRECT) {
+                            restore_head(request, &parts);
+                        }
+                        if !retries.lists(response.status()) {
+                            return outcome;
+                        }
+                        Failure::Status(response.status())
+                    }
+                    Err(error) => Failure::Error(error),
+                };
+                let elapsed = self.deadlines.now().since(started);
+                let Some(delay) = retries.plan(failure, &parts.method, cluster, &mut tried, elapsed) else {
+                    return outcome;
+                };
+                if !body.is_possible() {
+                    tracing::debug!(%endpoint, %failure, "cannot retry: the request body is too large to keep");
+                    return outcome;
+                }
+                tracing::debug!(%endpoint, %failure, "retrying request");
+                // If one idle connection is stale, others probably are too.
+                check = outcome.is_ok().then_some(IdleCheck::Thorough);
+                if let Ok(response) = outcome {
+                    response.into_body().discard(&self.deadlines);
+                }
+                delay
+            };
+            if !delay.is_zero() {
+                Box::pin(tokio::time::sleep(delay)).await;
+            }
+        }
+    }
+
+    /// All addresses of `endpoint`, including those to which no connection may be opened.
+    pub async fn look_up(
+        &self,
+        endpoint: &Endpoint,
+        namespace: &Arc<str>,
+        timeout: Duration,
+    ) -> Result<Rc<[SocketAddr]>, UpstreamError> {
+        match endpoint {
+            Endpoint::Address(address) => Ok([*address].into()),
+            Endpoint::Name { host, port } => {
+                let host = host.clone().of_operator();
+                let found =
+                    self.deadlines.timeout(timeout, self.connector.resolver.resolve(&host, *port, namespace));
+                found.await.unwrap_or_else(|_| Err(connect_timeout()))
+            }
+        }
+    }
+
+    /// Closes connections that were idle for too long. Must be called about every second.
+    pub fn sweep(&self) {
+        self.pools.sweep();
+        self.connector.tunnels.sweep();
+        self.bound.borrow_mut().retain(|pools| pools.upgrade().inspect(|pools| pools.sweep()).is_some());
+    }
+
+    /// Whether there are no connections to sweep.
+    pub fn is_empty(&self) -> bool {
+        self.pools.is_empty() && self.connector.tunnels.is_empty() && self.bound.borrow().is_empty()
+    }
+
+    /// Number of idle HTTP/1.1 connections that all clients share.
+    pub fn idle(&self) -> usize {
+        self.pools.http1.idle()
+    }
+
+    fn bound_pools(&self) -> Rc<Pools> {
+        let pools = Rc::new(Pools::bound(self.pools.http1.limits(), &self.deadlines));
+        self.bound.borrow_mut().push(Rc::downgrade(&pools));
+        pools
+    }
+
+    async fn send_within<B: UploadBody>(
+        &self,
+        timeout: Option<Duration>,
+        attempt: &Attempt<'_>,
+        head: OutgoingHead<'_>,
+        body: AttemptBody<B>,
+    ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+        let sent = pin!(async {
+            match attempt.key.protocol {
+                PoolProtocol::Http1 | PoolProtocol::Opaque => self.send_http1(attempt, head, body).await,
+                PoolProtocol::Http2 => self.send_http2(attempt, head, body).await,
+            }
+        });
+        let Some(timeout) = timeout else { return sent.await };
+        self.deadlines.timeout(timeout, sent).await.unwrap_or_else(|_| Err(FailureReason::ReadTimeout.into()))
+    }
+
+    async fn send_http1<B: UploadBody>(
+        &self,
+        attempt: &Attempt<'_>,
+        head: OutgoingHead<'_>,
+        body: AttemptBody<B>,
+    ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+        let &Attempt { pools, key, choice, policy, check } = attempt;
+        let stack = pools.http1.stack(key);
+        let idle = check.and_then(|check| stack.take(check)).filter(|idle| {
+            // A new connection would lack the login of a bound one.
+            let is_congested = idle.stream.is_congested() && ptr::eq(pools, &self.pools);
+            !is_congested && self.connector.may_use(&key.endpoint, || idle.peer())
+        });
+        let connection = match idle {
+            Some(connection) => connection,
+            None => Box::pin(self.connect(key, choice, policy)).await?,
+        };
+        http1::send(connection, stack, head, body, timeouts(policy), &self.deadlines).await
+    }
+
+    async fn send_http2<B: UploadBody>(
+        &self,
+        attempt: &Attempt<'_>,
+        head: OutgoingHead<'_>,
+        body: AttemptBody<B>,
+    ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+        let &Attempt { pools, key, choice, policy, .. } = attempt;
+        let length = match body.size_hint().exact() {
+            // gRPC calls state no length, but most arrive whole. Reading a body would send `100 Continue`.
+            None if !head.parts.headers.contains_key(header::EXPECT) => {
+                poll_fn(|cx| Poll::Ready(body.read_ahead(cx))).await?
+            }
+            stated => stated,
+        };
+        let upload = match length {
+            _ if body.is_end_stream() => UploadSize::None,
+            Some(length) => UploadSize::Exact(length),
+            None => UploadSize::Unknown,
+        };
+        let size = http2::HeadSize::of(head.parts);
+        let may_use = |open: &SharedConnection| {
+            size.is_safe(open.max_header_list()) && self.connector.may_use(&key.endpoint, || open.peer())
+        };
+        let connect = async || {
+            let dial = choice.dial(&self.deadlines, policy.connect_timeout);
+            dial.conclude(self.connect_http2(key, choice.namespace()).await)
+        };
+        let lease = pools.http2.lease(key, upload, policy.connect_timeout, may_use, connect).await?;
+        let scheme = if key.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
+        let outcome = http2::send(lease, head, scheme, body, timeouts(policy)).await;
+        if outcome.as_ref().is_err_and(UpstreamError::has_closed_connection) {
+            pools.http2.isolate(key);
+        }
+        outcome
+    }
+
+    async fn connect_http2(
+        &self,
+        key: &PoolKey,
+        namespace: &Arc<str>,
+    ) -> Result<Rc<SharedConnection>, UpstreamError> {
+        let stream = self.dial(key, namespace).await?;
+        let peer = stream.peer();
+        let connection =
+            SharedConnection::establish(stream, peer, http2::STREAM_WINDOW, &self.deadlines).await;
+        connection
+            .map_err(|error| UpstreamError::new(FailureReason::Http2).caused_by(error).retry(Retry::Safe))
+    }
+
+    async fn connect(
+        &self,
+        key: &PoolKey,
+        choice: &Choice<'_>,
+        policy: &RoutePolicy,
+    ) -> Result<Box<UpstreamConnection>, UpstreamError> {
+        let stream = self.open(key, choice, policy.connect_timeout).await?;
+        Ok(Box::new(UpstreamConnection::new(stream)))
+    }
+
+    async fn open(
+        &self,
+        key: &PoolKey,
+        choice: &Choice<'_>,
+        timeout: Duration,
+    ) -> Result<BackendStream, UpstreamError> {
+        let connect = async {
+            let dial = choice.dial(&self.deadlines, timeout);
+            dial.conclude(self.dial(key, choice.namespace()).await)
+        };
+        let stream = self.deadlines.timeout(timeout, connect).await;
+        stream.unwrap_or_else(|_| Err(connect_timeout()))
+    }
+
+    fn key(
+        &self,
+        endpoint: &Endpoint,
+        transport: Transport,
+        policy: &RoutePolicy,
+        head: OutgoingHead<'_>,
+    ) -> PoolKey {
+        let (protocol, secured) = match policy.protocol {
+            BackendProtocol::Http1 => (PoolProtocol::Http1, false),
+            BackendProtocol::Https => (PoolProtocol::Http1, true),
+            BackendProtocol::ClientScheme => (PoolProtocol::Http1, head.client_fields.is_https()),
+            BackendProtocol::H2c => (PoolProtocol::Http2, false),
+            BackendProtocol::Grpcs => (PoolProtocol::Http2, true),
+        };
+        let stated = policy.backend_tls.as_deref();
+        let tls = || match (policy.backend_mtls, stated) {
+            (true, _) => self.mesh.to(transport.identity.as_ref()),
+            (false, Some(stated)) => stated.tls.clone(),
+            (false, None) => self.tls.clone(),
+        };
+        let name =
+            || stated.and_then(|stated| stated.name.clone()).unwrap_or_else(|| server_name(head.parts));
+        let tls = secured.then(|| TlsIdentity { tls: tls(), server_name: name() });
+        // HBONE tunnels are only used for plain connections.
+        let via = transport.tunnel.filter(|_| tls.is_none());
+        PoolKey { endpoint: endpoint.clone(), tls, protocol, via }
+    }
+}
+
+#[cold]
+fn restore_head<B: Default>(request: &mut Request<B>, parts: &Parts) {
+    *request = Request::from_parts(parts.clone(), B::default());
+}
+
+/// The thorough check costs a system call.
+fn idle_check(method: &Method, body: &impl Body) -> IdleCheck {
+    if method.is_idempotent() && body.is_end_stream() { IdleCheck::Cheap } else { IdleCheck::Thorough }
+}
+
+/// Returns the name for SNI and certificate verification: the host of the request.
+fn server_name(parts: &Parts) -> Box<str> {
+    let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    let host = host.or_else(|| parts.uri.authority().map(|authority| authority.as_str())).unwrap_or("");
+    canonical_host(host).map_or_else(|_| host.into(), |name| name.into())
+}
+
+fn timeouts(policy: &RoutePolicy) -> Timeouts {
+    Timeouts { send: policy.send_timeout, read: policy.read_timeout }
+}

@@ -1,0 +1,46 @@
+//! Authorizes the client for an endpoint, counts the exchange at its backend, and selects the transport.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_tls::hbone_client::Via;
+
+use super::Transport;
+use super::error::{FailureReason, UpstreamError};
+use crate::exchange::guards::{Denial, ExchangeGuard};
+use crate::exchange::worker_state::WorkerState;
+
+/// ExternalName endpoints are authorized by the policies of the Service's namespace, as addresses without a pod; if
+/// the name resolves to a pod, connecting fails. `mtls` requires the identity of the workload in its certificate.
+pub fn admit(
+    worker: &WorkerState,
+    guard: &ExchangeGuard,
+    cluster: &Cluster,
+    mtls: bool,
+    endpoint: &Endpoint,
+) -> Result<Transport, UpstreamError> {
+    let address = match endpoint {
+        Endpoint::Address(address) => *address,
+        Endpoint::Name { port, .. } => SocketAddr::from((Ipv4Addr::UNSPECIFIED, *port)),
+    };
+    let denied = |denial: Denial| {
+        tracing::debug!(%endpoint, ?denial, "denied by policy");
+        FailureReason::Denied(denial.reason)
+    };
+    worker.with_snapshot(|snapshot| {
+        guard.authorize(snapshot, address, &cluster.key.service.namespace).map_err(denied)?;
+        guard
+            .hold(|| worker.budgets.admit(&cluster.key, snapshot.settings.max_connections))
+            .map_err(FailureReason::Exhausted)?;
+        let workload = mtls.then(|| snapshot.workloads.only_at(address.ip())).flatten();
+        Ok(Transport { tunnel: tunnel(snapshot, address), identity: workload.cloned() })
+    })
+}
+
+/// Returns the tunnel if the workload accepts HBONE and the gateway has an identity.
+pub fn tunnel(snapshot: &Snapshot, address: SocketAddr) -> Option<Via> {
+    let client = snapshot.hbone_client.as_ref()?;
+    let peer = snapshot.workloads.tunnel_to(address.ip())?;
+    Some(Via { client: client.clone(), peer: peer.clone() })
+}

@@ -1,0 +1,171 @@
+//! Response bodies from backends. Polling one also sends the rest of the request body, which has type `B`.
+//!
+//! `size_hint` and `is_end_stream` are exact if the length is known, so that responses get a Content-Length and
+//! HTTP/2 streams end with their last DATA frame. Data is not copied.
+
+use std::future::poll_fn;
+use std::mem;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use portcullis_net::deadlines::Deadlines;
+use portcullis_snapshot::limits::DownloadRate;
+
+use super::error::UpstreamError;
+use super::http1::body::Http1ResponseBody;
+use super::http2::body::Http2ResponseBody;
+use super::substitution::Substitution;
+use super::throttle::Throttle;
+use super::upgraded::Upgraded;
+use super::upload_body::UploadBody;
+
+/// Bytes of a discarded body that are read.
+const MAX_DRAINED: usize = 64 << 10;
+/// Time for that.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
+
+pub enum ResponseBody<B> {
+    Empty,
+    Full(Bytes),
+    Http1(Http1ResponseBody<B>),
+    Http2(Box<Http2ResponseBody<B>>),
+    /// Limited by `limit-rate`.
+    Throttled(Box<(Self, Throttle)>),
+    /// Changed by `sub_filter`.
+    Substituted(Box<(Self, Substitution)>),
+    /// Connection to the backend after a 101 response.
+    Upgraded(Box<Upgraded>),
+}
+
+impl<B: UploadBody> ResponseBody<B> {
+    /// Sends the rest of the request body. Must be called while the client does not read the response, because some
+    /// clients send the whole request first.
+    pub fn drive_upload(&mut self, cx: &mut Context<'_>) {
+        match self {
+            Self::Http1(body) => body.drive_upload(cx),
+            Self::Http2(body) => body.drive_upload(cx),
+            Self::Throttled(throttled) => throttled.0.drive_upload(cx),
+            Self::Substituted(substituted) => substituted.0.drive_upload(cx),
+            Self::Empty | Self::Full(_) | Self::Upgraded(_) => {}
+        }
+    }
+
+    /// Limits the rate. Tunnels are not limited.
+    #[must_use]
+    pub fn throttled(self, rate: DownloadRate, deadlines: &Deadlines) -> Self {
+        match self {
+            Self::Empty | Self::Upgraded(_) => self,
+            body => Self::Throttled(Box::new((body, Throttle::new(rate, deadlines)))),
+        }
+    }
+
+    pub fn substitute(&mut self, substitution: Substitution) {
+        if !self.is_end_stream() {
+            *self = Self::Substituted(Box::new((mem::replace(self, Self::Empty), substitution)));
+        }
+    }
+
+    /// Ends the exchange without waiting. If the request was sent completely, a short body is read in the background,
+    /// so that an HTTP/1.1 connection can be reused and an HTTP/2 stream needs no reset.
+    pub fn discard(mut self, deadlines: &Deadlines) {
+        let is_sent = match &mut self {
+            Self::Http1(body) => body.release_request(),
+            Self::Http2(body) => body.release_request(),
+            Self::Throttled(throttled) => {
+                return mem::replace(&mut throttled.0, Self::Empty).discard(deadlines);
+            }
+            Self::Substituted(substituted) => {
+                return mem::replace(&mut substituted.0, Self::Empty).discard(deadlines);
+            }
+            Self::Empty | Self::Full(_) | Self::Upgraded(_) => false,
+        };
+        let mut read = 0;
+        let mut drain = move |cx: &mut Context<'_>| {
+            while read <= MAX_DRAINED
+                && let Some(Ok(frame)) = ready!(Pin::new(&mut self).poll_frame(cx))
+            {
+                read += frame.data_ref().map_or(0, Bytes::len);
+            }
+            Poll::Ready(())
+        };
+        if is_sent && drain(&mut Context::from_waker(Waker::noop())).is_pending() {
+            tokio::task::spawn_local(deadlines.timeout(DRAIN_TIME, poll_fn(drain)));
+        }
+    }
+}
+
+impl<B> From<Bytes> for ResponseBody<B> {
+    fn from(data: Bytes) -> Self {
+        if data.is_empty() { Self::Empty } else { Self::Full(data) }
+    }
+}
+
+impl<B: UploadBody> Body for ResponseBody<B> {
+    type Data = Bytes;
+    type Error = UpstreamError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
+        match &mut *self {
+            Self::Empty | Self::Upgraded(_) => Poll::Ready(None),
+            Self::Full(data) => {
+                let data = mem::take(data);
+                *self = Self::Empty;
+                Poll::Ready((!data.is_empty()).then(|| Ok(Frame::data(data))))
+            }
+            Self::Http1(body) => body.poll_frame(cx),
+            Self::Http2(body) => body.poll_frame(cx),
+            Self::Substituted(substituted) => substituted.1.poll_frame(cx, &mut substituted.0),
+            Self::Throttled(throttled) => {
+                let (body, throttle) = &mut **throttled;
+                if throttle.rest.is_empty() {
+                    match ready!(Pin::new(&mut *body).poll_frame(cx)) {
+                        Some(Ok(frame)) if frame.is_data() => {
+                            throttle.rest = frame.into_data().unwrap_or_default();
+                        }
+                        other => return Poll::Ready(other),
+                    }
+                }
+                let data = throttle.poll_data(cx);
+                if data.is_pending() {
+                    body.drive_upload(cx);
+                }
+                data.map(|data| Some(Ok(Frame::data(data))))
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Empty | Self::Upgraded(_) => true,
+            Self::Full(data) => data.is_empty(),
+            Self::Http1(body) => body.is_end_stream(),
+            Self::Http2(body) => body.is_end_stream(),
+            Self::Substituted(substituted) => substituted.1.is_end_stream(),
+            Self::Throttled(throttled) => throttled.1.rest.is_empty() && throttled.0.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Empty | Self::Upgraded(_) => SizeHint::with_exact(0),
+            Self::Full(data) => SizeHint::with_exact(data.len() as u64),
+            Self::Http1(body) => body.size_hint(),
+            Self::Http2(body) => body.size_hint(),
+            Self::Substituted(_) => SizeHint::default(),
+            Self::Throttled(throttled) => {
+                let (mut hint, rest) = (throttled.0.size_hint(), throttled.1.rest.len() as u64);
+                if let Some(upper) = hint.upper() {
+                    hint.set_upper(upper + rest);
+                }
+                hint.set_lower(hint.lower() + rest);
+                hint
+            }
+        }
+    }
+}

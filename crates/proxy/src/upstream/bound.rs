@@ -1,0 +1,160 @@
+//! Backend connections that belong to one client connection.
+//!
+//! NTLM and Negotiate authenticate a connection, not a request (RFC 4559, section 6): the backend serves whatever
+//! arrives on it as the user who logged in. Invariant: a request with such credentials is never sent on a connection
+//! of the shared pools. It gets [`Pools`] that only its client connection holds, and that close with it.
+//!
+//! A proxy can send the requests of many users on one connection, and users can share an address. Behind a proxy, a
+//! backend connection is therefore kept only between the steps of a login.
+
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use http::header::{AUTHORIZATION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
+use http::{HeaderMap, Response};
+use portcullis_snapshot::clusters::{Cluster, ClusterKey};
+
+use super::choice::Preference;
+use super::head::OutgoingHead;
+use super::pool::PoolKey;
+use super::pools::Pools;
+use crate::exchange::headers::forwarded::proxied_client;
+
+/// `Nego` covers `Negotiate` and `Nego2`. WinRM uses the last two.
+const SCHEMES: [&str; 4] = ["NTLM", "Nego", "Kerberos", "CredSSP"];
+
+/// Logins per client connection. A further one closes the oldest.
+const MAX_LOGINS: usize = 16;
+
+/// The logins of a client connection, oldest first. Boxed, because few connections have any.
+#[derive(Default)]
+pub struct BoundConnections(OnceCell<Box<Logins>>);
+
+type Logins = RefCell<Vec<Login>>;
+
+struct Login {
+    backend: Arc<ClusterKey>,
+    /// Describes the client, if the connection comes from a proxy.
+    proxied: Option<Box<[u8]>>,
+    key: PoolKey,
+    pools: Rc<Pools>,
+}
+
+/// The part of a request in a login: it has credentials, or follows a request that had them.
+pub struct Binding<'a> {
+    /// `None` for subrequests, whose connection closes after the response.
+    owner: Option<&'a Logins>,
+    backend: SelectedEndpoints<'a>,
+    proxied: Option<Box<[u8]>>,
+    has_credentials: bool,
+}
+
+/// Prefers the endpoint of the login to the usual choice.
+struct SelectedEndpoints<'a> {
+    cluster: &'a Cluster,
+    of_login: Option<usize>,
+    otherwise: Option<&'a dyn Preference>,
+}
+
+impl<'a> Binding<'a> {
+    /// `None` if the request uses the shared pools.
+    #[inline]
+    pub fn of(
+        head: OutgoingHead<'_>,
+        owner: Option<&'a BoundConnections>,
+        cluster: &'a Cluster,
+        preference: Option<&'a dyn Preference>,
+    ) -> Option<Box<Self>> {
+        let has_credentials = has_credentials(&head.parts.headers);
+        if !has_credentials && owner.is_none_or(|owner| owner.0.get().is_none()) {
+            return None;
+        }
+        let owner = owner.map(|owner| &**owner.0.get_or_init(Box::default));
+        let backend = SelectedEndpoints { cluster, of_login: None, otherwise: preference };
+        let proxied = proxied_client(&head.parts.headers, head.client_fields);
+        Self { owner, backend, proxied, has_credentials }.with_endpoint()
+    }
+
+    #[cold]
+    fn with_endpoint(mut self) -> Option<Box<Self>> {
+        if let Some(owner) = self.owner {
+            let logins = owner.borrow();
+            let may_follow = |login: &&Login| self.proxied.is_none() && !login.pools.is_empty();
+            let login = logins.iter().find(|login| self.is_for(login));
+            self.backend.of_login =
+                login.filter(|login| self.has_credentials || may_follow(login)).and_then(|login| {
+                    self.backend.cluster.endpoints.iter().position(|known| **known == login.key.endpoint)
+                });
+        }
+        (self.has_credentials || self.backend.of_login.is_some()).then(|| Box::new(self))
+    }
+
+    fn is_for(&self, login: &Login) -> bool {
+        login.backend == self.backend.cluster.key && login.proxied == self.proxied
+    }
+
+    pub fn preference(&self) -> Option<&dyn Preference> {
+        if self.backend.of_login.is_some() { Some(&self.backend) } else { self.backend.otherwise }
+    }
+
+    /// The pools for an attempt. `None` only without credentials, if the attempt does not lead to the login.
+    pub fn pools(&self, key: &PoolKey, create: impl FnOnce() -> Rc<Pools>) -> Option<Rc<Pools>> {
+        let Some(owner) = self.owner else { return Some(create()) };
+        let mut logins = owner.borrow_mut();
+        if let Some(login) = logins.iter().find(|login| self.is_for(login) && login.key == *key) {
+            return Some(login.pools.clone());
+        }
+        if !self.has_credentials {
+            return None;
+        }
+        logins.retain(|login| !self.is_for(login));
+        if logins.len() >= MAX_LOGINS {
+            logins.remove(0);
+        }
+        let (backend, pools) = (self.backend.cluster.key.clone(), create());
+        logins.push(Login { backend, proxied: self.proxied.clone(), key: key.clone(), pools: pools.clone() });
+        Some(pools)
+    }
+
+    /// Behind a proxy, ends the login unless the response asks for its next step.
+    pub fn answered<B>(&self, response: &Response<B>) {
+        if let Some(owner) = self.owner.filter(|_| self.proxied.is_some() && !continues_login(response)) {
+            owner.borrow_mut().retain(|login| !self.is_for(login));
+        }
+    }
+}
+
+impl Preference for SelectedEndpoints<'_> {
+    fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize> {
+        self.of_login.filter(|at| !tried(*at)).or_else(|| match self.otherwise {
+            Some(preference) => preference.choose(cluster, tried),
+            None => (0..cluster.endpoints.len()).find(|at| !tried(*at)).or(self.of_login),
+        })
+    }
+}
+
+fn has_credentials(headers: &HeaderMap) -> bool {
+    let has = |name| headers.get_all(name).iter().any(|value| has_bound_scheme(value.as_bytes()));
+    has(&AUTHORIZATION) || has(&PROXY_AUTHORIZATION)
+}
+
+/// Compares only the start, because backends differ in what may follow the name of the scheme.
+fn has_bound_scheme(text: &[u8]) -> bool {
+    let text = text.trim_ascii_start();
+    let starts_with =
+        |name: &str| text.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    SCHEMES.into_iter().any(starts_with)
+}
+
+/// Whether the response has a challenge with a token. One without a token starts a new login.
+fn continues_login<B>(response: &Response<B>) -> bool {
+    let name = match response.status().as_u16() {
+        401 => WWW_AUTHENTICATE,
+        407 => PROXY_AUTHENTICATE,
+        _ => return false,
+    };
+    let lines = response.headers().get_all(name).into_iter();
+    let mut challenges = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    challenges.any(|challenge| has_bound_scheme(challenge) && challenge.trim_ascii().contains(&b' '))
+}

@@ -1,0 +1,223 @@
+//! Selects endpoints and tracks which ones are unreachable.
+//!
+//! All workers share the health of endpoints (`snapshot::endpoint_health`). For a healthy endpoint, checking it costs
+//! one relaxed load.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use portcullis_base::clock;
+use portcullis_net::deadlines::{Deadlines, Tick};
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::endpoint_health::{EndpointHealth, Moment, Trial};
+use portcullis_telemetry::route_stats::RouteStats;
+
+use super::error::{FailureReason, UpstreamError};
+
+/// If a client disconnects after waiting this long for a connection, the endpoint counts as unreachable: the kernel
+/// retransmits the first SYN after one second.
+const SYN_RETRANSMIT: Duration = Duration::from_secs(1);
+
+/// Preferred endpoints of a request.
+pub trait Preference {
+    /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only if there are no
+    /// others.
+    fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize>;
+
+    /// Whether the request depends on state in its endpoint.
+    fn is_sticky(&self) -> bool {
+        true
+    }
+}
+
+pub struct Choice<'a> {
+    pub endpoint: &'a Arc<Endpoint>,
+    cluster: &'a Cluster,
+    at: usize,
+    trial: Trial,
+    /// Records the time to connect.
+    pub stats: Option<&'a RouteStats>,
+}
+
+/// Connection attempt. Dropping it after [`SYN_RETRANSMIT`] or the connect timeout counts as a failure.
+pub struct Dial<'a> {
+    choice: &'a Choice<'a>,
+    deadlines: &'a Deadlines,
+    started: Tick,
+    /// Ticks are too coarse for metrics.
+    precise_start: Instant,
+    failure_after: Duration,
+    concluded: bool,
+}
+
+/// Endpoints that were tried for a request.
+#[derive(Default)]
+pub struct Attempts {
+    /// Position in the cluster.
+    last: Option<usize>,
+    /// Positions before `last`.
+    earlier: Vec<usize>,
+    pub next: NextEndpoint,
+    /// Attempts since the last of the `rule_retries`.
+    pub tries: usize,
+    /// Retries by the `retry` of an HTTPRoute.
+    pub rule_retries: u32,
+    /// Attempts that ended with a graceful GOAWAY, which are not among the `tries`.
+    pub handovers: u32,
+}
+
+/// Where the last attempt allows the next one to go.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NextEndpoint {
+    /// Only its connection was stale, so a session keeps its endpoint. Otherwise like `Any`.
+    Same,
+    /// An endpoint that was tried, if no other one is healthy.
+    Any,
+    /// An endpoint that was not tried.
+    #[default]
+    Other,
+}
+
+impl<'a> Choice<'a> {
+    pub fn dial(&'a self, deadlines: &'a Deadlines, timeout: Duration) -> Dial<'a> {
+        let failure_after = timeout.min(SYN_RETRANSMIT);
+        Dial {
+            choice: self,
+            deadlines,
+            started: deadlines.now(),
+            precise_start: Instant::now(),
+            failure_after,
+            concluded: false,
+        }
+    }
+
+    pub fn namespace(&self) -> &'a Arc<str> {
+        &self.cluster.key.service.namespace
+    }
+
+    /// Call this after a response, because the connection may be older than the last failure.
+    pub fn answered(&self) {
+        if self.trial != Trial::HEALTHY {
+            self.connected();
+        }
+    }
+
+    fn connected(&self) {
+        if self.cluster.health(self.at).is_some_and(|health| health.connected()) {
+            tracing::info!(backend = %self.cluster.key, endpoint = %self.endpoint, "endpoint is reachable again");
+        }
+    }
+
+    fn failed(&self, reason: FailureReason) {
+        let failed =
+            |health: &Arc<EndpointHealth>| health.connect_failed(self.trial, Moment::now(), clock::now());
+        if self.cluster.health(self.at).is_some_and(failed) {
+            self.cluster.failures.add_one();
+            let (backend, endpoint, reason) = (&self.cluster.key, self.endpoint, reason.name());
+            tracing::warn!(%backend, %endpoint, reason, "endpoint is unreachable and gets no requests while others are healthy");
+        }
+    }
+}
+
+impl Dial<'_> {
+    /// Records the result of the attempt.
+    pub fn conclude<T>(mut self, outcome: Result<T, UpstreamError>) -> Result<T, UpstreamError> {
+        self.concluded = true;
+        match &outcome {
+            Ok(_) => self.choice.connected(),
+            Err(error) if error.is_unreachable() => self.choice.failed(error.reason),
+            // Errors of this request only, such as a certificate that does not match its host.
+            Err(_) => {}
+        }
+        outcome
+    }
+}
+
+impl Drop for Dial<'_> {
+    fn drop(&mut self) {
+        if let Some(stats) = self.choice.stats {
+            stats.observe_connect(self.precise_start.elapsed());
+        }
+        if !self.concluded && self.deadlines.now().since(self.started) >= self.failure_after {
+            self.choice.failed(FailureReason::ConnectTimeout);
+        }
+    }
+}
+
+impl Attempts {
+    /// Returns the preferred endpoint or the next one by round robin. Skips endpoints that were tried or are
+    /// unhealthy.
+    pub fn next<'a>(&mut self, cluster: &'a Cluster, session: Option<&dyn Preference>) -> Option<Choice<'a>> {
+        let preferred = match session {
+            None => self.next_round_robin(cluster)?,
+            Some(session) => self.next_preferred(session, cluster)?,
+        };
+        let (at, trial) = if cluster.health(preferred)?.is_healthy() {
+            (preferred, Trial::HEALTHY)
+        } else {
+            self.replace_unhealthy(preferred, cluster, session)
+        };
+        if let Some(last) = self.last.replace(at) {
+            self.earlier.push(last);
+        }
+        self.tries += 1;
+        Some(Choice { endpoint: cluster.endpoints.get(at)?, cluster, at, trial, stats: None })
+    }
+
+    fn next_round_robin(&self, cluster: &Cluster) -> Option<usize> {
+        let turn = cluster.pick()?;
+        if self.last.is_none() {
+            return Some(turn);
+        }
+        (turn..cluster.endpoints.len()).chain(0..turn).find(|at| !self.contains(*at)).or(Some(turn))
+    }
+
+    fn next_preferred(&self, session: &dyn Preference, cluster: &Cluster) -> Option<usize> {
+        if self.next == NextEndpoint::Same && self.earlier.is_empty() && session.is_sticky() {
+            return self.last;
+        }
+        session.choose(cluster, &|at| self.contains(at))
+    }
+
+    /// Returns the unhealthy endpoint if it is due for a retry or there is no other.
+    #[cold]
+    fn replace_unhealthy(
+        &self,
+        preferred: usize,
+        cluster: &Cluster,
+        session: Option<&dyn Preference>,
+    ) -> (usize, Trial) {
+        if let Some(trial) = cluster.health(preferred).and_then(|health| health.claim(Moment::now())) {
+            return (preferred, trial);
+        }
+        let is_healthy = |at: usize| cluster.health(at).is_some_and(|health| health.is_healthy());
+        let may_repeat = self.next != NextEndpoint::Other && !self.untried(cluster).any(is_healthy);
+        let is_good = |at: &usize| is_healthy(*at) && (may_repeat || !self.contains(*at));
+        let good = || (0..cluster.endpoints.len()).filter(is_good);
+        let other = match (good().count(), session) {
+            (0, _) => None,
+            // Random, so that the load is spread over all healthy endpoints.
+            (count, None) => good().nth(fastrand::usize(..count)),
+            (_, Some(session)) => session.choose(cluster, &|at| !is_good(&at)),
+        };
+        other.map_or((preferred, Trial::WITHOUT_CHOICE), |other| (other, Trial::HEALTHY))
+    }
+
+    pub fn has_untried(&self, cluster: &Cluster) -> bool {
+        self.untried(cluster).next().is_some()
+    }
+
+    /// Whether an endpoint that was not tried is healthy or due for a retry.
+    pub fn has_usable_untried(&self, cluster: &Cluster) -> bool {
+        let now = Moment::now();
+        self.untried(cluster).any(|at| cluster.health(at).is_some_and(|health| health.is_usable(now)))
+    }
+
+    fn untried(&self, cluster: &Cluster) -> impl Iterator<Item = usize> {
+        (0..cluster.endpoints.len()).filter(|at| !self.contains(*at))
+    }
+
+    fn contains(&self, at: usize) -> bool {
+        self.last == Some(at) || self.earlier.contains(&at)
+    }
+}

@@ -1,0 +1,296 @@
+//! Errors of requests to backends.
+
+use std::error::Error;
+use std::{fmt, io};
+
+use http::StatusCode;
+use portcullis_snapshot::address_rule::Reserved;
+use portcullis_snapshot::policies;
+use portcullis_tls::client::ClientTlsError;
+use rustix::io::Errno;
+
+use crate::exchange::body_error::RequestBodyError;
+use crate::exchange::budgets::Exhausted;
+use crate::exchange::chunked::ChunkError;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}")]
+pub struct UpstreamError {
+    pub reason: FailureReason,
+    pub retry: Retry,
+    /// A connection that had been used before has ended, which is no sign of a failing endpoint.
+    pub is_stale: bool,
+    #[source]
+    source: Option<Box<dyn Error + Send + Sync>>,
+}
+
+impl UpstreamError {
+    /// An error after which the request must not be sent again.
+    pub fn new(reason: FailureReason) -> Self {
+        Self { reason, retry: Retry::Never, is_stale: false, source: None }
+    }
+
+    pub fn caused_by(mut self, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        self.source = Some(source.into());
+        self
+    }
+
+    /// Response status, if the response has not started. Errors of the request body determine it first.
+    pub fn status(&self) -> StatusCode {
+        match self.body_error() {
+            Some(RequestBodyError::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
+            Some(RequestBodyError::TimedOut) => StatusCode::REQUEST_TIMEOUT,
+            _ => self.reason.status(),
+        }
+    }
+
+    /// Finds the error of the request body in the chain of sources.
+    fn body_error(&self) -> Option<&RequestBodyError> {
+        let mut source: Option<&(dyn Error + 'static)> = self.source.as_deref().map(|source| source as _);
+        while let Some(error) = source {
+            if let Some(error) = error.downcast_ref() {
+                return Some(error);
+            }
+            source = error.source();
+        }
+        None
+    }
+
+    /// Whether the endpoint is unreachable for all requests.
+    pub fn is_unreachable(&self) -> bool {
+        use FailureReason::{ConnectFailed, ConnectRefused, ConnectTimeout, NameNotFound};
+        // Local errors, such as too many open files, are not the fault of the endpoint.
+        const LOCAL: [Errno; 5] =
+            [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::ADDRNOTAVAIL];
+        let cause = self.source.as_deref().and_then(|source| source.downcast_ref::<io::Error>());
+        matches!(self.reason, ConnectFailed | ConnectRefused | ConnectTimeout | NameNotFound)
+            && !cause.and_then(Errno::from_io_error).is_some_and(|errno| LOCAL.contains(&errno))
+    }
+
+    pub fn retry(mut self, retry: Retry) -> Self {
+        self.retry = retry;
+        self
+    }
+
+    /// Whether a backend has ended a used connection in order, before it accepted this request.
+    pub fn is_handover(&self) -> bool {
+        let cause = self.http2_cause();
+        let is_graceful =
+            |cause: &h2::Error| cause.is_go_away() && cause.reason() == Some(h2::Reason::NO_ERROR);
+        self.is_stale && self.retry == Retry::Safe && cause.is_some_and(is_graceful)
+    }
+
+    /// Whether the h2 crate has closed the connection because of an invalid response, possibly to another request.
+    pub fn has_closed_connection(&self) -> bool {
+        let cause = self.http2_cause();
+        let is_error = |cause: &h2::Error| cause.reason() != Some(h2::Reason::NO_ERROR);
+        cause.is_some_and(|cause| cause.is_go_away() && cause.is_library() && is_error(cause))
+    }
+
+    /// Marks the end of a connection as stale, if the connection was reused.
+    pub fn on_connection(mut self, is_reused: bool) -> Self {
+        let cause = self.http2_cause();
+        let has_ended = matches!(self.reason, FailureReason::Closed | FailureReason::SendFailed)
+            || cause.is_some_and(|cause| cause.is_go_away() || cause.is_io());
+        self.is_stale = is_reused && has_ended && self.retry != Retry::Never;
+        self
+    }
+
+    fn http2_cause(&self) -> Option<&h2::Error> {
+        self.source.as_deref()?.downcast_ref()
+    }
+}
+
+pub fn connect_timeout() -> UpstreamError {
+    UpstreamError::new(FailureReason::ConnectTimeout).retry(Retry::Safe)
+}
+
+impl From<FailureReason> for UpstreamError {
+    fn from(reason: FailureReason) -> Self {
+        Self::new(reason)
+    }
+}
+
+impl From<RequestBodyError> for UpstreamError {
+    fn from(error: RequestBodyError) -> Self {
+        Self::new(FailureReason::ClientBody).caused_by(error)
+    }
+}
+
+impl From<ClientTlsError> for UpstreamError {
+    fn from(error: ClientTlsError) -> Self {
+        let reason = match error {
+            ClientTlsError::UnknownCa => FailureReason::CertUnknownCa,
+            ClientTlsError::WrongName => FailureReason::CertWrongName,
+            ClientTlsError::Expired => FailureReason::CertExpired,
+            ClientTlsError::Certificate(_) => FailureReason::CertInvalid,
+            ClientTlsError::Protocol => FailureReason::TlsProtocol,
+            ClientTlsError::Handshake(_) => FailureReason::TlsFailed,
+        };
+        Self::new(reason).caused_by(error)
+    }
+}
+
+/// Whether the request can be sent again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retry {
+    /// No backend has received the request, or the backend has declared it unprocessed.
+    Safe,
+    /// The backend closed a reused connection before it sent a response. It probably did not process the request, but
+    /// this is not certain, so only idempotent methods are retried (RFC 9110, section 9.2.2).
+    IfIdempotent,
+    Never,
+}
+
+/// How far the request got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Connect,
+    Tls,
+    Send,
+    Response,
+}
+
+/// One reason per problem that operators would solve differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum FailureReason {
+    /// The cluster has no endpoint, with the cause.
+    NoEndpoint(&'static str),
+    /// A budget of the worker is used up.
+    Exhausted(Exhausted),
+    NameNotFound,
+    /// The name of a tenant resolves only to addresses that the address rule refuses.
+    AddressRefused(Reserved),
+    ConnectRefused,
+    ConnectFailed,
+    ConnectTimeout,
+    TlsFailed,
+    /// The node proxy of the workload rejected the tunnel.
+    TunnelRefused,
+    /// TLS succeeded, but the backend does not support the protocol from `backend-protocol`.
+    TlsProtocol,
+    CertUnknownCa,
+    CertWrongName,
+    CertExpired,
+    CertInvalid,
+    SendFailed,
+    SendTimeout,
+    /// The request body ended early or was invalid.
+    ClientBody,
+    /// The Host header is not a valid authority, which HTTP/2 requires.
+    ClientHost,
+    /// CONNECT cannot be forwarded.
+    Method,
+    /// A policy of the endpoint denies the client.
+    Denied(policies::Reason),
+    /// A policy change denied the client during the request.
+    PolicyChanged,
+    /// The backend closed the connection before the response head was complete.
+    Closed,
+    ReadTimeout,
+    /// The response is not valid HTTP, or its framing is ambiguous.
+    InvalidResponse(&'static str),
+    ResponseHeadTooLarge,
+    /// The backend closed the connection before the response body was complete.
+    BodyTruncated,
+    /// An HTTP/2 stream or connection error.
+    Http2,
+}
+
+impl From<ChunkError> for FailureReason {
+    fn from(ChunkError(what): ChunkError) -> Self {
+        Self::InvalidResponse(what)
+    }
+}
+
+impl FailureReason {
+    /// Reason in the access log. Stable.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::NoEndpoint(_) => "upstream_no_endpoint",
+            Self::Exhausted(budget) => budget.name(),
+            Self::NameNotFound => "upstream_name_not_found",
+            Self::AddressRefused(_) => "upstream_address_refused",
+            Self::ConnectRefused => "upstream_connect_refused",
+            Self::ConnectFailed => "upstream_connect_failed",
+            Self::ConnectTimeout => "upstream_connect_timeout",
+            Self::TlsFailed => "upstream_tls_failed",
+            Self::TunnelRefused => "upstream_tunnel_refused",
+            Self::TlsProtocol => "upstream_tls_protocol",
+            Self::CertUnknownCa => "upstream_cert_unknown_ca",
+            Self::CertWrongName => "upstream_cert_wrong_name",
+            Self::CertExpired => "upstream_cert_expired",
+            Self::CertInvalid => "upstream_cert_invalid",
+            Self::SendFailed => "upstream_send_failed",
+            Self::SendTimeout => "upstream_send_timeout",
+            Self::ClientBody => "client_body",
+            Self::ClientHost => "client_host",
+            Self::Method => "method_not_allowed",
+            Self::Denied(_) => "policy_denied",
+            Self::PolicyChanged => "policy_changed",
+            Self::Closed => "upstream_closed",
+            Self::ReadTimeout => "upstream_timeout",
+            Self::InvalidResponse(_) => "upstream_invalid_response",
+            Self::ResponseHeadTooLarge => "upstream_response_head_too_large",
+            Self::BodyTruncated => "upstream_body_truncated",
+            Self::Http2 => "upstream_http2",
+        }
+    }
+
+    /// Response status, if the response has not started.
+    pub fn status(self) -> StatusCode {
+        match self {
+            Self::NoEndpoint(_) | Self::Exhausted(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::ConnectTimeout | Self::SendTimeout | Self::ReadTimeout => StatusCode::GATEWAY_TIMEOUT,
+            Self::ClientBody | Self::ClientHost => StatusCode::BAD_REQUEST,
+            Self::Method => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Denied(_) | Self::PolicyChanged => StatusCode::FORBIDDEN,
+            _ => StatusCode::BAD_GATEWAY,
+        }
+    }
+
+    pub fn phase(self) -> Phase {
+        match self {
+            Self::NoEndpoint(_)
+            | Self::Exhausted(_)
+            | Self::NameNotFound
+            | Self::AddressRefused(_)
+            | Self::ConnectRefused
+            | Self::ConnectFailed
+            | Self::ConnectTimeout => Phase::Connect,
+            Self::TlsFailed
+            | Self::TunnelRefused
+            | Self::TlsProtocol
+            | Self::CertUnknownCa
+            | Self::CertWrongName
+            | Self::CertExpired
+            | Self::CertInvalid => Phase::Tls,
+            Self::SendFailed
+            | Self::SendTimeout
+            | Self::ClientBody
+            | Self::ClientHost
+            | Self::Method
+            | Self::Denied(_)
+            | Self::PolicyChanged => Phase::Send,
+            Self::Closed
+            | Self::ReadTimeout
+            | Self::InvalidResponse(_)
+            | Self::ResponseHeadTooLarge
+            | Self::BodyTruncated
+            | Self::Http2 => Phase::Response,
+        }
+    }
+}
+
+impl fmt::Display for FailureReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoEndpoint(why) | Self::InvalidResponse(why) => write!(f, "{}: {why}", self.name()),
+            Self::AddressRefused(why) => write!(f, "{}: {}", self.name(), why.describe()),
+            Self::Denied(why) => write!(f, "{}: {}", self.name(), why.to_client()),
+            Self::Exhausted(Exhausted::Backend) => write!(f, "{}: too many requests in flight", self.name()),
+            Self::Exhausted(Exhausted::Memory) => write!(f, "{}: the gateway is overloaded", self.name()),
+            _ => f.write_str(self.name()),
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! HTTP/1.1 client for backends.
+//!
+//! It runs in the task of the caller, without other tasks or channels. Invariant: a connection is reused only if the
+//! end of its last response is certain and no data follows it.
+
+pub mod body;
+pub mod connection;
+mod exchange;
+mod output;
+mod request;
+mod response;
+#[cfg(test)]
+mod tests;
+mod upload;
+
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::time::Duration;
+
+use http::request::Parts;
+use http::{Response, StatusCode, Version};
+use portcullis_net::deadlines::Deadlines;
+use portcullis_snapshot::hosts::Persistence;
+
+use self::body::{BodyDecoder, Http1ResponseBody};
+use self::connection::UpstreamConnection;
+use self::exchange::{Http1Exchange, PendingHead};
+use self::response::{HeadReader, ResponseFraming, ResponseHead};
+use self::upload::{Http1Upload, UploadState};
+use super::body::ResponseBody;
+use super::error::{FailureReason, UpstreamError};
+use super::head::OutgoingHead;
+use super::pool::Stack;
+use super::replay::AttemptBody;
+use super::timer::{CONTINUE_TIMEOUT, ExchangeTimer, Timeouts};
+use super::upgraded::Upgraded;
+use super::upload_body::UploadBody;
+use crate::exchange::chunked::ChunkDecoder;
+use crate::exchange::field_case::respell;
+use crate::exchange::headers::{upgrade, websocket};
+
+/// Sends a request and waits for the response head. After the response body, the connection returns to `stack`.
+/// Dropping the future or the body closes it.
+///
+/// A 101 is accepted only for a protocol that the request offers; its body is [`ResponseBody::Upgraded`].
+pub async fn send<B: UploadBody>(
+    mut connection: Box<UpstreamConnection>,
+    stack: Rc<Stack>,
+    request: OutgoingHead<'_>,
+    body: AttemptBody<B>,
+    timeouts: Timeouts,
+    deadlines: &Deadlines,
+) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+    let framing = request::RequestFraming::of(&body);
+    connection.output.reset();
+    let expect = request::encode(request, framing, &mut connection.output.head);
+    if request.keeps_case {
+        respell(&mut connection.output.head, request.parts.extensions.get());
+    }
+    let mut exchange = Http1Exchange {
+        upload: Http1Upload::new(body, framing, expect, connection.reused),
+        connection,
+        timer: ExchangeTimer::new(deadlines.deadline(timeouts.read), timeouts),
+        stack,
+        send_error: None,
+    };
+    let mut pending = PendingHead {
+        method: &request.parts.method,
+        reader: HeadReader::new(request.keeps_case),
+        interim: 0,
+        has_started: false,
+        sink: request.interim,
+        expectation: expect.then(|| deadlines.deadline(CONTINUE_TIMEOUT)),
+    };
+    let mut head = match poll_fn(|cx| exchange.poll_head(&mut pending, cx)).await {
+        Ok(head) => head,
+        Err(error) => return Err(error.on_connection(exchange.connection.reused)),
+    };
+    let mut response = if head.status == StatusCode::SWITCHING_PROTOCOLS {
+        upgrade(exchange, head, request.parts, timeouts.read)?
+    } else {
+        if request.persistence != Persistence::KeepAlive {
+            head.keep_alive = None;
+        }
+        respond(exchange, head)
+    };
+    if let Some(received) = pending.reader.received.take() {
+        response.extensions_mut().insert(*received);
+    }
+    Ok(response)
+}
+
+fn respond<B: UploadBody>(mut exchange: Http1Exchange<B>, head: ResponseHead) -> Response<ResponseBody<B>> {
+    let ResponseHead { status, headers, framing, keep_alive } = head;
+    let input = &mut exchange.connection.input;
+    let body = match framing {
+        ResponseFraming::Empty => {
+            exchange.finish(keep_alive);
+            ResponseBody::Empty
+        }
+        ResponseFraming::Length(length) => match usize::try_from(length) {
+            Ok(length) if length <= input.len() => {
+                let data = input.split_to(length).freeze();
+                exchange.finish(keep_alive);
+                ResponseBody::Full(data)
+            }
+            _ => {
+                exchange.connection.expect(length);
+                ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Length(length), keep_alive))
+            }
+        },
+        ResponseFraming::Chunked => {
+            let decoder = BodyDecoder::Chunked(ChunkDecoder::of_response());
+            ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, keep_alive))
+        }
+        ResponseFraming::Close => {
+            ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Close, None))
+        }
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response
+}
+
+fn upgrade<B: UploadBody>(
+    exchange: Http1Exchange<B>,
+    head: ResponseHead,
+    request: &Parts,
+    idle_timeout: Duration,
+) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+    if !upgrade::is_offered(&request.headers) {
+        return Err(FailureReason::InvalidResponse("unexpected 101").into());
+    }
+    if !upgrade::is_agreed(&request.headers, &head.headers) {
+        return Err(FailureReason::InvalidResponse("101 for a protocol that was not offered").into());
+    }
+    // An HTTP/1.1 client has chosen the key, and verifies the response itself.
+    if request.version >= Version::HTTP_2 && !websocket::is_accepted(&request.headers, &head.headers) {
+        return Err(FailureReason::InvalidResponse("101 without the correct Sec-WebSocket-Accept").into());
+    }
+    if exchange.upload.state() != UploadState::Done {
+        return Err(FailureReason::InvalidResponse("101 before the end of the request").into());
+    }
+    let UpstreamConnection { stream, input, .. } = *exchange.connection;
+    let upgraded = Upgraded { stream, read_ahead: input.freeze(), idle_timeout };
+    let mut response = Response::new(ResponseBody::Upgraded(Box::new(upgraded)));
+    *response.status_mut() = head.status;
+    *response.headers_mut() = head.headers;
+    Ok(response)
+}

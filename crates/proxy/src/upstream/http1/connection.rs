@@ -1,0 +1,102 @@
+//! HTTP/1.1 connection to a backend, with its buffers.
+
+use std::net::IpAddr;
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::{io, mem};
+
+use bytes::BytesMut;
+use portcullis_net::buffers;
+use tokio::io::AsyncReadExt;
+
+use super::output::Output;
+use crate::upstream::spare;
+use crate::upstream::stream::BackendStream;
+
+const FIRST_READ: usize = spare::SMALL;
+/// The C allocator uses `mmap` for each buffer above this size.
+const MAX_READ: usize = 120 * 1024;
+
+/// How to check an idle connection before reuse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdleCheck {
+    /// Uses the state that the runtime knows. Sufficient if the request can be retried.
+    Cheap,
+    /// Asks the kernel, for requests that cannot be retried.
+    Thorough,
+}
+
+pub struct UpstreamConnection {
+    pub stream: BackendStream,
+    pub input: BytesMut,
+    /// Buffer size for the next read. Grows with the amount of data.
+    read_size: usize,
+    pub output: Output,
+    /// The connection has served a request before.
+    pub reused: bool,
+}
+
+impl UpstreamConnection {
+    pub fn new(stream: BackendStream) -> Self {
+        Self {
+            stream,
+            input: BytesMut::new(),
+            read_size: FIRST_READ,
+            output: Output::default(),
+            reused: false,
+        }
+    }
+
+    pub fn peer(&self) -> Option<IpAddr> {
+        self.stream.peer()
+    }
+
+    /// Whether an idle connection is open and has received no data.
+    pub fn is_quiet(&mut self, check: IdleCheck) -> bool {
+        match check {
+            IdleCheck::Cheap => self.stream.is_quiet(),
+            IdleCheck::Thorough => self.stream.is_quiet_now(),
+        }
+    }
+
+    /// Skips the growth of the read size for a body of known length.
+    pub fn expect(&mut self, length: u64) {
+        self.read_size = usize::try_from(length).unwrap_or(MAX_READ).clamp(self.read_size, MAX_READ);
+    }
+
+    /// Releases the write buffer of an idle connection.
+    pub fn shrink(&mut self) {
+        self.output = Output::default();
+    }
+
+    /// Prepares the connection for the pool.
+    pub fn rest(&mut self) {
+        self.reused = true;
+        self.output.reset();
+        spare::put(mem::take(&mut self.input), mem::replace(&mut self.read_size, FIRST_READ));
+    }
+
+    /// Returns 0 at the end of the stream.
+    pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        self.read_size = buffers::read_size(self.read_size);
+        // The start of the buffer is the part that is still in the CPU cache.
+        let mut is_unused = self.input.is_empty() && self.input.try_reclaim(self.read_size);
+        if self.input.capacity() - self.input.len() < self.read_size / 4 {
+            is_unused = self.input.is_empty();
+            if is_unused {
+                self.input = spare::take(self.read_size);
+            } else {
+                self.read_size = (self.read_size * 2).min(MAX_READ);
+                self.input.reserve(self.read_size);
+            }
+        }
+        let room = self.input.capacity() - self.input.len();
+        let read = pin!(self.stream.read_buf(&mut self.input)).poll(cx);
+        match read {
+            Poll::Ready(Ok(read)) if read >= room => self.read_size = (self.read_size * 2).min(MAX_READ),
+            Poll::Pending if is_unused => spare::put(mem::take(&mut self.input), self.read_size),
+            _ => {}
+        }
+        read
+    }
+}

@@ -1,0 +1,161 @@
+//! A request and its response on an HTTP/1 connection. It runs in the task of the caller. After the response, the
+//! connection returns to the pool if it can be reused.
+
+use std::io;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use portcullis_net::deadlines::Deadline;
+
+use super::connection::UpstreamConnection;
+use super::response::{HeadReader, ResponseFraming, ResponseHead};
+use super::upload::{Http1Upload, UploadState};
+use crate::exchange::interim::Interim;
+use crate::upstream::error::{FailureReason, Retry, UpstreamError};
+use crate::upstream::pool::Stack;
+use crate::upstream::timer::{ExchangeTimer, Wait};
+use crate::upstream::upload_body::UploadBody;
+
+pub struct Http1Exchange<B> {
+    pub connection: Box<UpstreamConnection>,
+    pub upload: Http1Upload<B>,
+    pub timer: ExchangeTimer,
+    pub stack: Rc<Stack>,
+    /// Why the request could not be sent completely. The response is still read, because a backend can reject a
+    /// request body before it closes the connection.
+    pub send_error: Option<UpstreamError>,
+}
+
+/// State while waiting for a response head.
+pub struct PendingHead<'a> {
+    pub method: &'a Method,
+    pub reader: HeadReader,
+    /// Number of interim responses so far.
+    pub interim: u32,
+    /// One of them was not `100 Continue`, which says nothing about whether the request is processed.
+    pub has_started: bool,
+    /// Receives interim responses, if the client supports them.
+    pub sink: Option<&'a Interim>,
+    /// Sends the body after this time, even without `100 Continue`.
+    pub expectation: Option<Deadline>,
+}
+
+impl<B: UploadBody> Http1Exchange<B> {
+    /// Waits for the head of the final response, or of a 101.
+    pub fn poll_head(
+        &mut self,
+        pending: &mut PendingHead<'_>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<ResponseHead, UpstreamError>> {
+        self.drive_upload(cx)?;
+        loop {
+            while !self.connection.input.is_empty() {
+                let Some(head) = pending.reader.read(&mut self.connection.input, pending.method)? else {
+                    break;
+                };
+                if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
+                    if pending.expectation.is_some() {
+                        self.end_expectation(&head, cx)?;
+                    }
+                    return Poll::Ready(Ok(head));
+                }
+                pending.interim += 1;
+                self.timer.check_interim(pending.interim)?;
+                if head.status == StatusCode::CONTINUE {
+                    self.upload.resume();
+                    continue;
+                }
+                pending.has_started = true;
+                if let Some(sink) = pending.sink {
+                    sink.add(head.status, head.headers);
+                }
+            }
+            match self.connection.poll_read(cx) {
+                Poll::Ready(Ok(0)) => return Poll::Ready(Err(self.closed(pending.has_started, None))),
+                Poll::Ready(Err(error)) => {
+                    return Poll::Ready(Err(self.closed(pending.has_started, Some(error))));
+                }
+                Poll::Ready(Ok(_)) => self.timer.moved = true,
+                Poll::Pending => break,
+            }
+        }
+        if let Some(expectation) = &mut pending.expectation
+            && (!self.upload.is_paused() || expectation.poll_passed(cx).is_ready())
+        {
+            pending.expectation = None;
+            self.upload.resume();
+            self.drive_upload(cx)?;
+        }
+        self.poll_late(cx).map(Err)
+    }
+
+    /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
+    /// Continue` to the client, which is possible only before the response head.
+    #[cold]
+    fn end_expectation(&mut self, head: &ResponseHead, cx: &mut Context<'_>) -> Result<(), UpstreamError> {
+        let is_complete = match head.framing {
+            ResponseFraming::Empty => true,
+            ResponseFraming::Length(length) => length <= self.connection.input.len() as u64,
+            ResponseFraming::Chunked | ResponseFraming::Close => false,
+        };
+        if is_complete || (self.upload.is_paused() && !head.status.is_success()) {
+            self.upload.stop();
+            return Ok(());
+        }
+        self.upload.resume();
+        self.drive_upload(cx)
+    }
+
+    /// Ready after a timeout without progress in either direction.
+    pub fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamError> {
+        let wait = match self.upload.state() {
+            // Without `100 Continue` the body is sent after a short time.
+            UploadState::Client | UploadState::Continue => Wait::Client,
+            UploadState::Backend => Wait::Send,
+            UploadState::Done | UploadState::Failed => Wait::Read,
+        };
+        self.timer.poll(wait, |timeout| self.connection.stream.time_left(timeout), cx)
+    }
+
+    /// Sends the rest of the request. After a connection error the exchange continues if anything was sent, because a
+    /// response may have arrived.
+    pub fn drive_upload(&mut self, cx: &mut Context<'_>) -> Result<(), UpstreamError> {
+        let before = self.connection.output.sent;
+        let UpstreamConnection { output, stream, .. } = &mut *self.connection;
+        if let Poll::Ready(Err(error)) = self.upload.poll(output, stream, cx) {
+            if matches!(error.reason, FailureReason::ClientBody | FailureReason::Closed) {
+                return Err(error);
+            }
+            self.send_error = Some(error);
+        }
+        self.timer.moved |= self.connection.output.sent != before;
+        Ok(())
+    }
+
+    /// Returns the error if the connection closed before the response.
+    fn closed(&mut self, has_started: bool, cause: Option<io::Error>) -> UpstreamError {
+        let nothing_came = !has_started && self.connection.input.is_empty();
+        if let Some(error) = self.send_error.take() {
+            return if nothing_came { error } else { error.retry(Retry::Never) };
+        }
+        let retry = if nothing_came { Retry::IfIdempotent } else { Retry::Never };
+        let error = UpstreamError::new(FailureReason::Closed).retry(retry);
+        match cause {
+            Some(cause) => error.caused_by(cause),
+            None => error,
+        }
+    }
+
+    /// Ends the exchange after the response. The connection is reused only if the request was sent completely and no
+    /// data follows the response, which would be taken for the next one.
+    pub fn finish(self, keep_alive: Option<Duration>) {
+        let at_rest = self.upload.state() == UploadState::Done && self.connection.input.is_empty();
+        if let Some(keep_alive) = keep_alive.filter(|_| at_rest) {
+            let mut connection = self.connection;
+            connection.rest();
+            self.stack.put(connection, keep_alive);
+        }
+    }
+}

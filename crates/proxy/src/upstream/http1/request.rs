@@ -1,0 +1,111 @@
+//! Encodes request heads. Framing headers are always generated, never copied from the request.
+
+use http::header::{self, HeaderName};
+use http::{HeaderMap, Method, Uri, Version};
+use http_body::Body;
+use portcullis_snapshot::hosts::Persistence;
+
+use crate::exchange::field_line::write_field;
+use crate::exchange::headers::upgrade;
+use crate::exchange::original_target::OriginalTarget;
+use crate::upstream::head::OutgoingHead;
+
+/// Length of the request body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestFraming {
+    None,
+    Length(u64),
+    Chunked,
+}
+
+impl RequestFraming {
+    pub fn of(body: &impl Body) -> Self {
+        if body.is_end_stream() {
+            return Self::None;
+        }
+        body.size_hint().exact().map_or(Self::Chunked, Self::Length)
+    }
+}
+
+/// Appends `head` to `out`. Returns whether it contains `Expect: 100-continue`.
+pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>) -> bool {
+    let OutgoingHead { parts, client_fields, persistence, .. } = head;
+    out.extend_from_slice(parts.method.as_str().as_bytes());
+    out.push(b' ');
+    match parts.extensions.get::<OriginalTarget>() {
+        Some(target) => out.extend_from_slice(&target.0),
+        None => out.extend_from_slice(target(&parts.uri).as_bytes()),
+    }
+    let is_http10 = persistence == Persistence::Http10 && !needs_http11(&parts.headers, framing);
+    out.extend_from_slice(if is_http10 { b" HTTP/1.0\r\n" } else { b" HTTP/1.1\r\n" });
+    if !parts.headers.contains_key(header::HOST) {
+        let authority = parts.uri.authority().map_or("", |authority| authority.as_str());
+        write_field(out, "host", authority.as_bytes());
+    }
+    let (mut upgrade, mut te, mut expect) = (false, false, false);
+    for (name, value) in &parts.headers {
+        if *name == header::UPGRADE {
+            // Header rules can set the field after that of the client was checked.
+            upgrade = upgrade::is_offered(&parts.headers);
+            if !upgrade {
+                continue;
+            }
+        }
+        te |= *name == header::TE;
+        expect |= *name == header::EXPECT;
+        if !is_framing(name) {
+            write_field(out, name.as_str(), value.as_bytes());
+        }
+    }
+    out.extend_from_slice(client_fields.lines());
+    // `Connection` must list both fields (RFC 9110, sections 7.8 and 10.1.4).
+    out.extend_from_slice(match (upgrade, te) {
+        (false, false) => b"",
+        (true, false) => b"connection: upgrade\r\n",
+        (false, true) => b"connection: te\r\n",
+        (true, true) => b"connection: upgrade, te\r\n",
+    });
+    if persistence != Persistence::KeepAlive && !upgrade {
+        out.extend_from_slice(b"connection: close\r\n");
+    }
+    let expect = expect && may_expect_continue(parts.version, framing);
+    if expect {
+        out.extend_from_slice(b"expect: 100-continue\r\n");
+    }
+    match framing {
+        // Methods that usually have a body need a Content-Length of 0 (RFC 9110, section 8.6).
+        RequestFraming::None if [Method::POST, Method::PUT, Method::PATCH].contains(&parts.method) => {
+            out.extend_from_slice(b"content-length: 0\r\n");
+        }
+        RequestFraming::None => {}
+        RequestFraming::Length(length) => {
+            write_field(out, "content-length", itoa::Buffer::new().format(length).as_bytes());
+        }
+        RequestFraming::Chunked => out.extend_from_slice(b"transfer-encoding: chunked\r\n"),
+    }
+    out.extend_from_slice(b"\r\n");
+    expect
+}
+
+fn needs_http11(headers: &HeaderMap, framing: RequestFraming) -> bool {
+    framing == RequestFraming::Chunked || upgrade::is_offered(headers) || headers.contains_key(header::EXPECT)
+}
+
+/// `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
+fn may_expect_continue(version: Version, framing: RequestFraming) -> bool {
+    framing != RequestFraming::None && version >= Version::HTTP_11
+}
+
+/// Returns the origin form (RFC 9112, section 3.2.1) or `*`.
+fn target(uri: &Uri) -> &str {
+    uri.path_and_query().map_or("/", |target| target.as_str())
+}
+
+/// Fields that [`encode`] generates or omits.
+fn is_framing(name: &HeaderName) -> bool {
+    *name == header::CONTENT_LENGTH
+        || *name == header::TRANSFER_ENCODING
+        || *name == header::CONNECTION
+        || *name == header::EXPECT
+        || matches!(name.as_str(), "keep-alive" | "proxy-connection" | "http2-settings")
+}

@@ -1,0 +1,266 @@
+//! Parses response heads and determines the length of the body (RFC 9112, section 6.3).
+//!
+//! The parser is strict: it rejects responses whose end other software could determine differently.
+
+use std::mem::MaybeUninit;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::{Method, StatusCode};
+
+use crate::exchange::field_case::ReceivedHead;
+use crate::upstream::error::FailureReason;
+
+/// In bytes: enough for about 60 cookies of 4 KiB.
+const MAX_HEAD: usize = 256 * 1024;
+/// While memory is scarce. The estimate of a request does not include its response head.
+const MAX_SMALL_HEAD: usize = 32 * 1024;
+pub const MAX_FIELDS: usize = 256;
+
+fn max_head() -> usize {
+    if portcullis_net::buffers::are_small() { MAX_SMALL_HEAD } else { MAX_HEAD }
+}
+/// Safety margin before a backend closes an idle connection.
+const TRANSIT_MARGIN: Duration = Duration::from_secs(1);
+
+/// Response head without hop-by-hop fields.
+#[derive(Debug, PartialEq)]
+pub struct ResponseHead {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    pub framing: ResponseFraming,
+    /// How long the connection can be reused after the response. `None` if the backend closes it.
+    pub keep_alive: Option<Duration>,
+}
+
+/// Length of the response body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResponseFraming {
+    Empty,
+    Length(u64),
+    Chunked,
+    /// The body ends when the backend closes the connection.
+    Close,
+}
+
+/// Finds the end of a response head. Searches each byte only once.
+#[derive(Debug, Default)]
+pub struct HeadReader {
+    scanned: usize,
+    /// The last head, if the case of field names is kept.
+    pub received: Option<Box<ReceivedHead>>,
+}
+
+impl HeadReader {
+    pub fn new(keeps_case: bool) -> Self {
+        Self { scanned: 0, received: keeps_case.then(|| Box::new(ReceivedHead(Bytes::new()))) }
+    }
+
+    /// Removes a complete head from the start of `input`. Returns `None` if more input is needed.
+    pub fn read(
+        &mut self,
+        input: &mut BytesMut,
+        method: &Method,
+    ) -> Result<Option<ResponseHead>, FailureReason> {
+        if self.scanned > 0 && !self.found_end(input) {
+            return self.wait(input);
+        }
+        match parse(input, method, self.received.as_deref_mut())? {
+            Some(head) => {
+                self.scanned = 0;
+                Ok(Some(head))
+            }
+            None => self.wait(input),
+        }
+    }
+
+    fn wait(&mut self, input: &BytesMut) -> Result<Option<ResponseHead>, FailureReason> {
+        self.scanned = input.len();
+        if input.len() > max_head() { Err(FailureReason::ResponseHeadTooLarge) } else { Ok(None) }
+    }
+
+    fn found_end(&self, input: &BytesMut) -> bool {
+        let unseen = input.get(self.scanned.saturating_sub(3)..).unwrap_or_default();
+        unseen.windows(2).any(|pair| pair == b"\n\n") || unseen.windows(3).any(|three| three == b"\n\r\n")
+    }
+}
+
+fn parse(
+    input: &mut BytesMut,
+    method: &Method,
+    received: Option<&mut ReceivedHead>,
+) -> Result<Option<ResponseHead>, FailureReason> {
+    let mut fields = [MaybeUninit::uninit(); MAX_FIELDS];
+    let mut response = httparse::Response::new(&mut []);
+    let parsed = httparse::ParserConfig::default().parse_response_with_uninit_headers(
+        &mut response,
+        input,
+        &mut fields,
+    );
+    let length = match parsed {
+        Ok(httparse::Status::Complete(length)) if length > max_head() => {
+            return Err(FailureReason::ResponseHeadTooLarge);
+        }
+        Ok(httparse::Status::Complete(length)) => length,
+        Ok(httparse::Status::Partial) => return Ok(None),
+        Err(httparse::Error::TooManyHeaders) => return Err(FailureReason::ResponseHeadTooLarge),
+        Err(_) => return Err(FailureReason::InvalidResponse("malformed response head")),
+    };
+    let status = response.code.and_then(|code| StatusCode::from_u16(code).ok());
+    let status = status.ok_or(FailureReason::InvalidResponse("bad status code"))?;
+    let http11 = response.version == Some(1);
+
+    // Copied to a small buffer, because header values would otherwise keep the whole read buffer alive.
+    let base = input.as_ptr() as usize;
+    let head = Bytes::copy_from_slice(input.get(..length).unwrap_or_default());
+    // With room for the fields that the gateway adds.
+    let mut fields =
+        Fields { passed: HeaderMap::with_capacity(response.headers.len() + 2), ..Fields::default() };
+    for field in response.headers.iter() {
+        let name = HeaderName::from_bytes(field.name.as_bytes());
+        let start = field.value.as_ptr() as usize - base;
+        let value = HeaderValue::from_maybe_shared(head.slice(start..start + field.value.len()));
+        match (name, value) {
+            (Ok(name), Ok(value)) => fields.add(name, value, status)?,
+            _ => return Err(FailureReason::InvalidResponse("malformed header field")),
+        }
+    }
+    if let Some(received) = received {
+        received.0 = head;
+    }
+    input.advance(length);
+    fields.conclude(status, http11, method).map(Some)
+}
+
+/// Header fields, separated into those that are forwarded and those for framing.
+#[derive(Default)]
+struct Fields {
+    passed: HeaderMap,
+    length: Option<u64>,
+    chunked: bool,
+    close: bool,
+    keep_alive: bool,
+    /// Idle timeout of the backend, from `Keep-Alive`.
+    idle_timeout: Option<Duration>,
+    /// Fields that `Connection` lists.
+    hop_by_hop: Vec<HeaderName>,
+}
+
+impl Fields {
+    fn add(&mut self, name: HeaderName, value: HeaderValue, status: StatusCode) -> Result<(), FailureReason> {
+        if name == header::CONTENT_LENGTH {
+            let length = parse_length(&value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;
+            if self.length.is_some_and(|other| other != length) {
+                return Err(FailureReason::InvalidResponse("two different content-lengths"));
+            }
+            self.length = Some(length);
+            self.passed.insert(name, value);
+        } else if name == header::TRANSFER_ENCODING {
+            if self.chunked || !value.as_bytes().eq_ignore_ascii_case(b"chunked") {
+                return Err(FailureReason::InvalidResponse("unknown transfer-encoding"));
+            }
+            self.chunked = true;
+        } else if name == header::CONNECTION {
+            self.add_connection(&value, status);
+        } else if name == header::UPGRADE && !names_protocol(status) {
+            // `Upgrade: h2c` in other responses is an offer to the gateway.
+        } else if name.as_str() == "keep-alive" {
+            self.add_keep_alive(&value);
+        } else if name.as_str() != "proxy-connection" {
+            self.passed.append(name, value);
+        }
+        Ok(())
+    }
+
+    fn add_connection(&mut self, value: &HeaderValue, status: StatusCode) {
+        if status == StatusCode::SWITCHING_PROTOCOLS {
+            self.passed.append(header::CONNECTION, value.clone());
+            return;
+        }
+        for token in value.as_bytes().split(|&byte| byte == b',').map(<[u8]>::trim_ascii) {
+            if token.eq_ignore_ascii_case(b"close") {
+                self.close = true;
+            } else if token.eq_ignore_ascii_case(b"keep-alive") {
+                self.keep_alive = true;
+            } else if token.eq_ignore_ascii_case(b"upgrade") && names_protocol(status) {
+                // The client needs `Upgrade` to see which protocol is required.
+            } else if let Ok(name) = HeaderName::from_bytes(token) {
+                self.hop_by_hop.push(name);
+            }
+        }
+    }
+
+    /// Parses `timeout` and `max` of `Keep-Alive` (RFC 2068, section 19.7.1.1). Invalid values are ignored.
+    fn add_keep_alive(&mut self, value: &HeaderValue) {
+        for parameter in value.as_bytes().split(|&byte| byte == b',') {
+            let Some((name, number)) =
+                std::str::from_utf8(parameter).ok().and_then(|text| text.split_once('='))
+            else {
+                continue;
+            };
+            let number = number.trim().trim_matches('"').parse::<u32>();
+            match (name.trim(), number) {
+                (name, Ok(seconds)) if name.eq_ignore_ascii_case("timeout") => {
+                    self.idle_timeout = Some(Duration::from_secs(seconds.into()));
+                }
+                (name, Ok(0)) if name.eq_ignore_ascii_case("max") => self.close = true,
+                _ => {}
+            }
+        }
+    }
+
+    fn conclude(
+        mut self,
+        status: StatusCode,
+        http11: bool,
+        method: &Method,
+    ) -> Result<ResponseHead, FailureReason> {
+        if self.chunked && self.length.is_some() {
+            return Err(FailureReason::InvalidResponse("both content-length and transfer-encoding"));
+        }
+        if self.chunked && !http11 {
+            return Err(FailureReason::InvalidResponse("transfer-encoding in HTTP/1.0"));
+        }
+        for name in &self.hop_by_hop {
+            self.passed.remove(name);
+        }
+        let never_has_body = status.is_informational() || status == StatusCode::NO_CONTENT;
+        let framing = match self.length {
+            _ if never_has_body || status == StatusCode::NOT_MODIFIED || method == Method::HEAD => {
+                ResponseFraming::Empty
+            }
+            Some(0) => ResponseFraming::Empty,
+            Some(length) => ResponseFraming::Length(length),
+            None if self.chunked => ResponseFraming::Chunked,
+            None => ResponseFraming::Close,
+        };
+        // A body was announced although none is allowed. If it is sent anyway, it would be taken for the next
+        // response.
+        let contradicts = never_has_body && (self.chunked || self.length.is_some_and(|length| length > 0));
+        if never_has_body {
+            self.passed.remove(header::CONTENT_LENGTH);
+        }
+        let stays_open = (http11 || self.keep_alive) && !self.close && !contradicts;
+        let keep_alive = stays_open.then(|| self.idle_timeout.map_or(Duration::MAX, reusable_for));
+        let keep_alive = keep_alive.filter(|time| !time.is_zero());
+        Ok(ResponseHead { status, headers: self.passed, framing, keep_alive })
+    }
+}
+
+/// Returns how long a connection can be reused if the backend closes it after `timeout`. The margin prevents that a
+/// request arrives while the backend closes the connection.
+fn reusable_for(timeout: Duration) -> Duration {
+    timeout - TRANSIT_MARGIN.min(timeout / 2)
+}
+
+/// Whether `Upgrade` is for the client (RFC 9110, sections 15.2.2 and 15.5.22).
+fn names_protocol(status: StatusCode) -> bool {
+    matches!(status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED)
+}
+
+/// Accepts digits only.
+fn parse_length(value: &HeaderValue) -> Option<u64> {
+    let text = value.to_str().ok()?;
+    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
+}

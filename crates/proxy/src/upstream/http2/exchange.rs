@@ -1,0 +1,127 @@
+//! A request and its response on an HTTP/2 stream. Waiting for the response also sends the request body. Dropping the
+//! exchange resets the stream (CANCEL).
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use h2::RecvStream;
+use h2::client::ResponseFuture;
+use http::{Response, StatusCode};
+use portcullis_net::deadlines::Deadline;
+
+use super::upload::Http2Upload;
+use crate::exchange::interim::Interim;
+use crate::upstream::error::{FailureReason, Retry, UpstreamError};
+use crate::upstream::multiplexed::lease::Lease;
+use crate::upstream::timer::{ExchangeTimer, Wait};
+use crate::upstream::upload_body::UploadBody;
+
+pub struct Http2Exchange<B> {
+    pub upload: Http2Upload<B>,
+    pub timer: ExchangeTimer,
+    pub lease: Lease,
+}
+
+/// State while waiting for a response head.
+pub struct PendingHead<'a> {
+    pub response: &'a mut ResponseFuture,
+    /// Number of interim responses so far.
+    pub interim: u32,
+    /// One of them was not `100 Continue`, which says nothing about whether the request is processed.
+    pub has_started: bool,
+    /// Receives interim responses, if the client supports them.
+    pub sink: Option<&'a Interim>,
+    /// Sends the body after this time, even without `100 Continue`.
+    pub expectation: Option<Deadline>,
+}
+
+impl<B: UploadBody> Http2Exchange<B> {
+    pub fn poll_head(
+        &mut self,
+        pending: &mut PendingHead<'_>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Response<RecvStream>, UpstreamError>> {
+        while let Poll::Ready(Some(Ok(interim))) = pending.response.poll_informational(cx) {
+            self.progress();
+            pending.interim += 1;
+            self.timer.check_interim(pending.interim)?;
+            if interim.status() == StatusCode::CONTINUE {
+                self.upload.resume();
+                continue;
+            }
+            pending.has_started = true;
+            if let Some(sink) = pending.sink {
+                let (parts, ()) = interim.into_parts();
+                sink.add(parts.status, parts.headers);
+            }
+        }
+        // Before the upload, which could read too much of the body to send a refused request again.
+        if let Poll::Ready(head) = Pin::new(&mut *pending.response).poll(cx) {
+            self.progress();
+            let head = head.map_err(|error| match explain(error) {
+                error if pending.has_started => error.retry(Retry::Never),
+                error => error,
+            })?;
+            if pending.expectation.is_some() {
+                self.end_expectation(&head, cx)?;
+            }
+            return Poll::Ready(Ok(head));
+        }
+        if self.upload.is_paused()
+            && let Some(expectation) = &mut pending.expectation
+            && expectation.poll_passed(cx).is_ready()
+        {
+            self.upload.resume();
+        }
+        let wait = self.poll_upload(cx)?;
+        self.poll_late(wait, cx).map(Err)
+    }
+
+    /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
+    /// Continue` to the client, which is possible only before the response head.
+    fn end_expectation(
+        &mut self,
+        head: &Response<RecvStream>,
+        cx: &mut Context<'_>,
+    ) -> Result<(), UpstreamError> {
+        if head.body().is_end_stream() || (self.upload.is_paused() && !head.status().is_success()) {
+            self.upload.stop();
+            self.lease.cancel_upload();
+            return Ok(());
+        }
+        self.upload.resume();
+        self.poll_upload(cx).map(drop)
+    }
+
+    /// Sends as much of the request body as possible, and returns what the exchange waits for.
+    pub fn poll_upload(&mut self, cx: &mut Context<'_>) -> Result<Wait, UpstreamError> {
+        self.upload.poll(&mut self.timer, &self.lease, cx)
+    }
+
+    /// Ready after a timeout without progress in either direction.
+    pub fn poll_late(&mut self, wait: Wait, cx: &mut Context<'_>) -> Poll<UpstreamError> {
+        let late = ready!(self.timer.poll(wait, |timeout| self.lease.time_left(timeout), cx));
+        // A backend that only stops reading a request body can still serve other streams.
+        if wait == Wait::Read {
+            self.lease.connection.set_unresponsive();
+        }
+        Poll::Ready(late)
+    }
+
+    /// Records that the backend sent data.
+    pub fn progress(&mut self) {
+        self.timer.moved = true;
+        self.lease.connection.set_received();
+    }
+}
+
+pub fn explain(error: h2::Error) -> UpstreamError {
+    let retry = match error.reason() {
+        // In both cases the backend has not processed the request (RFC 9113, section 8.7).
+        Some(h2::Reason::REFUSED_STREAM) if error.is_remote() => Retry::Safe,
+        Some(_) if error.is_remote() && error.is_go_away() => Retry::Safe,
+        _ if error.is_go_away() || error.is_io() => Retry::IfIdempotent,
+        _ => Retry::Never,
+    };
+    UpstreamError::new(FailureReason::Http2).caused_by(error).retry(retry)
+}

@@ -1,0 +1,42 @@
+//! Keeps the idle connections of all pools within their part of the limit on open files.
+
+use std::rc::Weak;
+use std::sync::Arc;
+
+use super::Upstream;
+use super::error::UpstreamError;
+use super::pool::PoolKey;
+use super::stream::BackendStream;
+
+impl Upstream {
+    #[must_use]
+    pub fn with_max_idle(self, max_idle: usize) -> Self {
+        Self { max_idle, ..self }
+    }
+
+    /// Opens a connection. Only new connections need descriptors, so idle ones are counted here, and only from time to
+    /// time.
+    pub(super) async fn dial(
+        &self,
+        key: &PoolKey,
+        namespace: &Arc<str>,
+    ) -> Result<BackendStream, UpstreamError> {
+        let interval = self.max_idle / 4;
+        if self.opened.replace(self.opened.get() + 1) >= interval {
+            self.opened.set(1);
+            self.close_idle_above(self.max_idle - interval);
+        }
+        self.connector.connect(key, namespace).await
+    }
+
+    /// Any client can leave connections for logins, so these keep at most half.
+    fn close_idle_above(&self, limit: usize) {
+        let mut of_logins = limit / 2;
+        for pools in self.bound.borrow().iter().filter_map(Weak::upgrade) {
+            pools.keep_idle(&mut of_logins);
+        }
+        let mut left = limit - limit / 2 + of_logins;
+        self.connector.tunnels.keep_idle(&mut left);
+        self.pools.keep_idle(&mut left);
+    }
+}

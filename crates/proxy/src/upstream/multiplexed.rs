@@ -1,0 +1,161 @@
+//! Shared HTTP/2 connections, for requests to backends and for HBONE tunnels.
+//!
+//! They use the h2 crate. Each connection has its own task on the worker that opened it. A new stream gets a
+//! connection on which it does not have to wait for other streams.
+
+pub mod connection;
+mod cork;
+mod frames;
+pub mod lease;
+#[cfg(test)]
+mod tests;
+pub mod windows;
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::hash::Hash;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use ahash::AHashMap;
+use portcullis_net::deadlines::{Deadlines, Tick};
+
+use self::connection::SharedConnection;
+use self::lease::Lease;
+use self::windows::UploadSize;
+use super::error::{UpstreamError, connect_timeout};
+
+/// How long the connections to a backend carry one stream each, after it sent a response that closed one.
+const ISOLATION: Duration = Duration::from_secs(60);
+
+/// The connections of a worker, by destination `K`.
+pub struct MultiplexedPool<K> {
+    hosts: RefCell<AHashMap<K, Rc<Host>>>,
+    deadlines: Deadlines,
+    idle_timeout: Cell<Duration>,
+}
+
+#[derive(Default)]
+struct Host {
+    connections: RefCell<Vec<Rc<SharedConnection>>>,
+    /// Locked while connecting, so that concurrent requests share the new connection.
+    dialing: tokio::sync::Mutex<()>,
+    /// Number of connections so far.
+    established: Cell<u64>,
+    isolated_at: Cell<Option<Tick>>,
+}
+
+impl Host {
+    fn is_isolated(&self, now: Tick) -> bool {
+        self.isolated_at.get().is_some_and(|start| now.since(start) < ISOLATION)
+    }
+}
+
+impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
+    pub fn new(idle_timeout: Duration, deadlines: Deadlines) -> Self {
+        Self { hosts: RefCell::default(), deadlines, idle_timeout: Cell::new(idle_timeout) }
+    }
+
+    pub fn set_idle_timeout(&self, idle_timeout: Duration) {
+        self.idle_timeout.set(idle_timeout);
+    }
+
+    /// Returns a stream slot on an open connection that `may_use` accepts, or else on one from `connect`, which
+    /// others get only if `may_use` accepts it too. The stream must be opened before the task yields.
+    /// `timeout` starts again whenever another request has connected.
+    pub async fn lease(
+        &self,
+        key: &K,
+        upload: UploadSize,
+        timeout: Duration,
+        may_use: impl Fn(&SharedConnection) -> bool,
+        connect: impl AsyncFnOnce() -> Result<Rc<SharedConnection>, UpstreamError>,
+    ) -> Result<Lease, UpstreamError> {
+        let host = self.host(key);
+        let find = || {
+            let mut connections = host.connections.borrow_mut();
+            connections.retain(|connection| connection.is_open());
+            let now = self.deadlines.now();
+            let may_share = !host.is_isolated(now);
+            let is_free =
+                |it: &SharedConnection| it.has_room(upload) && (may_share || it.idle(now).is_some());
+            let free = connections.iter().find(|it| is_free(it) && may_use(it))?;
+            Some(Lease::take(free.clone(), upload))
+        };
+        if let Some(lease) = find() {
+            return Ok(lease);
+        }
+        let dial = async {
+            let _dialing = host.dialing.lock().await;
+            if let Some(lease) = find() {
+                return Ok(lease);
+            }
+            let connection = connect().await?;
+            if may_use(&connection) {
+                host.connections.borrow_mut().push(connection.clone());
+            }
+            host.established.set(host.established.get() + 1);
+            Ok(Lease::take(connection, upload))
+        };
+        // Boxed, to keep the future of the common case small.
+        Box::pin(async {
+            let (mut dial, mut deadline) = (pin!(dial), self.deadlines.deadline(timeout));
+            let mut established = host.established.get();
+            poll_fn(|cx| {
+                if established != host.established.get() {
+                    established = host.established.get();
+                    deadline.reset(timeout);
+                }
+                match dial.as_mut().poll(cx) {
+                    Poll::Pending => deadline.poll_passed(cx).map(|()| Err(connect_timeout())),
+                    ready => ready,
+                }
+            })
+            .await
+        })
+        .await
+    }
+
+    /// Gives each new stream to `key` a connection without other streams, for some time.
+    pub fn isolate(&self, key: &K) {
+        self.host(key).isolated_at.set(Some(self.deadlines.now()));
+    }
+
+    /// Closes connections that were idle for too long, and removes closed ones.
+    pub fn sweep(&self) {
+        let now = self.deadlines.now();
+        self.hosts.borrow_mut().retain(|_, host| {
+            let mut connections = host.connections.borrow_mut();
+            connections.retain(|connection| {
+                connection.is_open() && connection.idle(now).is_none_or(|idle| idle < self.idle_timeout.get())
+            });
+            !connections.is_empty() || Rc::strong_count(host) > 1 || host.is_isolated(now)
+        });
+    }
+
+    /// Closes idle connections beyond `left`, and subtracts the others from it.
+    pub fn keep_idle(&self, left: &mut usize) {
+        let now = self.deadlines.now();
+        for host in self.hosts.borrow().values() {
+            host.connections.borrow_mut().retain(|connection| {
+                connection.idle(now).is_none() || std::mem::replace(left, left.saturating_sub(1)) > 0
+            });
+        }
+    }
+
+    /// Whether no connection is open or being opened.
+    pub fn is_empty(&self) -> bool {
+        self.hosts.borrow().is_empty()
+    }
+
+    fn host(&self, key: &K) -> Rc<Host> {
+        if let Some(host) = self.hosts.borrow().get(key) {
+            return host.clone();
+        }
+        let host = Rc::<Host>::default();
+        self.hosts.borrow_mut().insert(key.clone(), host.clone());
+        host
+    }
+}

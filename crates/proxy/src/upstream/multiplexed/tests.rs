@@ -1,0 +1,68 @@
+use std::future::pending;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use http::Request;
+use portcullis_net::testing::eventually_async;
+use tokio::io::{AsyncWriteExt, DuplexStream};
+
+use super::*;
+use crate::testing::frames::{SETTINGS, WINDOW_UPDATE, frame};
+use crate::upstream::error::FailureReason;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Peers that allow one or many streams, grant large windows and never read.
+#[derive(Default)]
+struct Peers(RefCell<Vec<DuplexStream>>);
+
+impl Peers {
+    async fn connect(
+        &self,
+        streams: u8,
+        deadlines: &Deadlines,
+    ) -> Result<Rc<SharedConnection>, UpstreamError> {
+        let (own, mut peer) = tokio::io::duplex(4096);
+        let settings = frame(SETTINGS, 0, 0, &[0, 3, 0, 0, 0, streams, 0, 4, 1, 0, 0, 0]);
+        peer.write_all(&[settings, frame(WINDOW_UPDATE, 0, 0, &[64, 0, 0, 0])].concat()).await.unwrap();
+        self.0.borrow_mut().push(peer);
+        Ok(SharedConnection::establish(own, None, 65_535, deadlines).await.unwrap())
+    }
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_request_does_not_queue_behind_a_full_socket() {
+    let (deadlines, peers) = (Deadlines::new(), Peers::default());
+    let pool = MultiplexedPool::new(TIMEOUT, deadlines.clone());
+    let lease = async |size| {
+        pool.lease(&(), size, TIMEOUT, |_| true, async || peers.connect(100, &deadlines).await).await.unwrap()
+    };
+    let mut upload = lease(UploadSize::Unknown).await;
+    let (_response, mut send) = upload.open(Request::post("http://a/").body(()).unwrap()).unwrap();
+    assert!(Rc::ptr_eq(&lease(UploadSize::None).await.connection, &upload.connection));
+    send.send_data(Bytes::from(vec![0; 100_000]), false).unwrap();
+    eventually_async("a full socket", || upload.connection.is_congested(UploadSize::None)).await;
+    assert!(!Rc::ptr_eq(&lease(UploadSize::None).await.connection, &upload.connection));
+}
+
+#[tokio::test(flavor = "local")]
+async fn the_connect_timeout_does_not_include_the_connections_of_other_requests() {
+    let (deadlines, peers) = (Deadlines::new(), Peers::default());
+    let pool = MultiplexedPool::new(TIMEOUT, deadlines.clone());
+    let slowly = async || {
+        tokio::task::yield_now().await;
+        deadlines.advance(30);
+        tokio::task::yield_now().await;
+        peers.connect(1, &deadlines).await
+    };
+    let leases = join_all((0..5).map(|_| pool.lease(&(), UploadSize::None, TIMEOUT, |_| true, slowly))).await;
+    assert!(leases.iter().all(Result::is_ok));
+    assert_eq!(peers.0.borrow().len(), 5);
+
+    let never = async || {
+        deadlines.advance(60);
+        pending().await
+    };
+    let late = pool.lease(&(), UploadSize::None, TIMEOUT, |_| true, never).await;
+    assert_eq!(late.err().map(|error| error.reason), Some(FailureReason::ConnectTimeout));
+}

@@ -1,0 +1,258 @@
+//! Pool of idle HTTP/1.1 connections: one per worker, and one per login that is [bound](super::bound) to a connection.
+//!
+//! Connections are reused in last-in, first-out order, so that the others can expire. After a response, a connection
+//! returns directly to its stack without a lookup.
+//!
+//! The limit applies to spare connections: the first one of each endpoint does not count. With more endpoints than the
+//! limit, round robin would otherwise open a connection for most requests.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use ahash::AHashMap;
+use portcullis_net::deadlines::{Deadlines, Tick};
+use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::Endpoint;
+use portcullis_tls::client::ClientTls;
+use portcullis_tls::hbone_client::Via;
+
+use super::http1::connection::{IdleCheck, UpstreamConnection};
+
+/// Idle connections release their buffers after this time, because there can be thousands.
+const SHRINK_AFTER: Duration = Duration::from_secs(2);
+
+/// Assumed idle timeout of backends that do not report one. The shortest known default is 2 s (gunicorn).
+const MIN_BACKEND_KEEP_ALIVE: Duration = Duration::from_secs(1);
+
+/// Limits file descriptors, because clients can cause a key for each host name if the backend uses TLS.
+const MAX_ENDPOINTS: usize = 8192;
+
+/// Spare connections of a login. Only concurrent requests over HTTP/2 or HTTP/3 leave any.
+const MAX_BOUND_SPARE: usize = 3;
+
+/// Requests can share connections with equal keys.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct PoolKey {
+    pub endpoint: Endpoint,
+    pub tls: Option<TlsIdentity>,
+    pub protocol: PoolProtocol,
+    /// HBONE tunnel.
+    pub via: Option<Via>,
+}
+
+/// TLS configuration and server name of a connection.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct TlsIdentity {
+    pub tls: ClientTls,
+    pub server_name: Box<str>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum PoolProtocol {
+    Http1,
+    Http2,
+    /// Relayed bytes.
+    Opaque,
+}
+
+/// Per worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PoolLimits {
+    pub idle_timeout: Duration,
+    /// Spare connections of all endpoints together. 0 disables the pool.
+    pub max_idle: usize,
+}
+
+impl PoolLimits {
+    pub fn new(settings: &Settings) -> Self {
+        Self {
+            idle_timeout: settings.upstream_keepalive_timeout,
+            max_idle: settings.upstream_keepalive_connections,
+        }
+    }
+}
+
+impl Default for PoolLimits {
+    fn default() -> Self {
+        Self { idle_timeout: Duration::from_secs(60), max_idle: 320 }
+    }
+}
+
+pub struct Pool {
+    stacks: RefCell<AHashMap<PoolKey, Rc<Stack>>>,
+    shared: Rc<Shared>,
+}
+
+struct Shared {
+    limits: Cell<PoolLimits>,
+    deadlines: Deadlines,
+    idle: Cell<usize>,
+    /// Number of stacks that are not empty.
+    endpoints: Cell<usize>,
+    /// The limit has closed a connection since the last sweep.
+    overflowed: Cell<bool>,
+    /// A new connection cannot replace an idle one, because it lacks the login.
+    is_bound: bool,
+}
+
+/// Idle connections with the same key.
+pub struct Stack {
+    idle: RefCell<Vec<Idle>>,
+    shared: Rc<Shared>,
+}
+
+struct Idle {
+    connection: Box<UpstreamConnection>,
+    since: Tick,
+    /// How long the backend allows reuse. `MAX` if unknown.
+    keep_alive: Duration,
+}
+
+impl Pool {
+    pub fn new(limits: PoolLimits, deadlines: Deadlines) -> Self {
+        Self::with(limits, deadlines, false)
+    }
+
+    pub fn bound(idle_timeout: Duration, deadlines: Deadlines) -> Self {
+        Self::with(PoolLimits { idle_timeout, max_idle: MAX_BOUND_SPARE }, deadlines, true)
+    }
+
+    fn with(limits: PoolLimits, deadlines: Deadlines, is_bound: bool) -> Self {
+        let shared = Shared {
+            limits: Cell::new(limits),
+            deadlines,
+            idle: Cell::new(0),
+            endpoints: Cell::new(0),
+            overflowed: Cell::new(false),
+            is_bound,
+        };
+        Self { stacks: RefCell::default(), shared: Rc::new(shared) }
+    }
+
+    pub fn limits(&self) -> PoolLimits {
+        self.shared.limits.get()
+    }
+
+    /// The next [`Self::sweep`] closes connections above the new limits.
+    pub fn set_limits(&self, limits: PoolLimits) {
+        self.shared.limits.set(limits);
+    }
+
+    pub fn stack(&self, key: &PoolKey) -> Rc<Stack> {
+        if let Some(stack) = self.stacks.borrow().get(key) {
+            return stack.clone();
+        }
+        let stack = Rc::new(Stack { idle: RefCell::default(), shared: self.shared.clone() });
+        self.stacks.borrow_mut().insert(key.clone(), stack.clone());
+        stack
+    }
+
+    /// Closes connections that were idle for too long or that the backend has closed. Must be called about every
+    /// second.
+    pub fn sweep(&self) {
+        self.stacks.borrow_mut().retain(|_, stack| {
+            stack.sweep();
+            !stack.idle.borrow().is_empty() || Rc::strong_count(stack) > 1
+        });
+        self.shared.overflowed.set(false);
+    }
+
+    /// Closes idle connections beyond `left`, spare ones first, and subtracts the others from it.
+    pub fn keep_idle(&self, left: &mut usize) {
+        for kept in [1, 0] {
+            for stack in self.stacks.borrow().values().take_while(|_| self.idle() > *left) {
+                let excess = self.idle() - *left;
+                stack.change(|idle| drop(idle.drain(..excess.min(idle.len().saturating_sub(kept)))));
+            }
+        }
+        *left -= self.idle();
+    }
+
+    /// Number of idle connections.
+    pub fn idle(&self) -> usize {
+        self.shared.idle.get()
+    }
+}
+
+impl Stack {
+    /// Returns the connection that was used last, and drops dead ones. With [`IdleCheck::Thorough`] a shared pool
+    /// returns none that the backend could be closing.
+    pub fn take(&self, check: IdleCheck) -> Option<Box<UpstreamConnection>> {
+        loop {
+            if check == IdleCheck::Thorough && !self.shared.is_bound && self.may_be_closing() {
+                return None;
+            }
+            let Idle { mut connection, since, keep_alive } = self.change(Vec::pop)?;
+            let fresh = self.shared.age(since) < keep_alive.min(self.shared.limits.get().idle_timeout);
+            if fresh && connection.is_quiet(check) {
+                return Some(connection);
+            }
+        }
+    }
+
+    /// Whether even the newest connection was idle for longer than all backends allow.
+    fn may_be_closing(&self) -> bool {
+        let idle = self.idle.borrow();
+        let last = idle.last().filter(|last| last.keep_alive == Duration::MAX);
+        last.is_some_and(|last| self.shared.age(last.since) >= MIN_BACKEND_KEEP_ALIVE)
+    }
+
+    /// Adds `connection`. If the pool is full, it replaces the oldest one of this stack.
+    pub fn put(&self, connection: Box<UpstreamConnection>, keep_alive: Duration) {
+        let (shared, max_idle) = (&self.shared, self.shared.limits.get().max_idle);
+        self.change(|idle| {
+            let is_full = if idle.is_empty() {
+                max_idle == 0 || shared.endpoints.get() >= MAX_ENDPOINTS
+            } else {
+                shared.spare() >= max_idle
+            };
+            idle.push(Idle { connection, since: shared.deadlines.now(), keep_alive });
+            if is_full {
+                shared.overflowed.set(true);
+                idle.remove(0);
+            }
+        });
+    }
+
+    fn sweep(&self) {
+        let (shared, limits) = (&self.shared, self.shared.limits.get());
+        self.change(|idle| {
+            let spare = idle.len().saturating_sub(1);
+            let mut excess = shared.spare().saturating_sub(limits.max_idle);
+            if shared.overflowed.get() {
+                // Connections of a past burst make room for endpoints that are busy now.
+                excess = excess.max(idle.partition_point(|entry| shared.age(entry.since) > SHRINK_AFTER));
+            }
+            // The oldest connections are first.
+            idle.drain(..if limits.max_idle == 0 { idle.len() } else { excess.min(spare) });
+            idle.retain_mut(|entry| {
+                let age = shared.age(entry.since);
+                if age > SHRINK_AFTER {
+                    entry.connection.shrink();
+                }
+                age < limits.idle_timeout.min(entry.keep_alive) && entry.connection.is_quiet(IdleCheck::Cheap)
+            });
+        });
+    }
+
+    /// Changes the connections, and then the counts of the pool.
+    fn change<T>(&self, change: impl FnOnce(&mut Vec<Idle>) -> T) -> T {
+        let mut idle = self.idle.borrow_mut();
+        let before = idle.len();
+        let result = change(&mut idle);
+        self.shared.idle.update(|all| all + idle.len() - before);
+        self.shared.endpoints.update(|all| all + idle.len().min(1) - before.min(1));
+        result
+    }
+}
+
+impl Shared {
+    fn spare(&self) -> usize {
+        self.idle.get() - self.endpoints.get()
+    }
+
+    fn age(&self, since: Tick) -> Duration {
+        self.deadlines.now().since(since)
+    }
+}

@@ -1,0 +1,44 @@
+//! Reusable connections to backends in both versions of HTTP.
+
+use portcullis_net::deadlines::Deadlines;
+
+use super::multiplexed::MultiplexedPool;
+use super::pool::{Pool, PoolKey, PoolLimits};
+
+pub struct Pools {
+    pub http1: Pool,
+    pub http2: MultiplexedPool<PoolKey>,
+}
+
+impl Pools {
+    /// For all clients of a worker.
+    pub fn shared(limits: PoolLimits, deadlines: &Deadlines) -> Self {
+        Self::with(Pool::new(limits, deadlines.clone()), deadlines)
+    }
+
+    /// For the login of one client. It does not compete with other clients for `limits.max_idle`.
+    pub fn bound(limits: PoolLimits, deadlines: &Deadlines) -> Self {
+        Self::with(Pool::bound(limits.idle_timeout, deadlines.clone()), deadlines)
+    }
+
+    fn with(http1: Pool, deadlines: &Deadlines) -> Self {
+        Self { http2: MultiplexedPool::new(http1.limits().idle_timeout, deadlines.clone()), http1 }
+    }
+
+    /// Closes connections that were idle for too long.
+    pub fn sweep(&self) {
+        self.http1.sweep();
+        self.http2.sweep();
+    }
+
+    /// Closes idle connections beyond `left`, and subtracts the others from it.
+    pub fn keep_idle(&self, left: &mut usize) {
+        self.http2.keep_idle(left);
+        self.http1.keep_idle(left);
+    }
+
+    /// Whether there is no connection that a request could use.
+    pub fn is_empty(&self) -> bool {
+        self.http1.idle() == 0 && self.http2.is_empty()
+    }
+}

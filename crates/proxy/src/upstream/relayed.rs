@@ -1,0 +1,88 @@
+//! Connections to backends without HTTP.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::hosts::BackendTls;
+use portcullis_tls::hbone_client::Via;
+use tokio::net::UdpSocket;
+
+use super::choice::Attempts;
+use super::error::{FailureReason, UpstreamError};
+use super::pool::{PoolKey, PoolProtocol, TlsIdentity};
+use super::retries::Retries;
+use super::stream::BackendStream;
+use super::{Admit, Upstream};
+
+impl Upstream {
+    /// Opens a connection to an endpoint of `cluster`, with retries. `timeout` applies to each attempt.
+    pub async fn open_stream(
+        &self,
+        cluster: &Cluster,
+        tls: Option<&BackendTls>,
+        timeout: Duration,
+        retries: Retries<'_>,
+        admit: &Admit<'_>,
+    ) -> Result<BackendStream, UpstreamError> {
+        let mut tried = Attempts::default();
+        loop {
+            let Some(choice) = tried.next(cluster, None) else {
+                return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
+            };
+            let via = admit(choice.endpoint)?.tunnel.filter(|_| tls.is_none());
+            let tls = tls.map(|it| TlsIdentity {
+                tls: it.tls.clone(),
+                server_name: it.name.clone().unwrap_or_default(),
+            });
+            let key =
+                PoolKey { endpoint: (**choice.endpoint).clone(), tls, protocol: PoolProtocol::Opaque, via };
+            let error = match self.open(&key, &choice, timeout).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => error,
+            };
+            // A node proxy that refuses a stream or closes its connection can accept the tunnel on another one.
+            let may_repeat = error.reason == FailureReason::Http2;
+            if tried.tries >= retries.limit(cluster) || !(may_repeat || tried.has_untried(cluster)) {
+                return Err(error);
+            }
+            tracing::debug!(endpoint = %choice.endpoint, %error, "trying another endpoint");
+        }
+    }
+
+    /// Opens a connection to an address that belongs to no cluster.
+    pub async fn open_address(
+        &self,
+        address: SocketAddr,
+        via: Option<Via>,
+        timeout: Duration,
+    ) -> Result<BackendStream, UpstreamError> {
+        let key =
+            PoolKey { endpoint: Endpoint::Address(address), tls: None, protocol: PoolProtocol::Opaque, via };
+        let connected = self.deadlines.timeout(timeout, self.dial(&key, &Arc::default())).await;
+        connected.map_err(|_| FailureReason::ConnectTimeout)?
+    }
+
+    /// Opens a UDP socket for the next endpoint of `cluster`.
+    pub async fn open_datagrams(
+        &self,
+        cluster: &Cluster,
+        admit: &Admit<'_>,
+    ) -> Result<UdpSocket, UpstreamError> {
+        let Some(choice) = Attempts::default().next(cluster, None) else {
+            return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
+        };
+        // Datagrams cannot use a tunnel.
+        admit(choice.endpoint)?;
+        let address = self.connector.address_of(choice.endpoint, choice.namespace()).await?;
+        let any = match address {
+            SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+            SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
+        };
+        let failed = |error| UpstreamError::new(FailureReason::ConnectFailed).caused_by(error);
+        let socket = UdpSocket::bind(any).await.map_err(failed)?;
+        socket.connect(address).await.map_err(failed)?;
+        Ok(socket)
+    }
+}

@@ -1,0 +1,258 @@
+//! Keeps the start of a request body until the response head, so that another attempt can send it again.
+
+use std::cell::RefCell;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http::HeaderMap;
+use http_body::{Body, Frame, SizeHint};
+
+use super::pieces::Pieces;
+use super::upload_body::UploadBody;
+use crate::exchange::body_error::RequestBodyError;
+
+/// A request is not sent again after more bytes of its body were read.
+pub const MAX_KEPT: usize = 64 << 10;
+/// [`AttemptBody::read_ahead`] stops after this many bytes.
+const READ_AHEAD: usize = 16 << 10;
+
+/// The body of a request, for all attempts. Dropping it releases the kept data. `None` without a body.
+pub struct Replay<B>(Option<Rc<RefCell<Source<B>>>>);
+
+/// The body for one attempt: the kept data, then the rest from the client. The default is empty.
+pub struct AttemptBody<B>(Option<Rc<RefCell<Source<B>>>>);
+
+struct Source<B> {
+    body: B,
+    has_ended: bool,
+    /// All that was read from `body`. `None` if that was too much, or reading failed.
+    kept: Option<Frames>,
+    /// The part of `kept` that the current attempt has not read.
+    unread: Frames,
+}
+
+#[derive(Clone, Default)]
+struct Frames {
+    data: Pieces,
+    trailers: Option<Box<HeaderMap>>,
+}
+
+impl<B: UploadBody> Replay<B> {
+    #[inline]
+    pub fn new(body: B) -> Self {
+        if body.is_end_stream() {
+            return Self(None);
+        }
+        let source =
+            Source { body, has_ended: false, kept: Some(Frames::default()), unread: Frames::default() };
+        Self(Some(Rc::new(RefCell::new(source))))
+    }
+
+    /// Whether another attempt would get the whole body.
+    pub fn is_possible(&self) -> bool {
+        self.0.as_ref().is_none_or(|source| source.borrow().kept.is_some())
+    }
+
+    /// Requires [`Self::is_possible`], and that the body of the previous attempt is no longer read.
+    #[inline]
+    pub fn start(&self) -> AttemptBody<B> {
+        AttemptBody(self.0.clone().inspect(|source| source.borrow_mut().rewind()))
+    }
+}
+
+impl<B> Drop for Replay<B> {
+    fn drop(&mut self) {
+        if let Some(source) = &self.0 {
+            source.borrow_mut().kept = None;
+        }
+    }
+}
+
+impl<B: UploadBody> Source<B> {
+    fn rewind(&mut self) {
+        if let Some(kept) = self.kept.as_ref().filter(|kept| !kept.is_empty()) {
+            self.unread = kept.clone();
+        }
+    }
+
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        if let Some(frame) = self.unread.pop() {
+            return Poll::Ready(Some(Ok(frame)));
+        }
+        if self.has_ended {
+            return Poll::Ready(None);
+        }
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        match &frame {
+            Some(Ok(frame)) => self.keep(frame),
+            Some(Err(_)) => self.kept = None,
+            None => self.has_ended = true,
+        }
+        Poll::Ready(frame)
+    }
+
+    fn read_ahead(&mut self, cx: &mut Context<'_>) -> Result<Option<u64>, RequestBodyError> {
+        while !self.has_ended && !self.body.is_end_stream() {
+            if self.unread.data.len() > READ_AHEAD {
+                return Ok(None);
+            }
+            match Pin::new(&mut self.body).poll_frame(cx) {
+                Poll::Pending => return Ok(None),
+                Poll::Ready(None) => self.has_ended = true,
+                // Kept whatever its size, because no backend has it yet.
+                Poll::Ready(Some(Ok(frame))) => {
+                    self.kept.iter_mut().chain([&mut self.unread]).for_each(|frames| frames.push(&frame));
+                }
+                Poll::Ready(Some(Err(error))) => {
+                    self.kept = None;
+                    return Err(error);
+                }
+            }
+        }
+        Ok(Some(self.unread.data.len() as u64))
+    }
+
+    fn keep(&mut self, frame: &Frame<Bytes>) {
+        let Some(kept) = &mut self.kept else { return };
+        match frame.data_ref() {
+            Some(data) if kept.data.len() + data.len() > MAX_KEPT => self.kept = None,
+            _ => kept.push(frame),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.unread.is_empty() && (self.has_ended || self.body.is_end_stream())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let left = self.body.size_hint().exact();
+        let length = left.map(|left| left.saturating_add(self.unread.data.len() as u64));
+        length.map_or_else(SizeHint::default, SizeHint::with_exact)
+    }
+}
+
+impl Frames {
+    fn is_empty(&self) -> bool {
+        self.data.is_empty() && self.trailers.is_none()
+    }
+
+    fn push(&mut self, frame: &Frame<Bytes>) {
+        match frame.data_ref() {
+            Some(data) => self.data.push(data),
+            None => self.trailers = frame.trailers_ref().cloned().map(Box::new),
+        }
+    }
+
+    fn pop(&mut self) -> Option<Frame<Bytes>> {
+        self.data.pop().map(Frame::data).or_else(|| self.trailers.take().map(|it| Frame::trailers(*it)))
+    }
+}
+
+impl<B: UploadBody> AttemptBody<B> {
+    /// Takes the start of the body as far as it has arrived, without waiting. Returns the length if that is all of it.
+    pub fn read_ahead(&self, cx: &mut Context<'_>) -> Result<Option<u64>, RequestBodyError> {
+        self.0.as_ref().map_or(Ok(Some(0)), |source| source.borrow_mut().read_ahead(cx))
+    }
+}
+
+impl<B> Default for AttemptBody<B> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<B: UploadBody> Body for AttemptBody<B> {
+    type Data = Bytes;
+    type Error = RequestBodyError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        self.0.as_ref().map_or(Poll::Ready(None), |source| source.borrow_mut().poll_frame(cx))
+    }
+
+    #[inline]
+    fn is_end_stream(&self) -> bool {
+        self.0.as_ref().is_none_or(|source| source.borrow().is_end_stream())
+    }
+
+    #[inline]
+    fn size_hint(&self) -> SizeHint {
+        self.0.as_ref().map_or(SizeHint::with_exact(0), |source| source.borrow().size_hint())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use futures_util::FutureExt;
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Scripted(VecDeque<Result<Frame<Bytes>, RequestBodyError>>);
+
+    impl Body for Scripted {
+        type Data = Bytes;
+        type Error = RequestBodyError;
+
+        fn poll_frame(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+            Poll::Ready(self.0.pop_front())
+        }
+    }
+
+    fn of(pieces: &[Bytes]) -> Scripted {
+        Scripted(pieces.iter().cloned().map(Frame::data).map(Ok).collect())
+    }
+
+    #[test]
+    fn each_attempt_gets_the_whole_body_however_far_the_last_one_read() {
+        let pieces = [vec![b'a'; 3], vec![b'b'; 20_000], vec![b'c'; 5]].map(Bytes::from);
+        let trailers = HeaderMap::from_iter([(http::header::ETAG, "1".parse().unwrap())]);
+        for (first, second) in (0..6).flat_map(|first| (0..6).map(move |second| (first, second))) {
+            let mut body = of(&pieces);
+            body.0.push_back(Ok(Frame::trailers(trailers.clone())));
+            let replay = Replay::new(body);
+            for frames in [first, second] {
+                let mut attempt = replay.start();
+                (0..frames).for_each(|_| drop(attempt.frame().now_or_never()));
+            }
+            let last = replay.start();
+            drop(replay);
+            let whole = last.collect().now_or_never().unwrap().unwrap();
+            assert_eq!(whole.trailers(), Some(&trailers), "{first} {second}");
+            assert!(whole.to_bytes() == pieces.concat(), "{first} {second}");
+        }
+    }
+
+    #[test]
+    fn a_large_or_broken_body_is_not_replayed() {
+        let largest = Bytes::from(vec![0; MAX_KEPT]);
+        let broken = Scripted([Err(RequestBodyError::Chunk)].into());
+        let (fits, exceeds) = (of(std::slice::from_ref(&largest)), of(&[largest, "x".into()]));
+        for (body, expected) in [(fits, true), (exceeds, false), (broken, false)] {
+            let replay = Replay::new(body);
+            drop(replay.start().collect().now_or_never());
+            assert_eq!(replay.is_possible(), expected);
+        }
+    }
+
+    #[test]
+    fn kept_data_is_released_while_the_body_continues() {
+        let data = Bytes::from(vec![0; MAX_KEPT]);
+        let replay = Replay::new(of(std::slice::from_ref(&data)));
+        let mut attempt = replay.start();
+        drop(attempt.frame().now_or_never());
+        assert!(!data.is_unique());
+        drop(replay);
+        assert!(data.is_unique());
+    }
+}

@@ -1,0 +1,192 @@
+//! The retry policy: whether a request is sent again after an attempt, and when.
+
+use std::fmt;
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use portcullis_settings::Settings;
+use portcullis_settings::choices::NextUpstream;
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::retries::{AttemptRules, RetryRules};
+
+use super::choice::{Attempts, NextEndpoint};
+use super::error::{Phase, Retry, UpstreamError};
+
+/// Upper bound for `proxy-next-upstream-tries`.
+pub const MAX_TRIES: usize = 16;
+/// Attempts after graceful GOAWAYs. A burst needs several if each connection accepts only a few requests.
+const MAX_HANDOVERS: u32 = 32;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retries<'a> {
+    /// Maximum number of attempts, without those of `rule`. 0 means one per endpoint.
+    pub tries: u32,
+    /// Also retries methods that are not idempotent.
+    pub non_idempotent: bool,
+    /// Connection errors are not retried.
+    pub ends_with_errors: bool,
+    /// `tries` are only for requests that no backend has processed.
+    pub only_unprocessed: bool,
+    /// Statuses that are retried: a bit for each of [`STATUSES`].
+    pub statuses: u8,
+    /// None of the `tries` starts after this time; zero is no limit.
+    pub timeout: Duration,
+    /// `retry` and `timeouts` of an HTTPRoute. Each of its retries has `tries` of its own.
+    pub rule: Option<&'a AttemptRules>,
+}
+
+/// Result of an attempt that may lead to another one.
+#[derive(Clone, Copy, Debug)]
+pub enum Failure<'a> {
+    /// One that the policy [lists](Retries::lists).
+    Status(StatusCode),
+    Error(&'a UpstreamError),
+}
+
+impl fmt::Display for Failure<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Status(status) => status.fmt(f),
+            Self::Error(error) => error.fmt(f),
+        }
+    }
+}
+
+/// Statuses that can lead to another attempt.
+const STATUSES: [(NextUpstream, u16); 7] = [
+    (NextUpstream::Forbidden, 403),
+    (NextUpstream::NotFound, 404),
+    (NextUpstream::TooManyRequests, 429),
+    (NextUpstream::InternalError, 500),
+    (NextUpstream::BadGateway, 502),
+    (NextUpstream::Unavailable, 503),
+    (NextUpstream::GatewayTimeout, 504),
+];
+
+impl<'a> Retries<'a> {
+    pub fn new(settings: &Settings) -> Self {
+        let retries = Self {
+            tries: settings.proxy_next_upstream_tries,
+            non_idempotent: settings.retry_non_idempotent,
+            timeout: settings.proxy_next_upstream_timeout,
+            ..Self::default()
+        };
+        retries.after(&settings.proxy_next_upstream)
+    }
+
+    /// Applies the overrides of a route.
+    #[must_use]
+    pub fn with(self, rules: &'a RetryRules) -> Self {
+        let (tries, rule) = (rules.tries.unwrap_or(self.tries), rules.attempts.as_deref());
+        let retries = Self { tries, timeout: rules.timeout.unwrap_or(self.timeout), rule, ..self };
+        if rule.is_some_and(|rule| rule.retries > 0) {
+            // The rule retries the other cases, and both limits together would multiply.
+            return retries.for_unprocessed();
+        }
+        rules.causes.as_ref().map_or(retries, |causes| retries.after(causes))
+    }
+
+    /// Limits `tries` to requests that no backend has processed.
+    #[must_use]
+    pub fn for_unprocessed(self) -> Self {
+        Self { only_unprocessed: true, statuses: 0, ..self }
+    }
+
+    fn after(self, causes: &[NextUpstream]) -> Self {
+        let has = |cause| causes.contains(&cause);
+        let bits = STATUSES.iter().enumerate().filter(|(_, (cause, _))| has(*cause)).map(|(at, _)| 1 << at);
+        Self {
+            tries: if has(NextUpstream::Off) { 1 } else { self.tries },
+            non_idempotent: self.non_idempotent || has(NextUpstream::NonIdempotent),
+            ends_with_errors: !has(NextUpstream::Error) && !has(NextUpstream::Timeout),
+            statuses: bits.sum(),
+            ..self
+        }
+    }
+
+    /// Whether a response with this status is a failure.
+    #[inline]
+    pub fn lists(&self, status: StatusCode) -> bool {
+        let at = || STATUSES.iter().position(|(_, known)| *known == status.as_u16());
+        match self.rule {
+            Some(rule) if rule.retries > 0 => rule.statuses.contains(&status),
+            _ => self.statuses != 0 && at().is_some_and(|at| self.statuses & 1 << at != 0),
+        }
+    }
+
+    /// Returns the delay before the next attempt, or `None` if `failure` is final. `elapsed` is the time since the
+    /// first attempt started.
+    #[cold]
+    pub fn plan(
+        &self,
+        failure: Failure<'_>,
+        method: &Method,
+        cluster: &Cluster,
+        tried: &mut Attempts,
+        elapsed: Duration,
+    ) -> Option<Duration> {
+        if matches!(failure, Failure::Error(error) if error.is_handover()) && tried.handovers < MAX_HANDOVERS
+        {
+            (tried.tries, tried.handovers) = (tried.tries.saturating_sub(1), tried.handovers + 1);
+            tried.next = NextEndpoint::Same;
+            return Some(Duration::ZERO);
+        }
+        let next = match failure {
+            Failure::Status(_) => NextEndpoint::Other,
+            Failure::Error(error) if error.is_stale => NextEndpoint::Same,
+            Failure::Error(error) => match error.reason.phase() {
+                Phase::Connect | Phase::Tls => NextEndpoint::Other,
+                Phase::Send | Phase::Response => NextEndpoint::Any,
+            },
+        };
+        let has_endpoint = match failure {
+            // The response is of more use than the error of an endpoint that is known to be unreachable.
+            Failure::Status(_) => tried.has_usable_untried(cluster),
+            Failure::Error(_) => next != NextEndpoint::Other || tried.has_untried(cluster),
+        };
+        let is_in_time = self.timeout.is_zero() || elapsed < self.timeout;
+        if self.covers(failure, method) && tried.tries < self.limit(cluster) && has_endpoint && is_in_time {
+            tried.next = next;
+            return Some(Duration::ZERO);
+        }
+        let rule =
+            self.rule.filter(|rule| tried.rule_retries < rule.retries && rule_covers(failure, method))?;
+        (tried.tries, tried.rule_retries) = (0, tried.rule_retries + 1);
+        // After the backoff, the same endpoint may succeed.
+        tried.next = if next == NextEndpoint::Other { NextEndpoint::Any } else { next };
+        // Jitter, so that requests that failed together are not retried together.
+        Some(rule.backoff.mul_f32(1.0 + fastrand::f32() / 2.0))
+    }
+
+    /// With 0 tries, a single endpoint still gets a second attempt, because the first connection can be stale.
+    pub fn limit(&self, cluster: &Cluster) -> usize {
+        match self.tries {
+            0 => cluster.endpoints.len().clamp(2, MAX_TRIES),
+            tries => usize::try_from(tries).map_or(MAX_TRIES, |tries| tries.min(MAX_TRIES)),
+        }
+    }
+
+    /// Whether `tries` apply to the failure.
+    fn covers(&self, failure: Failure<'_>, method: &Method) -> bool {
+        let may_repeat = !self.only_unprocessed && (self.non_idempotent || method.is_idempotent());
+        match failure {
+            Failure::Status(_) => may_repeat,
+            Failure::Error(_) if self.ends_with_errors => false,
+            Failure::Error(error) => match error.retry {
+                Retry::Safe => true,
+                Retry::IfIdempotent => may_repeat,
+                Retry::Never => false,
+            },
+        }
+    }
+}
+
+/// A listed status is retried for all methods. Without a response, the backend may have processed the request.
+fn rule_covers(failure: Failure<'_>, method: &Method) -> bool {
+    match failure {
+        Failure::Status(_) => true,
+        Failure::Error(error) => {
+            error.status().is_server_error() && (error.retry == Retry::Safe || method.is_idempotent())
+        }
+    }
+}

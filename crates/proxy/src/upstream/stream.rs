@@ -1,0 +1,154 @@
+//! Connection to a backend: TCP, TLS or an HBONE tunnel.
+
+use std::io::{self, IoSlice};
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use portcullis_net::relay::RelayStream;
+use portcullis_net::send_queue::{self, SendQueue, UNTRACKED};
+use portcullis_tls::client::BackendTlsStream;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+use super::tunnel::BackendTunnel;
+
+pub enum BackendStream {
+    Tcp(TcpStream),
+    Tls(Box<BackendTlsStream>),
+    /// HBONE tunnel.
+    Tunnel(Box<BackendTunnel>),
+}
+
+impl BackendStream {
+    pub fn peer(&self) -> Option<IpAddr> {
+        self.socket()?.peer_addr().ok().map(|address| address.ip())
+    }
+
+    /// Whether new data could have to wait for that of other tunnels.
+    pub fn is_congested(&self) -> bool {
+        matches!(self, Self::Tunnel(tunnel) if tunnel.is_congested())
+    }
+
+    /// Returns the rest of a `timeout` that has passed, without the time in which data waited in the send queue or for
+    /// other tunnels.
+    pub fn time_left(&self, timeout: Duration) -> Duration {
+        match self {
+            Self::Tcp(tcp) => send_queue::time_left(tcp, timeout),
+            Self::Tls(tls) => send_queue::time_left(tls.get_ref().0, timeout),
+            Self::Tunnel(tunnel) => tunnel.time_left(timeout),
+        }
+    }
+
+    /// Sends a TCP reset when the connection is dropped.
+    pub fn abort(&self) {
+        if let Self::Tcp(tcp) = self {
+            // Without this the backend would take the data for complete.
+            let _ = tcp.set_zero_linger();
+        }
+    }
+
+    /// Whether an idle connection is open and has received no data. Needs no system call unless data has arrived.
+    pub fn is_quiet(&mut self) -> bool {
+        let mut byte = [0];
+        let mut buffer = ReadBuf::new(&mut byte);
+        // With TLS this can process session tickets, which return no data.
+        Pin::new(self).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_pending()
+    }
+
+    /// Like [`is_quiet`](Self::is_quiet), but asks the kernel. Detects a close that the runtime has not noticed yet.
+    pub fn is_quiet_now(&mut self) -> bool {
+        // Process TLS session tickets first. Remaining data could be a `close_notify`.
+        if !matches!(self, Self::Tcp(_)) && !self.is_quiet() {
+            return false;
+        }
+        // The socket of a tunnel is shared with others.
+        let Some(tcp) = self.socket() else { return true };
+        let peeked = recv(tcp, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        matches!(peeked, Err(Errno::AGAIN | Errno::INTR))
+    }
+}
+
+/// The kernel would keep the rest of an aborted upload for minutes if the backend does not read.
+impl Drop for BackendStream {
+    fn drop(&mut self) {
+        if let Some(socket) = self.socket().filter(|socket| socket.unsent() > UNTRACKED) {
+            // Fails only if the connection is already closed.
+            let _ = socket.set_zero_linger();
+        }
+    }
+}
+
+impl RelayStream for BackendStream {
+    fn plain(&self) -> Option<&TcpStream> {
+        if let Self::Tcp(tcp) = self { Some(tcp) } else { None }
+    }
+
+    fn socket(&self) -> Option<&TcpStream> {
+        match self {
+            Self::Tcp(tcp) => Some(tcp),
+            Self::Tls(tls) => Some(tls.get_ref().0),
+            Self::Tunnel(_) => None,
+        }
+    }
+}
+
+impl AsyncRead for BackendStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Tcp(tcp) => Pin::new(tcp).poll_read(cx, buffer),
+            Self::Tls(tls) => Pin::new(tls).poll_read(cx, buffer),
+            Self::Tunnel(tunnel) => Pin::new(tunnel).poll_read(cx, buffer),
+        }
+    }
+}
+
+impl AsyncWrite for BackendStream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Tcp(tcp) => Pin::new(tcp).poll_write(cx, data),
+            Self::Tls(tls) => Pin::new(tls).poll_write(cx, data),
+            Self::Tunnel(tunnel) => Pin::new(tunnel).poll_write(cx, data),
+        }
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Tcp(tcp) => Pin::new(tcp).poll_write_vectored(cx, slices),
+            Self::Tls(tls) => Pin::new(tls).poll_write_vectored(cx, slices),
+            Self::Tunnel(tunnel) => Pin::new(tunnel).poll_write_vectored(cx, slices),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            // Plain sockets have no write buffer.
+            Self::Tcp(_) => Poll::Ready(Ok(())),
+            Self::Tls(tls) => Pin::new(tls).poll_flush(cx),
+            Self::Tunnel(tunnel) => Pin::new(tunnel).poll_flush(cx),
+        }
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Tcp(tcp) => Pin::new(tcp).poll_shutdown(cx),
+            Self::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
+            Self::Tunnel(tunnel) => Pin::new(tunnel).poll_shutdown(cx),
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Replaces texts in a body while it is forwarded (`sub_filter`).
+//!
+//! Only bytes that can be the start of a text wait for the next frame, so the result does not depend on the frames.
+
+use std::mem::take;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes};
+use http_body::{Body, Frame};
+
+/// In bytes. A frame ends after the replacement that exceeds it.
+const PIECE: usize = 16 << 10;
+/// After this many bytes were compared or written, the worker serves its other connections.
+const TURN: usize = 1 << 20;
+/// Bytes that can be compared for a body, and for each of its bytes. Only texts that repeat themselves need more.
+const COMPARISONS: usize = 1 << 20;
+const COMPARISONS_PER_BYTE: usize = 32;
+
+pub struct Substitution {
+    /// The texts in lower case, with their replacements. The first one wins at each position.
+    pairs: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Each text is replaced only once.
+    is_once: bool,
+    /// By byte: whether a text can start with it.
+    starts: [bool; 256],
+    /// Received, but not yet sent.
+    input: Bytes,
+    needs_input: bool,
+    is_ended: bool,
+    trailers: Option<Frame<Bytes>>,
+    work: usize,
+    comparisons_left: usize,
+}
+
+enum Found {
+    Pair(usize),
+    /// The input ends within a text.
+    Start,
+    Nothing,
+}
+
+impl Substitution {
+    /// Texts ignore the case of ASCII letters. Empty ones are skipped.
+    pub fn new(mut pairs: Vec<(Vec<u8>, Vec<u8>)>, is_once: bool) -> Self {
+        pairs.retain(|(text, _)| !text.is_empty());
+        pairs.iter_mut().for_each(|(text, _)| text.make_ascii_lowercase());
+        let is_start =
+            |byte: u8| pairs.iter().any(|(text, _)| text.first() == Some(&byte.to_ascii_lowercase()));
+        let starts = std::array::from_fn(|byte| u8::try_from(byte).is_ok_and(is_start));
+        let (input, needs_input, is_ended, trailers, work) = (Bytes::new(), true, false, None, 0);
+        Self {
+            pairs,
+            is_once,
+            starts,
+            input,
+            needs_input,
+            is_ended,
+            trailers,
+            work,
+            comparisons_left: COMPARISONS,
+        }
+    }
+
+    pub fn is_end_stream(&self) -> bool {
+        self.is_ended && self.input.is_empty() && self.trailers.is_none()
+    }
+
+    #[inline(never)]
+    pub fn poll_frame<B: Body<Data = Bytes> + Unpin>(
+        &mut self,
+        cx: &mut Context<'_>,
+        body: &mut B,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        loop {
+            if self.work >= TURN {
+                self.work = 0;
+                ready!(pin!(tokio::task::yield_now()).poll(cx));
+            }
+            if self.needs_input && !self.is_ended {
+                match ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()?.map(Frame::into_data) {
+                    Some(Ok(data)) if self.input.is_empty() => self.input = data,
+                    Some(Ok(data)) => self.input = [take(&mut self.input), data].concat().into(),
+                    Some(Err(trailers)) => (self.trailers, self.is_ended) = (Some(trailers), true),
+                    None => self.is_ended = true,
+                }
+            }
+            if self.is_ended && self.input.is_empty() {
+                return Poll::Ready(self.trailers.take().map(Ok));
+            }
+            let output = self.replace();
+            if !output.is_empty() {
+                return Poll::Ready(Some(Ok(Frame::data(output))));
+            }
+        }
+    }
+
+    /// Consumes the start of the input.
+    fn replace(&mut self) -> Bytes {
+        self.needs_input = true;
+        if self.comparisons_left == 0 && !take(&mut self.pairs).is_empty() {
+            tracing::warn!(
+                "sub_filter takes too much work, so the rest of a response stays unchanged: use shorter texts"
+            );
+        }
+        if self.pairs.is_empty() {
+            return take(&mut self.input);
+        }
+        let mut output = Vec::new();
+        while !self.input.is_empty() && output.len() < PIECE && self.work < TURN && self.comparisons_left > 0
+        {
+            let is_plain = |byte: &&u8| self.starts.get(usize::from(**byte)) != Some(&true);
+            let plain = self.input.iter().take(PIECE).take_while(is_plain).count();
+            let length = match if plain > 0 { Found::Nothing } else { self.find() } {
+                Found::Start => {
+                    // A part would keep the whole buffer of the connection.
+                    self.input = Bytes::copy_from_slice(&self.input);
+                    return output.into();
+                }
+                Found::Pair(at) => self.write_pair(at, &mut output),
+                Found::Nothing => {
+                    output.extend_from_slice(self.input.get(..plain.max(1)).unwrap_or_default());
+                    plain.max(1)
+                }
+            };
+            self.input.advance(length);
+            self.work += 8 + length;
+            if self.comparisons_left > 0 {
+                self.comparisons_left = self.comparisons_left.saturating_add(COMPARISONS_PER_BYTE * length);
+            }
+        }
+        self.work += output.len();
+        self.needs_input = self.input.is_empty();
+        output.into()
+    }
+
+    /// Compares the texts with the start of the input.
+    fn find(&mut self) -> Found {
+        for (at, (text, _)) in self.pairs.iter().enumerate() {
+            let bytes = text.iter().zip(self.input.iter());
+            let common = bytes.take_while(|(own, byte)| **own == byte.to_ascii_lowercase()).count();
+            self.work += 4 + common;
+            self.comparisons_left = self.comparisons_left.saturating_sub(common);
+            if common == text.len() {
+                return Found::Pair(at);
+            }
+            if common == self.input.len() && !self.is_ended {
+                return Found::Start;
+            }
+        }
+        Found::Nothing
+    }
+
+    /// Returns the length of the replaced text.
+    fn write_pair(&mut self, at: usize, output: &mut Vec<u8>) -> usize {
+        let Some((text, replacement)) = self.pairs.get(at) else { return 1 };
+        let length = text.len();
+        output.extend_from_slice(replacement);
+        if self.is_once {
+            self.pairs.remove(at);
+        }
+        length
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::convert::Infallible;
+    use std::task::Waker;
+
+    use http::HeaderMap;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    struct Frames(VecDeque<Frame<Bytes>>);
+
+    impl Body for Frames {
+        type Data = Bytes;
+        type Error = Infallible;
+
+        fn poll_frame(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+            Poll::Ready(self.0.pop_front().map(Ok))
+        }
+    }
+
+    /// The frames of the result, and how often it yielded. The body ends with trailers.
+    fn frames(pairs: &[(&str, &str)], is_once: bool, parts: &[&str]) -> (Vec<String>, usize) {
+        let pairs = pairs.iter().map(|(text, to)| (text.as_bytes().to_vec(), to.as_bytes().to_vec()));
+        let mut substitution = Substitution::new(pairs.collect(), is_once);
+        let data = parts.iter().map(|part| Frame::data(Bytes::copy_from_slice(part.as_bytes())));
+        let mut body = Frames(data.chain([Frame::trailers(HeaderMap::new())]).collect());
+        let (mut frames, mut yields) = (Vec::new(), 0);
+        loop {
+            match substitution.poll_frame(&mut Context::from_waker(Waker::noop()), &mut body) {
+                Poll::Pending => yields += 1,
+                Poll::Ready(frame) => match frame.unwrap().unwrap().into_data() {
+                    Ok(data) => frames.push(String::from_utf8(data.to_vec()).unwrap()),
+                    Err(_) => break,
+                },
+            }
+        }
+        assert!(substitution.is_end_stream());
+        (frames, yields)
+    }
+
+    #[test]
+    fn only_the_start_of_a_text_waits() {
+        let (frames, _) = frames(&[("</head>", "<x></head>")], false, &["a</HE", "ad>b</", "p></he"]);
+        assert_eq!(frames, ["a", "<x></head>b", "</p>", "</he"]);
+    }
+
+    #[test]
+    fn each_text_is_replaced_once_or_always() {
+        let pairs = [("ab", "b"), ("a", "aa"), ("", "x"), ("c", "")];
+        assert_eq!(frames(&pairs, true, &["ab a c ab a c"]).0.concat(), "b aa  ab a c");
+        assert_eq!(frames(&pairs, false, &["ab a c ab a c"]).0.concat(), "b aa  b aa ");
+    }
+
+    #[test]
+    fn frames_and_turns_are_bounded() {
+        let (long, body) = ("b".repeat(1000), "a".repeat(5000));
+        let (frames, yields) = frames(&[("a", &long)], false, &[&body]);
+        assert!(frames.iter().all(|frame| frame.len() <= PIECE + 1000) && yields >= 4);
+        assert_eq!(frames.concat().len(), 5_000_000);
+    }
+
+    #[test]
+    fn the_comparisons_are_limited() {
+        let replaced = |text: &str, body: &str| frames(&[(text, "x")], false, &[body]).0.concat();
+        let text = "a".repeat(4000) + "b";
+        let body = "a".repeat(20_000) + "b";
+        assert_eq!(replaced(&text, &body), body);
+        assert_eq!(replaced("http://a.test/", &"http://a.test/".repeat(100_000)), "x".repeat(100_000));
+    }
+
+    proptest! {
+        #[test]
+        fn the_result_does_not_depend_on_the_frames(
+            texts in ["[abA]{1,4}", "[abA]{1,4}"], parts in prop::collection::vec("[abAB]{0,4}", 0..8), is_once: bool,
+        ) {
+            let pairs = [(&*texts[0], "1"), (&*texts[1], "2")];
+            let parts: Vec<_> = parts.iter().map(String::as_str).collect();
+            prop_assert_eq!(frames(&pairs, is_once, &parts).0.concat(), frames(&pairs, is_once, &[&parts.concat()]).0.concat());
+        }
+    }
+}

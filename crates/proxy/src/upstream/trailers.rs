@@ -1,0 +1,46 @@
+//! Filter for trailers.
+
+use http::header::{self, HeaderMap, HeaderName};
+
+use crate::exchange::headers::{dashed, is_managed, stays_here};
+
+/// Fields for framing, routing, authentication or the client address are forbidden in trailers (RFC 9110, section
+/// 6.5.1), because a recipient could merge them into the header.
+pub fn may_trail(name: &HeaderName) -> bool {
+    const FORBIDDEN: [HeaderName; 22] = [
+        header::CONTENT_LENGTH,
+        header::CONTENT_ENCODING,
+        header::CONTENT_TYPE,
+        header::CONTENT_RANGE,
+        header::TRAILER,
+        header::EXPECT,
+        header::RANGE,
+        header::MAX_FORWARDS,
+        header::CACHE_CONTROL,
+        header::PRAGMA,
+        header::AUTHORIZATION,
+        header::PROXY_AUTHORIZATION,
+        header::PROXY_AUTHENTICATE,
+        header::WWW_AUTHENTICATE,
+        header::COOKIE,
+        header::SET_COOKIE,
+        header::AGE,
+        header::EXPIRES,
+        header::DATE,
+        header::LOCATION,
+        header::RETRY_AFTER,
+        header::VARY,
+    ];
+    let name = dashed(name.as_str());
+    !FORBIDDEN.iter().any(|forbidden| *forbidden == *name)
+        && !stays_here(&name)
+        && !is_managed(&name)
+        && !name.starts_with("x-forwarded-")
+}
+
+pub fn strip_trailers(trailers: &mut HeaderMap) {
+    let forbidden: Vec<HeaderName> = trailers.keys().filter(|name| !may_trail(name)).cloned().collect();
+    for name in forbidden {
+        trailers.remove(name);
+    }
+}

@@ -1,0 +1,318 @@
+//! HBONE tunnels to workloads of an ambient mesh: HTTP/2 CONNECT to port 15008 of the pod, with the mTLS identity of
+//! the gateway.
+//!
+//! The tunnels to a pod share [connections](super::multiplexed).
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use h2::{RecvStream, SendStream};
+use http::{Method, Request, StatusCode, Uri, Version};
+use portcullis_net::buffers::limit_unsent;
+use portcullis_net::deadlines::Deadlines;
+use portcullis_tls::hbone_client::Via;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::error::{FailureReason, UpstreamError};
+use super::multiplexed::MultiplexedPool;
+use super::multiplexed::connection::SharedConnection;
+use super::multiplexed::lease::Lease;
+use super::multiplexed::windows::UploadSize;
+use super::tcp::connect_address;
+
+/// Port of the node proxies.
+const HBONE_PORT: u16 = 15008;
+const STREAM_WINDOW: u32 = 512 * 1024;
+/// Idle timeout of a connection without tunnels.
+const IDLE: Duration = Duration::from_secs(60);
+/// Maximum DATA frame size.
+const CHUNK: usize = 16 * 1024;
+
+/// Tunnel connections of a worker.
+pub struct Tunnels {
+    connections: MultiplexedPool<Key>,
+    deadlines: Deadlines,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    proxy: SocketAddr,
+    via: Via,
+}
+
+/// Byte stream through a tunnel.
+pub struct BackendTunnel {
+    send: SendStream<Bytes>,
+    receive: RecvStream,
+    /// Received, but not yet read.
+    data: Bytes,
+    finished: bool,
+    /// Bytes that were passed to h2.
+    written: u64,
+    lease: Lease,
+}
+
+impl Tunnels {
+    pub fn new(deadlines: Deadlines) -> Self {
+        Self { connections: MultiplexedPool::new(IDLE, deadlines.clone()), deadlines }
+    }
+
+    /// Opens a tunnel to `target`, an address and port of the pod. The caller applies the connect timeout.
+    pub async fn open(&self, target: SocketAddr, via: &Via) -> Result<BackendTunnel, UpstreamError> {
+        let key = Key { proxy: SocketAddr::new(target.ip(), HBONE_PORT), via: via.clone() };
+        let connect = async || {
+            let (tcp, address) = connect_address(key.proxy).await?;
+            limit_unsent(&tcp);
+            let tls = via.connect(tcp, address.ip()).await?;
+            SharedConnection::establish(tls, None, STREAM_WINDOW, &self.deadlines).await.map_err(failed)
+        };
+        let lease =
+            self.connections.lease(&key, UploadSize::Unknown, Duration::MAX, |_| true, connect).await?;
+        BackendTunnel::open(lease, target).await
+    }
+
+    /// Closes idle connections and removes closed ones.
+    pub fn sweep(&self) {
+        self.connections.sweep();
+    }
+
+    pub fn keep_idle(&self, left: &mut usize) {
+        self.connections.keep_idle(left);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.connections.is_empty()
+    }
+}
+
+impl BackendTunnel {
+    async fn open(mut lease: Lease, target: SocketAddr) -> Result<Self, UpstreamError> {
+        let authority = Uri::builder().authority(target.to_string()).build();
+        let mut request = Request::new(());
+        *request.method_mut() = Method::CONNECT;
+        *request.uri_mut() =
+            authority.map_err(|error| UpstreamError::new(FailureReason::Http2).caused_by(error))?;
+        *request.version_mut() = Version::HTTP_2;
+        let (response, send) = lease.open(request).map_err(failed)?;
+        let response = response.await.map_err(failed)?;
+        lease.connection.set_received();
+        match response.status() {
+            StatusCode::OK => {
+                let (receive, data) = (response.into_body(), Bytes::new());
+                Ok(Self { send, receive, data, finished: false, written: 0, lease })
+            }
+            StatusCode::SERVICE_UNAVAILABLE => Err(FailureReason::ConnectFailed.into()),
+            _ => Err(FailureReason::TunnelRefused.into()),
+        }
+    }
+
+    /// Whether the socket is full, so that new data would wait for that of other tunnels.
+    pub fn is_congested(&self) -> bool {
+        self.lease.connection.is_congested(UploadSize::None)
+    }
+
+    /// Returns the rest of `timeout`, without the time in which data waited for other tunnels.
+    pub fn time_left(&self, timeout: Duration) -> Duration {
+        self.lease.time_left(timeout)
+    }
+}
+
+fn failed(error: h2::Error) -> UpstreamError {
+    UpstreamError::new(FailureReason::Http2).caused_by(error)
+}
+
+fn broken(error: h2::Error) -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionReset, error)
+}
+
+impl AsyncRead for BackendTunnel {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        while self.data.is_empty() {
+            match ready!(self.receive.poll_data(cx)) {
+                Some(data) => self.data = data.map_err(broken)?,
+                None => return Poll::Ready(Ok(())),
+            }
+            self.lease.connection.set_received();
+        }
+        let length = self.data.len().min(buffer.remaining());
+        buffer.put_slice(self.data.get(..length).unwrap_or_default());
+        self.data.advance(length);
+        // Fails only if the stream has ended, which the next read shows.
+        let _ = self.receive.flow_control().release_capacity(length);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for BackendTunnel {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        if data.is_empty() {
+            return Poll::Ready(Ok(0));
+        }
+        self.lease.offer(self.written + data.len() as u64);
+        self.send.reserve_capacity(data.len().min(CHUNK));
+        while self.send.capacity() == 0 {
+            match ready!(self.send.poll_capacity(cx)) {
+                Some(room) => drop(room.map_err(broken)?),
+                None => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+            }
+        }
+        let length = self.send.capacity().min(data.len()).min(CHUNK);
+        let part = Bytes::copy_from_slice(data.get(..length).unwrap_or_default());
+        self.send.send_data(part, false).map_err(broken)?;
+        self.written += length as u64;
+        Poll::Ready(Ok(length))
+    }
+
+    /// The task of the connection sends the data.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !std::mem::replace(&mut self.finished, true) {
+            self.send.send_data(Bytes::new(), true).map_err(broken)?;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Drop for BackendTunnel {
+    fn drop(&mut self) {
+        // Without a reset, the workload would take the data for complete.
+        if !self.finished {
+            self.send.send_reset(h2::Reason::CANCEL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::rc::Rc;
+
+    use http::Response;
+    use portcullis_net::testing::{TEST_TIMEOUT, eventually_async};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::task::spawn_local;
+
+    use super::super::multiplexed::connection::MAX_STREAMS;
+    use super::*;
+    use crate::testing::grpc;
+
+    const ECHO: u16 = 1;
+    /// Sends a whole window.
+    const DOWNLOAD: u16 = 2;
+    /// Does not read.
+    const STALLED: u16 = 3;
+    /// Makes the node proxy send GOAWAY, and stays open.
+    const DRAIN: u16 = 4;
+
+    /// A node proxy in memory. The port of a tunnel selects what the workload does.
+    struct NodeProxy {
+        pool: MultiplexedPool<()>,
+        /// Of each connection, in bytes.
+        window: u32,
+        connections: Cell<usize>,
+        downloads: Rc<Cell<usize>>,
+    }
+
+    impl NodeProxy {
+        fn new(window: u32) -> Self {
+            let pool = MultiplexedPool::new(IDLE, Deadlines::new());
+            Self { pool, window, connections: Cell::new(0), downloads: Rc::default() }
+        }
+
+        async fn open(&self, port: u16) -> BackendTunnel {
+            let connect = async || {
+                let (own, peer) = tokio::io::duplex(1 << 20);
+                self.connections.set(self.connections.get() + 1);
+                spawn_local(serve(peer, self.window, self.downloads.clone()));
+                SharedConnection::establish(own, None, STREAM_WINDOW, &Deadlines::new()).await.map_err(failed)
+            };
+            let lease = self.pool.lease(&(), UploadSize::Unknown, IDLE, |_| true, connect).await.unwrap();
+            BackendTunnel::open(lease, ([127, 0, 0, 1], port).into()).await.unwrap()
+        }
+
+        async fn assert_echo(&self) {
+            let echo = async {
+                let mut tunnel = self.open(ECHO).await;
+                tunnel.write_u8(7).await.unwrap();
+                tunnel.read_u8().await.unwrap()
+            };
+            assert_eq!(tokio::time::timeout(TEST_TIMEOUT, echo).await, Ok(7));
+        }
+    }
+
+    async fn serve(stream: tokio::io::DuplexStream, window: u32, downloads: Rc<Cell<usize>>) {
+        let mut connection = h2::server::Builder::new()
+            .initial_connection_window_size(window)
+            .handshake(stream)
+            .await
+            .unwrap();
+        while let Some(Ok((mut request, mut respond))) = connection.accept().await {
+            let (port, downloads) = (request.uri().port_u16().unwrap(), downloads.clone());
+            if port == DRAIN {
+                connection.graceful_shutdown();
+            }
+            spawn_local(async move {
+                let mut send = respond.send_response(Response::new(()), false).unwrap();
+                if port == ECHO {
+                    let data = request.body_mut().data().await.unwrap().unwrap();
+                    return send.send_data(data, true).unwrap();
+                }
+                if port == DOWNLOAD {
+                    grpc::send(&mut send, vec![0; STREAM_WINDOW as usize].into()).await.unwrap();
+                    downloads.set(downloads.get() + 1);
+                }
+                std::future::pending::<()>().await;
+            });
+        }
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn unread_downloads_do_not_block_other_tunnels() {
+        let (proxy, mut unread) = (NodeProxy::new(200 * 65_535), Vec::new());
+        for _ in 1..MAX_STREAMS {
+            unread.push(proxy.open(DOWNLOAD).await);
+        }
+        eventually_async("every window is full", || proxy.downloads.get() == unread.len()).await;
+        proxy.assert_echo().await;
+        assert_eq!(proxy.connections.get(), 1);
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn unread_uploads_block_neither_open_nor_new_tunnels() {
+        // The ratio of the windows is that of ztunnel.
+        let (proxy, mut unread) = (NodeProxy::new(4 * 65_535), Vec::new());
+        let mut open = proxy.open(ECHO).await;
+        for _ in 0..9 {
+            unread.push(proxy.open(STALLED).await);
+        }
+        let others = async {
+            for tunnel in &mut unread {
+                tunnel.write_all(&[0; 65_535]).await.unwrap();
+            }
+            open.write_u8(7).await.unwrap();
+            open.read_u8().await.unwrap()
+        };
+        assert_eq!(tokio::time::timeout(TEST_TIMEOUT, others).await, Ok(7));
+        assert_eq!(proxy.connections.get(), 5);
+        proxy.assert_echo().await;
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn new_tunnels_avoid_a_connection_after_goaway() {
+        let proxy = NodeProxy::new(1 << 20);
+        let draining = proxy.open(DRAIN).await;
+        eventually_async("GOAWAY", || !draining.lease.connection.is_open()).await;
+        proxy.assert_echo().await;
+    }
+}

@@ -1,0 +1,11 @@
+//! Interface for request bodies.
+
+use bytes::Bytes;
+use http_body::Body;
+
+use crate::exchange::body_error::RequestBodyError;
+
+/// The default is an empty body.
+pub trait UploadBody: Body<Data = Bytes, Error = RequestBodyError> + Default + Unpin + 'static {}
+
+impl<B: Body<Data = Bytes, Error = RequestBodyError> + Default + Unpin + 'static> UploadBody for B {}

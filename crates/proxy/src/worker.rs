@@ -1,0 +1,136 @@
+//! A worker is a thread with its own runtime, listeners and backend connections. It shares only the snapshot and
+//! atomic counters with other threads, so that it continues to serve the last snapshot if the control plane fails.
+
+mod accept;
+mod connection;
+mod datagrams;
+mod housekeeping;
+mod listeners;
+mod mesh_services;
+pub mod meter;
+mod quic;
+mod shared;
+mod shedding;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use portcullis_net::deadlines::{Deadlines, TICK};
+use portcullis_net::drain::Drain;
+use portcullis_net::files::WorkerFiles;
+use portcullis_net::handshakes::Handshakes;
+use portcullis_snapshot::shared::Shared;
+use portcullis_telemetry::access_log::AccessLog;
+use portcullis_telemetry::untrusted_peers::UntrustedPeers;
+use portcullis_telemetry::worker_stats::WorkerStats;
+use portcullis_tls::client::{ClientTls, MeshTls};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::watch;
+use tokio::task::spawn_local;
+
+pub use self::connection::ListenerKind;
+use self::housekeeping::{Housekeeping, follow_snapshots};
+use self::listeners::listen;
+pub use self::listeners::{Command, WorkerListener};
+use self::shared::Worker;
+use super::exchange::budgets::memory::Reading;
+use super::exchange::journal::Journal;
+use super::exchange::limiter::Limiter;
+use super::exchange::password_cache::PasswordCache;
+use super::exchange::spool::Spool;
+use super::exchange::worker_state::WorkerState;
+use super::pipeline::shared::Pipeline;
+use super::upstream::Upstream;
+use super::upstream::pool::PoolLimits;
+pub use super::upstream::resolver::ApiServerAddresses;
+
+pub struct WorkerParts {
+    /// Must start with the sockets to listen on.
+    pub commands: UnboundedReceiver<Command>,
+    pub shared: Shared,
+    pub stats: Arc<WorkerStats>,
+    pub access_log: AccessLog,
+    pub files: WorkerFiles,
+    /// From [`meter::start`].
+    pub memory: watch::Receiver<Reading>,
+    /// Shared by all workers.
+    pub limiter: Arc<Limiter>,
+    /// Shared by all workers.
+    pub password_cache: Arc<PasswordCache>,
+    pub untrusted_peers: Arc<UntrustedPeers>,
+    /// Shared by all workers.
+    pub spool: Arc<Spool>,
+    pub upstream_tls: ClientTls,
+    /// For workloads of the mesh.
+    pub mesh_tls: MeshTls,
+    /// `None` outside a cluster.
+    pub api_server: Option<Arc<ApiServerAddresses>>,
+}
+
+/// Runs until the worker has drained or its shutdown timeout has passed.
+///
+/// # Errors
+/// The runtime or its sockets could not be created.
+pub fn run(parts: WorkerParts) -> io::Result<()> {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build_local(Default::default())?;
+    runtime.block_on(serve(parts))
+}
+
+async fn serve(parts: WorkerParts) -> io::Result<()> {
+    let WorkerParts { commands, shared, stats, access_log, files, memory, spool, .. } = parts;
+    let WorkerParts { limiter, password_cache, untrusted_peers, upstream_tls, mesh_tls, api_server, .. } =
+        parts;
+    let deadlines = Deadlines::new();
+    let snapshot = shared.load();
+    // Called after each DNS lookup, which is rare. Loads the snapshot instead of keeping it.
+    let newest = shared.clone();
+    let is_protected = move |address| {
+        let snapshot = newest.load();
+        snapshot.workloads.may_guard(address, &snapshot.settings.mesh_root_namespace)
+    };
+    let journal = Journal::new(stats, access_log, deadlines.clone(), &snapshot.settings);
+    let upstream = Upstream::new(PoolLimits::new(&snapshot.settings), upstream_tls, deadlines.clone())
+        .with_max_idle(files.idle)
+        .with_mesh(mesh_tls)
+        .in_cluster(api_server)
+        .protecting_addresses(is_protected);
+    let state = WorkerState::new(shared.reader(), deadlines.clone(), journal);
+    state.budgets.set_files(files);
+    let worker = Rc::new(Worker {
+        pipeline: Pipeline::new(state.clone(), upstream, limiter, password_cache, untrusted_peers, spool),
+        state,
+        handshakes: Handshakes::default(),
+        drain: Drain::default(),
+    });
+    drop(snapshot);
+    spawn_local(follow_snapshots(worker.clone(), shared.published()));
+    let housekeeping = Housekeeping::new(worker.clone());
+    spawn_local(async move { deadlines.run(|| housekeeping.tick()).await });
+    let serving = async {
+        listen(&worker, commands).await?;
+        drain(&worker).await;
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        never = shedding::follow(&worker, memory) => match never {},
+        served = serving => served,
+    }
+}
+
+/// Waits for open connections, up to `worker-shutdown-timeout`.
+async fn drain(worker: &Rc<Worker>) {
+    worker.drain.start();
+    let limit = worker.state.settings().worker_shutdown_timeout;
+    let started = worker.state.deadlines.now();
+    while worker.stats().connections.get() > 0 && worker.state.deadlines.now().since(started) < limit {
+        tokio::time::sleep(TICK / 4).await;
+    }
+    worker.state.journal.flush();
+    // The runtime drops the remaining requests.
+    worker.state.journal.abort_all("shutdown_timeout");
+}

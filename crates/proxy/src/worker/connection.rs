@@ -1,0 +1,403 @@
+//! Serves a client connection: reads the PROXY protocol header, performs the TLS handshake, and starts the server for
+//! the protocol.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::RawFd;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::Poll;
+
+use futures_util::FutureExt;
+use portcullis_base::clock;
+use portcullis_base::names::HostName;
+use portcullis_net::connections::{Evicted, OpenConnection};
+use portcullis_net::drain::DrainWatch;
+use portcullis_net::handshakes::HandshakeEvicted;
+use portcullis_net::proxy_protocol::{Proxied, read_header};
+use portcullis_net::subscriber::network_of;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::hosts::PassedHost;
+use portcullis_snapshot::streams::TcpService;
+use portcullis_tls::accept::{
+    AcceptOutcome, Accepted, HandshakeError, Hello, HelloAction, PassthroughConnection, ServedIdentity,
+    TlsPort, accept,
+};
+use portcullis_tls::hello::Incoming;
+use portcullis_tls::mesh::MeshClient;
+use tokio::net::TcpStream;
+use tokio::task::spawn_local;
+
+use super::shared::Worker;
+use crate::client::hbone::Hbone;
+use crate::client::http2::limits::Http2Limits;
+use crate::client::stream::ClientStream;
+use crate::client::{http1, http2};
+use crate::exchange::budgets::Exhausted;
+use crate::exchange::guards::Peer;
+use crate::exchange::headers::forwarded::is_trusted;
+use crate::exchange::in_place::pin_in_place;
+use crate::layer4::{pass_through, serve_tcp};
+use crate::pipeline::connection::ClientConnection;
+
+/// How the connections of a listener are served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenerKind {
+    Http,
+    Tls(TlsPort),
+    /// HBONE tunnels.
+    Hbone,
+    /// TCP service with this port.
+    Tcp(u16),
+    /// A port of a Gateway with an address of its own.
+    Gateway(SocketAddr),
+}
+
+/// Counts a connection as open until dropped.
+pub struct CountedConnection {
+    worker: Rc<Worker>,
+    connection: Rc<OpenConnection>,
+}
+
+impl CountedConnection {
+    /// `network` is that of the client address.
+    pub fn enter(worker: &Rc<Worker>, network: IpAddr, socket: Option<RawFd>) -> Self {
+        worker.stats().connections.enter();
+        let connection = worker.state.budgets.connections.add(network, socket, &worker.state.deadlines);
+        Self { worker: worker.clone(), connection }
+    }
+
+    /// Serves the connection in a task of its own, which ends at once if the connection is shed.
+    pub fn spawn<F: Future<Output = ()> + 'static>(self, serve: impl FnOnce(Self) -> F) {
+        let (worker, connection) = (self.worker.clone(), self.connection.clone());
+        // Boxed, because the runtime moves the future several times.
+        let mut serving = Some(pin_in_place(|| serve(self)));
+        spawn_local(poll_fn(move |cx| match &mut serving {
+            Some(serving) if !connection.is_shed() => serving.as_mut().poll(cx),
+            serving => {
+                worker.state.journal.abort(serving.take(), Exhausted::Memory.name());
+                Poll::Ready(())
+            }
+        }));
+    }
+
+    pub fn connection(&self) -> &Rc<OpenConnection> {
+        &self.connection
+    }
+
+    /// Passes the connection through, with the bytes that were read from it. A closure would take space in the future of
+    /// each connection.
+    fn relay(
+        &self,
+        client: (ClientStream, Vec<u8>),
+        host: PassedHost,
+        peer: SocketAddr,
+        destination: Option<SocketAddr>,
+    ) -> impl Future<Output = ()> {
+        self.connection.set_busy();
+        pin_in_place(|| pass_through(&self.worker.pipeline, client, host, peer, destination))
+    }
+}
+
+impl Drop for CountedConnection {
+    fn drop(&mut self) {
+        self.worker.state.budgets.connections.remove(&self.connection);
+        self.worker.stats().connections.leave();
+        if std::thread::panicking() {
+            self.worker.stats().panics.add_one();
+        }
+    }
+}
+
+pub async fn serve(
+    worker: Rc<Worker>,
+    mut stream: TcpStream,
+    peer: SocketAddr,
+    kind: ListenerKind,
+    open: CountedConnection,
+) {
+    let connection = &open.connection;
+    connection.set_task().await;
+    let settings = worker.state.settings();
+    let has_header = match kind {
+        ListenerKind::Http | ListenerKind::Tls(TlsPort::Https) | ListenerKind::Gateway(_) => {
+            settings.use_proxy_protocol
+        }
+        ListenerKind::Tls(TlsPort::Mesh) | ListenerKind::Hbone => false,
+        ListenerKind::Tcp(port) => worker.tcp_service(port).is_some_and(|service| service.reads_header),
+    };
+    let proxied = if has_header {
+        let header = worker.read_proxy_header(&mut stream, peer, &settings);
+        match connection.unless_evicted(header).await {
+            Ok(Ok(proxied)) => proxied,
+            Ok(Err(())) => return worker.stats().proxy_headers_refused.add_one(),
+            Err(Evicted) => return,
+        }
+    } else {
+        None
+    };
+    let peer = proxied.map_or(peer, |proxied| proxied.client);
+    connection.set_network(network_of(peer.ip()));
+    let drain = worker.drain.watch_for(connection.clone());
+    let destination = proxied.map(|proxied| proxied.destination);
+    let (site, tls) = match kind {
+        ListenerKind::Http => (SiteKey::Http, None),
+        ListenerKind::Tls(port) => (SiteKey::Https, Some(port)),
+        ListenerKind::Gateway(address) => {
+            let site = SiteKey::Own(address);
+            let found = worker.state.with_snapshot(|snapshot| snapshot.gateways.site(site).cloned());
+            // Without a site the port is about to close.
+            let Some(found) = found else { return };
+            if let Some(host) = found.tcp_backend() {
+                let Some(host) = host else { return };
+                return open.relay((ClientStream::Plain(stream), Vec::new()), host, peer, destination).await;
+            }
+            (site, found.is_tls.then_some(TlsPort::Https))
+        }
+        ListenerKind::Hbone => return Box::pin(serve_tunnels(&worker, stream, peer, &settings, drain)).await,
+        ListenerKind::Tcp(port) => {
+            // Without a service the port is about to close.
+            let Some(service) = worker.tcp_service(port) else { return };
+            connection.set_busy();
+            return Box::pin(serve_tcp(&worker.pipeline, stream, peer, destination, (port, service))).await;
+        }
+    };
+    let port = destination.map(|destination| destination.port());
+    let Some(tls) = tls else {
+        let mut client =
+            ClientConnection::new(worker.pipeline.clone(), peer, port, None).at(site).on(connection);
+        // If the client connected to port 443 of the load balancer, TLS was terminated there.
+        client.set_secure(port == Some(443));
+        let serving = http1::serve(ClientStream::Plain(stream), &client, &worker.state.deadlines, drain);
+        if let Some((stream, read)) = serving.await.filter(|_| settings.use_http2) {
+            let drain = worker.drain.watch_for(connection.clone());
+            let (stream, limits) = (stream.resumed(read), Http2Limits::new(&settings));
+            // Boxed, to keep the future of the common case small.
+            Box::pin(http2::serve(&worker.state, stream, client, limits, drain)).await;
+        }
+        return;
+    };
+    // The future reserves space for each variable that is in scope, even after a move.
+    let (stream, mesh_client, client, is_http2) = match pin_in_place(|| {
+        worker.handshake(stream, tls, site, &settings, connection)
+    })
+    .await
+    {
+        Ok(AcceptOutcome::Accepted(accepted)) => {
+            worker.count_handshake(&accepted.identity, accepted.resumed, accepted.stapled);
+            if let Some(host) = worker.backend_without_http(site, &accepted) {
+                return open
+                    .relay((ClientStream::Tls(accepted.stream), Vec::new()), host, peer, destination)
+                    .await;
+            }
+            let mesh_client = accepted.identity.client.clone();
+            let client = ClientConnection::new(worker.pipeline.clone(), peer, port, Some(accepted.identity));
+            (ClientStream::Tls(accepted.stream), mesh_client, client.at(site).on(connection), accepted.http2)
+        }
+        Ok(AcceptOutcome::Passthrough(PassthroughConnection { stream, sent, to })) => {
+            return open.relay((ClientStream::Plain(stream), sent), to, peer, destination).await;
+        }
+        Ok(AcceptOutcome::Challenged) => return,
+        Err(reason) => return worker.stats().handshakes_failed.count(reason),
+    };
+    if is_http2 {
+        let mut serving =
+            Box::pin(http2::serve(&worker.state, stream, client, Http2Limits::new(&settings), drain));
+        worker.serve_while_trusted(peer, mesh_client, serving.as_mut()).await;
+    } else {
+        let serving = http1::serve(stream, &client, &worker.state.deadlines, drain);
+        worker.serve_while_trusted(peer, mesh_client, pin!(serving.map(drop))).await;
+    }
+}
+
+/// Serves a connection to the HBONE port.
+async fn serve_tunnels(
+    worker: &Rc<Worker>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    settings: &Settings,
+    drain: DrainWatch,
+) {
+    let Ok(local) = stream.local_addr() else { return };
+    let Some(tls) = worker.state.with_snapshot(|snapshot| snapshot.hbone.clone()) else {
+        return worker.stats().handshakes_failed.count(HandshakeError::NoTrust.reason());
+    };
+    match worker.limit_handshake(pin!(tls.accept(stream)), settings, &drain.connection).await {
+        Ok((stream, client)) => {
+            worker.stats().handshakes_full.add_one();
+            let stream = ClientStream::Tls(stream);
+            let tunnels =
+                Hbone::new(worker.clone(), worker.state.clone(), peer, local, client.clone(), &drain);
+            let serving = pin!(Rc::new(tunnels).serve(stream, Http2Limits::new(settings), drain));
+            worker.serve_while_trusted(peer, client, serving).await;
+        }
+        Err(reason) => worker.stats().handshakes_failed.count(reason),
+    }
+}
+
+impl Worker {
+    /// The backend of a TLSRoute, if the listener terminates TLS for one.
+    fn backend_without_http(&self, site: SiteKey, accepted: &Accepted) -> Option<PassedHost> {
+        accepted.identity.listener.as_ref()?;
+        let sni = accepted.identity.sni.as_ref().map(HostName::as_str);
+        self.state.with_snapshot(|snapshot| {
+            let listener = snapshot.listener(site, sni)?;
+            (listener.mode == ListenerMode::TlsTerminate).then(|| listener.backend(sni))?
+        })
+    }
+
+    fn tcp_service(&self, port: u16) -> Option<TcpService> {
+        self.state.with_snapshot(|snapshot| snapshot.streams.tcp.get(&port).cloned())
+    }
+
+    /// Reads the PROXY protocol header. Returns `None` if it has no address or the peer is not trusted. Connections
+    /// without a header are closed without a response, because they may be health checks or port scans.
+    async fn read_proxy_header(
+        &self,
+        stream: &mut TcpStream,
+        peer: SocketAddr,
+        settings: &Settings,
+    ) -> Result<Option<Proxied>, ()> {
+        let header =
+            self.state.deadlines.timeout(settings.proxy_protocol_header_timeout, read_header(stream)).await;
+        let trusted = &settings.proxy_real_ip_cidr;
+        let believed = trusted.is_empty() || is_trusted(peer.ip(), trusted);
+        match header {
+            Ok(Ok(proxied)) => Ok(proxied.filter(|_| believed)),
+            Ok(Err(error)) => {
+                tracing::debug!(%peer, %error, "connection closed");
+                Err(())
+            }
+            Err(_) => Err(()),
+        }
+    }
+
+    async fn handshake(
+        &self,
+        stream: TcpStream,
+        port: TlsPort,
+        site: SiteKey,
+        settings: &Settings,
+        connection: &OpenConnection,
+    ) -> Result<AcceptOutcome<PassedHost>, &'static str> {
+        let passes = |snapshot: &Snapshot| {
+            settings.enable_ssl_passthrough
+                || snapshot.gateways.site(site).is_some_and(|site| site.has_passthrough())
+        };
+        let may_pass = port == TlsPort::Https && self.state.with_snapshot(passes);
+        let host = Cell::new(None);
+        let decide = |hello: &Hello<'_>| {
+            let snapshot = self.state.snapshot();
+            if let Some(challenge) = snapshot.challenges.as_ref().and_then(|acme| acme.on_hello(hello)) {
+                return Ok(HelloAction::Challenge(challenge));
+            }
+            host.set(snapshot.host_pattern(site, hello.server_name().as_deref()).cloned());
+            let passed = if may_pass { snapshot.passthrough(site, hello)? } else { None };
+            match passed {
+                Some(passed) => Ok(HelloAction::Passthrough(passed)),
+                None => snapshot.answer(port, site, hello, clock::seconds()).map(HelloAction::Handshake),
+            }
+        };
+        let handshake = pin!(accept(Incoming::new(stream, may_pass), decide));
+        let outcome = self.limit_handshake(handshake, settings, connection).await;
+        if let Some(host) = host.take() {
+            self.state.journal.host_events().add_handshake(host, outcome.is_ok());
+        }
+        outcome
+    }
+
+    /// Applies the timeout and the limit for concurrent handshakes.
+    pub(super) async fn limit_handshake<T>(
+        &self,
+        handshake: Pin<&mut impl Future<Output = Result<T, HandshakeError>>>,
+        settings: &Settings,
+        connection: &OpenConnection,
+    ) -> Result<T, &'static str> {
+        let _counted = self.stats().handshakes.count();
+        let handshake = self.state.deadlines.timeout(settings.tls_handshake_timeout, handshake);
+        let handshake = self.handshakes.run(settings.max_handshakes, handshake);
+        let result = connection.unless_evicted(handshake).await;
+        match result {
+            Ok(Ok(Ok(Ok(accepted)))) => Ok(accepted),
+            Ok(Ok(Ok(Err(error)))) => {
+                if !matches!(error, HandshakeError::Closed(_)) {
+                    tracing::debug!(%error, "handshake failed");
+                }
+                Err(error.reason())
+            }
+            Ok(Ok(Err(_))) => Err("timeout"),
+            Ok(Err(HandshakeEvicted)) | Err(Evicted) => Err("crowded_out"),
+        }
+    }
+
+    /// Serves a connection. If the client has a mesh certificate, closes the connection when that is no longer valid.
+    async fn serve_while_trusted(
+        &self,
+        peer: SocketAddr,
+        client: Option<Rc<MeshClient>>,
+        mut serving: Pin<&mut impl Future<Output = ()>>,
+    ) {
+        let Some(client) = client else { return serving.await };
+        let source = peer.ip().to_canonical();
+        let guard = self.state.exchanges.register(Peer { source, client: Some(client), connection: None });
+        // The trusted CAs or CRLs may have changed during the handshake.
+        if self.state.with_snapshot(|snapshot| guard.check(snapshot)).is_err() {
+            return;
+        }
+        poll_fn(|cx| match guard.poll_denied(cx) {
+            Poll::Ready(()) => Poll::Ready(()),
+            Poll::Pending => serving.as_mut().poll(cx),
+        })
+        .await;
+    }
+
+    pub(super) fn count_handshake(&self, identity: &ServedIdentity, resumed: bool, stapled: bool) {
+        let stats = self.stats();
+        if identity.default && identity.sni.is_some() {
+            stats.sni_no_match.add_one();
+        }
+        if resumed {
+            return stats.handshakes_resumed.add_one();
+        }
+        stats.handshakes_full.add_one();
+        identity.certificate.handshakes.add_one();
+        match (identity.default, identity.known) {
+            (true, true) => stats.default_for_host.add_one(),
+            (true, false) => stats.default_for_others.add_one(),
+            (false, _) => {}
+        }
+        self.count_staple(identity, stapled);
+    }
+
+    fn count_staple(&self, identity: &ServedIdentity, stapled: bool) {
+        let pair = &identity.certificate.pair;
+        if stapled {
+            self.stats().handshakes_stapled.add_one();
+            return;
+        }
+        if pair.ocsp_responder.is_some() {
+            self.stats().handshakes_unstapled.add_one();
+        }
+        if pair.must_staple {
+            self.stats().must_staple_unstapled.add_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each open connection keeps this future in memory. With its task, it fits into an allocation of 2.5 KiB.
+    #[test]
+    fn the_future_of_a_connection_is_small() {
+        fn size_of_future<A, B, C, D, E, F>(_: fn(A, B, C, D, E) -> F) -> usize {
+            size_of::<F>()
+        }
+        let size = size_of_future(serve);
+        assert!(size <= 2440, "{size} bytes");
+    }
+}

@@ -1,0 +1,57 @@
+//! Periodic tasks of a worker: writes the access log, releases old snapshots, reauthorizes open exchanges, and closes
+//! idle connections to backends.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use portcullis_base::clock;
+use portcullis_net::deadlines::Tick;
+use tokio::sync::watch;
+
+use super::shared::Worker;
+
+/// Interval for closing idle connections to backends.
+const SWEEP: Duration = Duration::from_secs(1);
+
+pub struct Housekeeping {
+    worker: Rc<Worker>,
+    swept: Cell<Tick>,
+}
+
+impl Housekeeping {
+    pub fn new(worker: Rc<Worker>) -> Self {
+        Self { worker, swept: Cell::default() }
+    }
+
+    /// Returns when the next call is due if there are no requests.
+    pub fn tick(&self) -> Option<Duration> {
+        let (state, upstream) = (&self.worker.state, &self.worker.pipeline.upstream);
+        state.journal.flush();
+        self.worker.pipeline.refresh();
+        let wall_clock = clock::seconds();
+        state.with_snapshot(|snapshot| state.exchanges.reauthorize(snapshot, wall_clock));
+        state.exchanges.flush(&self.worker.stats().policies);
+        let now = state.deadlines.now();
+        if now.since(self.swept.get()) >= SWEEP {
+            self.swept.set(now);
+            upstream.sweep();
+            state.budgets.sweep();
+        }
+        self.worker.stats().upstream_idle.set(upstream.idle() as u64);
+        let sweep = (!upstream.is_empty() || !state.budgets.is_empty()).then_some(SWEEP);
+        sweep.into_iter().chain(state.exchanges.time_to_next_expiry(wall_clock)).min()
+    }
+}
+
+/// Releases old snapshots while there are no requests. Open exchanges are reauthorized at the next tick, because
+/// snapshots can change more often than that.
+pub async fn follow_snapshots(worker: Rc<Worker>, mut published: watch::Receiver<()>) {
+    while published.changed().await.is_ok() {
+        if worker.state.exchanges.is_empty() {
+            worker.pipeline.refresh();
+        } else {
+            worker.state.deadlines.wake();
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! A thread that measures the gateway's memory for all workers (ADR 45).
+//!
+//! The kernel fills socket buffers without a worker, so the thread measures again before traffic could have used half
+//! of what is left. It wakes the workers only if they must act.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use portcullis_net::memory::{self, MemoryProbe, OtherProcesses};
+use portcullis_snapshot::shared::Shared;
+use portcullis_telemetry::overload::MemoryStats;
+use portcullis_telemetry::worker_stats::WorkerStats;
+use tokio::sync::watch;
+
+use crate::exchange::budgets::memory::{Pressure, Reading};
+
+/// Bytes per second with which each worker, and the kernel, can fill buffers.
+const FILL_RATE: f64 = (1 << 30) as f64;
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+/// Also the interval for what changes slowly: the limit, other processes, and sockets far from the limit.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// A smaller change of the machine's socket buffers is no reason to measure each socket, in bytes.
+const SOCKETS_CHANGED: u64 = 1 << 20;
+/// Without pressure, free pages are released at most this often, when half of at least [`CROWD`] connections and
+/// requests have ended.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
+const CROWD: u64 = 16;
+/// Under pressure, the growth of the last one to two periods counts twice, up to this fraction of the limit. That of the
+/// sockets counts once more, because requests that are admitted already continue to fill them.
+const TREND_PERIOD: Duration = Duration::from_millis(250);
+const MAX_TREND: u64 = 6;
+/// Pressure has ended if it stays away for this long.
+const CALM: Duration = Duration::from_secs(10);
+
+struct Meter {
+    probe: MemoryProbe,
+    shared: Shared,
+    workers: Vec<Arc<WorkerStats>>,
+    others: OtherProcesses,
+    stats: Arc<MemoryStats>,
+    /// When the sockets are measured next in any case, and the buffers of the machine at the last time.
+    sockets_due: Instant,
+    machine_sockets: u64,
+    limit_due: Instant,
+    released: Instant,
+    /// The most connections and requests since then.
+    peak: u64,
+    /// All memory and that of sockets, at the start of the previous and of the current period, and when that one started.
+    trend: ([[u64; 2]; 2], Instant),
+    /// The highest pressure that was logged, and when there last was any.
+    logged: (Pressure, Instant),
+}
+
+/// Starts the thread, which ends when all receivers are dropped.
+///
+/// # Errors
+/// The thread could not be started.
+pub fn start(shared: Shared, workers: Vec<Arc<WorkerStats>>) -> io::Result<watch::Receiver<Reading>> {
+    let (stats, now) = (Arc::<MemoryStats>::default(), Instant::now());
+    workers.iter().for_each(|worker| _ = worker.overload.memory.set(stats.clone()));
+    let mut meter = Meter {
+        probe: MemoryProbe::open(),
+        shared,
+        workers,
+        others: OtherProcesses::open(),
+        stats,
+        sockets_due: now,
+        machine_sockets: 0,
+        limit_due: now,
+        released: now,
+        peak: 0,
+        trend: ([[u64::MAX; 2]; 2], now),
+        logged: (Pressure::None, now),
+    };
+    let (sender, receiver) = watch::channel(meter.measure());
+    thread::Builder::new().name("memory".into()).spawn(move || meter.run(&sender))?;
+    Ok(receiver)
+}
+
+impl Meter {
+    fn run(&mut self, readings: &watch::Sender<Reading>) {
+        while !readings.is_closed() {
+            let started = Instant::now();
+            let reading = self.measure();
+            let (before, pressure) = (*readings.borrow(), reading.pressure());
+            let needs_action = pressure >= Pressure::FewIdleConnections && self.open() > 0;
+            if needs_action || pressure != before.pressure() || reading.limit != before.limit {
+                readings.send_replace(reading);
+            }
+            self.log(&reading);
+            // After the workers have the reading, because this can take long.
+            if self.should_release(pressure) {
+                (self.released, self.peak) = (Instant::now(), self.open());
+                memory::release_free_pages();
+            }
+            thread::sleep(self.pause(&reading, started.elapsed()));
+        }
+    }
+
+    fn measure(&mut self) -> Reading {
+        let started = Instant::now();
+        if started >= self.limit_due {
+            self.limit_due = started + MAX_PAUSE;
+            self.others.find();
+            // Reading fails while no descriptor is free.
+            let known = || Some(self.stats.limit.get()).filter(|limit| *limit > 0);
+            let limit = self.shared.load().settings.memory_limit.or_else(memory::limit).or_else(known);
+            let most = Reading::unlimited().limit;
+            self.stats.limit.set(limit.unwrap_or(most).min(most));
+        }
+        let (limit, machine) = (self.stats.limit.get(), self.probe.machine_sockets());
+        self.stats.resident.set(self.probe.resident());
+        self.stats.other_processes.set(self.others.memory());
+        let at_most = self.stats.used() + machine.saturating_sub(self.machine_sockets);
+        let has_changed = machine.abs_diff(self.machine_sockets) > SOCKETS_CHANGED;
+        if started >= self.sockets_due || has_changed && Pressure::of(at_most, limit) > Pressure::None {
+            self.stats.sockets.set(self.probe.sockets());
+            self.machine_sockets = machine;
+            self.others.publish(self.stats.sockets.get());
+            // At most 1 % of a core.
+            self.sockets_due = started + MAX_PAUSE.max(started.elapsed() * 100).min(30 * MAX_PAUSE);
+        }
+        let of_connections = self.workers.iter().map(|worker| worker.overload.held.get()).sum();
+        let (used, workers) = (self.with_trend(self.stats.used(), limit), self.workers.len() as u64);
+        Reading { limit, used, of_connections, workers, released: self.released }
+    }
+
+    fn with_trend(&mut self, used: u64, limit: u64) -> u64 {
+        let (([earlier, recent], since), now) = (self.trend, [used, self.stats.sockets.get()]);
+        if since.elapsed() >= TREND_PERIOD {
+            self.trend = ([recent, now], Instant::now());
+        }
+        let growth: u64 = now
+            .iter()
+            .zip(earlier)
+            .map(|(now, earlier)| now.saturating_sub(earlier).min(limit / MAX_TREND))
+            .sum();
+        if Pressure::of(used, limit) == Pressure::None { used } else { used + growth }
+    }
+
+    fn should_release(&mut self, pressure: Pressure) -> bool {
+        let open = self.open();
+        self.peak = self.peak.max(open);
+        match pressure {
+            Pressure::ClosingConnections if self.peak > 0 => true,
+            Pressure::None if self.peak < CROWD || open > self.peak / 2 => false,
+            Pressure::None => self.released.elapsed() >= RELEASE_INTERVAL,
+            _ => self.released.elapsed() >= MAX_PAUSE,
+        }
+    }
+
+    fn open(&self) -> u64 {
+        self.workers.iter().map(|worker| worker.connections.get() + worker.requests_in_flight.get()).sum()
+    }
+
+    fn pause(&self, reading: &Reading, worked: Duration) -> Duration {
+        let left = reading.limit.saturating_sub(reading.used) as f64;
+        let seconds = left / 2.0 / (FILL_RATE * (reading.workers + 1) as f64);
+        // Clients must connect first.
+        let shortest = if self.open() == 0 { 20 * MIN_PAUSE } else { MIN_PAUSE };
+        // Leaves CPU time for the workers.
+        let shortest = shortest.max((worked * 2).min(10 * MIN_PAUSE));
+        Duration::from_secs_f64(seconds).max(shortest).min(MAX_PAUSE)
+    }
+
+    fn log(&mut self, reading: &Reading) {
+        let (pressure, (highest, last)) = (reading.pressure(), &mut self.logged);
+        let (used_mib, limit_mib) = (self.stats.used() >> 20, reading.limit >> 20);
+        if pressure > *highest {
+            *highest = pressure;
+            let effect = pressure.effect();
+            tracing::warn!(
+                used_mib,
+                limit_mib,
+                effect,
+                "memory is scarce: raise memory-limit or add replicas"
+            );
+        }
+        if pressure > Pressure::None {
+            *last = Instant::now();
+        } else if *highest > Pressure::None && last.elapsed() >= CALM {
+            *highest = Pressure::None;
+            tracing::info!(used_mib, limit_mib, "memory is no longer scarce");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Accepts QUIC connections. They share `max-connections` and `max-handshakes` with those over TCP.
+
+use std::cell::Cell;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::clock;
+use portcullis_net::deadlines::TICK;
+use portcullis_net::drain::Closing;
+use portcullis_net::quic::{Attempt, EndpointSocket, QuicConnection, QuicEndpoint};
+use portcullis_net::subscriber::network_of;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::shared::Shared;
+use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, TlsPort};
+use portcullis_tls::quic::{QuicTls, accept};
+use tokio::task::spawn_local;
+
+use super::connection::CountedConnection;
+use super::shared::Worker;
+use crate::client::http3::{self, Server};
+use crate::pipeline::connection::ClientConnection;
+
+/// From this many handshakes in progress, clients must prove their address first.
+const RETRY_THRESHOLD: usize = 100;
+/// How long a generation with a successor still accepts: first packets that are queued, and answers to its Retry.
+const HANDOVER: Duration = Duration::from_secs(2);
+
+/// The endpoints of a worker. They receive until it exits, because their connections have no sockets of their own.
+#[derive(Default)]
+pub struct QuicEndpoints {
+    is_accepting: Rc<Cell<bool>>,
+}
+
+impl QuicEndpoints {
+    pub fn start(&self, worker: &Rc<Worker>, socket: EndpointSocket, snapshots: Shared) -> io::Result<()> {
+        let tls = QuicTls::new(Box::new(move |hello| decide(&snapshots.load(), hello)))?;
+        let endpoint = QuicEndpoint::new(socket, Arc::new(tls))?;
+        self.is_accepting.set(true);
+        worker.pipeline.serves_http3.set(true);
+        spawn_local(receive_all(worker.clone(), endpoint, self.is_accepting.clone()));
+        Ok(())
+    }
+
+    pub async fn stop_accepting(&self, worker: &Worker, closing: &Closing) {
+        if self.is_accepting.get() && *closing != Closing::All {
+            worker.drain.start();
+            tokio::time::sleep(HANDOVER.min(worker.state.settings().worker_shutdown_timeout)).await;
+        }
+        self.is_accepting.set(false);
+    }
+}
+
+/// The decision of the HTTPS port, except for hosts whose connections are relayed as a byte stream.
+fn decide(snapshot: &Snapshot, hello: &Hello<'_>) -> Result<HandshakeParameters, HandshakeError> {
+    let listener = snapshot.listener(SiteKey::Https, hello.server_name().as_deref());
+    if listener.is_some_and(|listener| listener.mode == ListenerMode::TlsTerminate)
+        || snapshot.passthrough(SiteKey::Https, hello)?.is_some()
+    {
+        return Err(HandshakeError::NoRoute);
+    }
+    snapshot.answer(TlsPort::Https, SiteKey::Https, hello, clock::seconds())
+}
+
+async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_accepting: Rc<Cell<bool>>) {
+    let stats = worker.stats();
+    loop {
+        // The tasks of this batch have not counted their handshakes yet.
+        let started = Cell::new(0);
+        let receiving = endpoint.receive(|attempt| {
+            if is_accepting.get() { admit(&worker, attempt, &started) } else { attempt.refuse() }
+        });
+        match receiving.await {
+            Ok(losses) => {
+                stats.quic.dropped.add(losses.dropped);
+                stats.quic.misrouted.add(losses.misrouted);
+                stats.panics.add(losses.panicked);
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot receive QUIC packets, retrying");
+                tokio::time::sleep(TICK).await;
+            }
+        }
+    }
+}
+
+fn admit(worker: &Rc<Worker>, attempt: Attempt<'_>, started: &Cell<u64>) {
+    let (stats, settings) = (worker.stats(), worker.state.settings());
+    // Packets with forged addresses must not evict the handshakes or connections of others.
+    let threshold = RETRY_THRESHOLD.min(settings.max_handshakes / 2) as u64;
+    let is_busy = stats.handshakes.get() + started.get() >= threshold || worker.is_full();
+    if (settings.quic_retry || is_busy) && !attempt.is_validated() {
+        stats.quic.retries.add_one();
+        return attempt.retry();
+    }
+    if worker.is_full() && !worker.make_room() {
+        return attempt.ignore();
+    }
+    stats.accepted.add_one();
+    worker.state.deadlines.wake();
+    let peer = attempt.peer();
+    match attempt.accept(&http3::transport_limits(&settings)).map_err(HandshakeError::from) {
+        Ok(connection) => {
+            started.set(started.get() + 1);
+            let open = CountedConnection::enter(worker, network_of(peer.ip()), None);
+            open.connection().set_server(connection.buffers());
+            open.spawn(|open| serve(worker.clone(), connection, peer, open));
+        }
+        Err(error) => {
+            tracing::debug!(%error, "handshake failed");
+            stats.handshakes_failed.count(error.reason());
+        }
+    }
+}
+
+/// `peer` stays the client address if the client migrates, because a new address is in use before it is validated.
+async fn serve(worker: Rc<Worker>, mut quic: QuicConnection, peer: SocketAddr, open: CountedConnection) {
+    let counted = open.connection();
+    counted.set_task().await;
+    let handshake = worker.limit_handshake(pin!(accept(&mut quic)), &worker.state.settings(), counted).await;
+    let mut server = match handshake {
+        Ok(tls) => {
+            worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
+            worker.stats().quic.established.add_one();
+            let client =
+                ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity)).on(counted);
+            Server::new(&worker.state, quic, client, worker.drain.watch_for(counted.clone()))
+        }
+        Err(reason) => return worker.stats().handshakes_failed.count(reason),
+    };
+    server.serve().await;
+}

@@ -1,0 +1,32 @@
+//! State that the connections and listeners of a worker share.
+
+use std::rc::Rc;
+
+use portcullis_net::drain::Drain;
+use portcullis_net::handshakes::Handshakes;
+use portcullis_telemetry::worker_stats::WorkerStats;
+
+use crate::exchange::worker_state::WorkerState;
+use crate::pipeline::shared::Pipeline;
+
+pub struct Worker {
+    pub state: Rc<WorkerState>,
+    pub pipeline: Rc<Pipeline>,
+    pub handshakes: Handshakes,
+    pub drain: Drain,
+}
+
+impl Worker {
+    pub fn stats(&self) -> &WorkerStats {
+        &self.state.journal.stats
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.state.budgets.is_full(self.state.with_snapshot(|snapshot| snapshot.settings.max_connections))
+    }
+
+    /// Closes an idle connection. Returns `false` if there is none.
+    pub fn make_room(&self) -> bool {
+        self.state.budgets.make_room()
+    }
+}

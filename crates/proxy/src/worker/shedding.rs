@@ -1,0 +1,128 @@
+//! Applies the measurements of memory to one worker, and closes connections if nothing else helps.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::rc::{Rc, Weak};
+use std::time::{Duration, Instant};
+
+use portcullis_net::connections::{Footprint, OPEN, OpenConnection};
+use portcullis_telemetry::overload::Shedding;
+use tokio::sync::watch;
+
+use super::shared::Worker;
+use crate::exchange::budgets::memory::{Pressure, Reading};
+
+/// A survey takes a system call per connection. The next one waits this many times as long.
+const REST: u32 = 8;
+const MAX_REST: Duration = Duration::from_millis(200);
+const MIN_REST: Duration = Duration::from_millis(20);
+/// From this percentage of the limit, a survey waits only as long as the last one took: it cannot close the connections
+/// that arrived since.
+const URGENT: u64 = 85;
+/// Time for a client to finish its handshake and send a request.
+const MIN_IDLE: Duration = Duration::from_secs(2);
+
+struct Shedder<'a> {
+    worker: &'a Worker,
+    /// From the last survey; the next one to close is last.
+    candidates: Vec<(Footprint, Weak<OpenConnection>)>,
+    /// Their sum, in bytes.
+    held: usize,
+    /// When the last survey ended, and how long it took.
+    surveyed: (Instant, Duration),
+    closing: Vec<Closing>,
+}
+
+/// A connection that was closed, and whose memory a measurement may still include.
+struct Closing {
+    bytes: usize,
+    connection: Weak<OpenConnection>,
+    gone: Option<Instant>,
+}
+
+/// Must be part of the root future, which does not wait behind the tasks of a busy worker.
+pub async fn follow(worker: &Worker, mut readings: watch::Receiver<Reading>) -> Infallible {
+    let mut shedder = Shedder {
+        worker,
+        candidates: Vec::new(),
+        held: 0,
+        surveyed: (Instant::now(), Duration::ZERO),
+        closing: Vec::new(),
+    };
+    loop {
+        let reading = *readings.borrow_and_update();
+        shedder.apply(reading);
+        if readings.changed().await.is_err() {
+            return pending().await;
+        }
+    }
+}
+
+impl Shedder<'_> {
+    fn apply(&mut self, reading: Reading) {
+        let (budgets, mut pressure) = (&self.worker.state.budgets, reading.pressure());
+        let kept = reading.kept();
+        if pressure < Pressure::FewIdleConnections {
+            (self.candidates, self.closing, self.held) = (Vec::new(), Vec::new(), 0);
+        } else {
+            self.close_idle(kept / OPEN);
+            self.survey(&reading);
+            if self.held <= kept {
+                pressure = Pressure::SmallBuffers;
+            }
+        }
+        if pressure == Pressure::ClosingConnections {
+            self.close_largest(&reading, kept);
+        }
+        self.worker.stats().overload.held.set(self.held.saturating_sub(kept) as u64);
+        budgets.set_memory(reading, pressure);
+    }
+
+    fn close_idle(&self, kept: usize) {
+        let (budgets, since) =
+            (&self.worker.state.budgets, self.worker.state.deadlines.now().before(MIN_IDLE));
+        let connections = &budgets.connections;
+        while connections.count().saturating_sub(connections.busy()) > kept && connections.evict(since) {
+            budgets.count(Shedding::IdleConnection);
+        }
+    }
+
+    fn survey(&mut self, reading: &Reading) {
+        let (started, (ended, took)) = (Instant::now(), self.surveyed);
+        let is_urgent = reading.used >= reading.limit / 100 * URGENT;
+        let rest = if is_urgent { took.min(MIN_REST) } else { (took * REST).clamp(MIN_REST, MAX_REST) };
+        if started < ended + rest {
+            return;
+        }
+        self.candidates = self.worker.state.budgets.connections.footprints();
+        self.worker.state.exchanges.divide_memory(&self.worker.state.budgets);
+        self.held = self.candidates.iter().map(|(footprint, _)| footprint.bytes).sum();
+        self.surveyed = (Instant::now(), started.elapsed());
+    }
+
+    /// Frees this worker's part of what lies above the step before.
+    fn close_largest(&mut self, reading: &Reading, kept: usize) {
+        let now = Instant::now();
+        self.closing.retain_mut(|closing| {
+            closing.connection.strong_count() > 0 || *closing.gone.get_or_insert(now) > reading.released
+        });
+        let excess = reading.used.saturating_sub(Pressure::FewRequests.starts_at(reading.limit));
+        let own = (self.held - kept) as u64;
+        let of_others = reading.of_connections.saturating_sub(self.worker.stats().overload.held.get());
+        let wanted = (excess as f64 * own as f64 / (own + of_others) as f64) as usize;
+        let mut freed: usize = self.closing.iter().map(|closing| closing.bytes).sum();
+        let budgets = &self.worker.state.budgets;
+        while freed < wanted
+            && self.held > kept
+            && let Some((Footprint { bytes, .. }, connection)) = self.candidates.pop()
+        {
+            self.held -= bytes;
+            let Some(open) = connection.upgrade().filter(|open| budgets.connections.shed(open)) else {
+                continue;
+            };
+            budgets.count(Shedding::Connection);
+            freed += bytes;
+            self.closing.push(Closing { bytes, connection: Rc::downgrade(&open), gone: None });
+        }
+    }
+}

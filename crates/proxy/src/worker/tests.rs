@@ -1,0 +1,68 @@
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::thread;
+
+use portcullis_net::drain::Closing;
+use portcullis_net::testing::eventually;
+use portcullis_snapshot::testing::snapshot;
+use portcullis_telemetry::access_log::AccessLogs;
+use portcullis_tls::own_identity::OwnIdentity;
+use tokio::sync::mpsc::{self, UnboundedSender};
+
+use super::*;
+
+fn listen_on_new_port(commands: &UnboundedSender<Command>) -> SocketAddr {
+    let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let address = socket.local_addr().unwrap();
+    commands.send(Command::Listen(WorkerListener { socket, kind: ListenerKind::Http })).ok().unwrap();
+    address
+}
+
+fn is_served(client: &mut TcpStream) -> bool {
+    client.write_all(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+    let (mut head, mut byte) = (Vec::new(), [0]);
+    while !head.ends_with(b"\r\n\r\n") {
+        client.read_exact(&mut byte).unwrap();
+        head.extend(byte);
+    }
+    head.starts_with(b"HTTP/1.1 200")
+}
+
+#[test]
+fn opens_and_closes_listeners_at_runtime() {
+    let (commands, receiver) = mpsc::unbounded_channel();
+    let logs = AccessLogs::start(std::io::sink()).unwrap();
+    let parts = WorkerParts {
+        commands: receiver,
+        shared: Shared::new(Arc::new(snapshot())),
+        stats: Arc::default(),
+        access_log: logs.for_worker(),
+        files: portcullis_net::files::FileLimit::of_process().of_worker(1),
+        memory: watch::channel(Reading::unlimited()).1,
+        limiter: Arc::default(),
+        password_cache: Arc::default(),
+        untrusted_peers: Arc::default(),
+        spool: Arc::default(),
+        upstream_tls: ClientTls::unverified(),
+        mesh_tls: MeshTls::new(&OwnIdentity::default()),
+        api_server: None,
+    };
+    let worker = thread::spawn(|| run(parts));
+    let first = listen_on_new_port(&commands);
+    let mut early = TcpStream::connect(first).unwrap();
+    assert!(is_served(&mut early));
+
+    let second = listen_on_new_port(&commands);
+    assert!(is_served(&mut TcpStream::connect(second).unwrap()));
+
+    commands.send(Command::Close(first)).ok().unwrap();
+    eventually("the first port is closed", || TcpStream::connect(first).is_err());
+    assert!(is_served(&mut early), "open connections stay");
+    assert!(is_served(&mut TcpStream::connect(second).unwrap()));
+
+    drop(early);
+    commands.send(Command::Drain(Closing::All)).ok().unwrap();
+    worker.join().unwrap().unwrap();
+    assert!(TcpStream::connect(second).is_err());
+}

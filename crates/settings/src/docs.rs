@@ -1,0 +1,120 @@
+//! Generates `docs/settings.md`. Update it with `cargo xtask generate`.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use portcullis_base::text::wrap_markdown;
+
+use super::field::{Field, Unit, display};
+use super::flags::FLAGS;
+use super::load::Inputs;
+use super::schema::FIELDS;
+use super::{Class, Settings};
+
+const INTRODUCTION: &str = "\
+# Settings
+
+<!-- Generated from the table in crates/settings/src/schema.rs: cargo xtask generate pages -->
+
+Settings can be set by flags of `portcullis serve`, by environment variables, in the settings file (`--settings FILE`)
+or in the ConfigMap of the setting `configmap`, in this order of precedence. Not every setting has a flag. The
+ConfigMap cannot contain the settings that are needed to read it: `source`, `manifests`, `kubeconfig`,
+`watch-namespace` and `configmap`.
+
+The settings file is a flat YAML or JSON map, or a ConfigMap manifest with the settings in `data`. It is encoded in
+UTF-8, or in UTF-16 with a byte-order mark. Changes apply while the gateway runs. Unknown keys and invalid values are
+errors; after an invalid change, the last valid settings stay in use.
+
+- **Dynamic** settings apply immediately, without closing connections. **Restart-requiring** settings start a new
+  generation on the same sockets (see the setting `restart`). `portcullis diff OLD NEW` shows the effect of a change.
+- Durations: `500ms`, `6s`, `1m`, `2h`, `7d`, `1h30m`, or a number of seconds. Sizes: `512`, `8k`, `1m` or `1g`. Lists:
+  a YAML list, or text separated by commas or spaces.
+- In a ConfigMap or its manifest, an unknown key is ignored, and a setting with an invalid value keeps its last value.
+  Both are reported in the log, in `/api/v1/diagnostics` and as an Event of the ConfigMap.
+- All ConfigMap keys of ingress-nginx are known. Those with the same effect have the same name. Keys for nginx internals
+  have no effect; other unsupported keys cause a warning.
+- If a key restricts access and cannot be enforced (ModSecurity rules that block, an `http-snippet` with `deny`, or
+  `block-cidrs` with an invalid network at the start), all routes are closed: see
+  [`unenforced-restrictions`](#unenforced-restrictions).
+- Empty environment variables count as not set. Unknown variables that start with `PORTCULLIS_` are reported, except
+  those that Kubernetes sets for a Service named `portcullis…`.
+- Kubernetes never updates files that are mounted with `subPath`. Mount the folder instead.
+
+";
+
+/// Longer defaults do not fit into a line.
+const LONG_LIST: usize = 100;
+
+fn markdown() -> String {
+    let mut page = INTRODUCTION.to_owned();
+    page += "| Setting | Default | Class |\n|---|---|---|\n";
+    for field in FIELDS {
+        let default =
+            Some(default(field)).filter(|text| text.len() <= LONG_LIST).unwrap_or("a long list".into());
+        writeln!(page, "| [`{0}`](#{0}) | {default} | {1} |", field.key, field.class.as_str()).unwrap();
+    }
+    for field in FIELDS {
+        page += &section(field);
+    }
+    wrap_markdown(&page)
+}
+
+fn section(field: &Field) -> String {
+    let mut section = format!("\n## {}\n\n{}\n\n", field.key, field.doc);
+    writeln!(section, "- Default: {}", default(field)).unwrap();
+    if let Some(unit) = unit(field.unit) {
+        writeln!(section, "- Unit: {unit}").unwrap();
+    }
+    match field.class {
+        Class::Dynamic => writeln!(section, "- Class: dynamic").unwrap(),
+        Class::Restart(reason) => writeln!(section, "- Class: restart-requiring, because {reason}").unwrap(),
+    }
+    writeln!(section, "- Example: `{}: {}`", field.key, field.example).unwrap();
+    let env = field.env();
+    if FLAGS.contains(&field.key) {
+        writeln!(section, "- Also: flag `--{}`, variable `{env}`", field.key).unwrap()
+    } else {
+        writeln!(section, "- Also: variable `{env}`").unwrap()
+    }
+    section
+}
+
+fn default(field: &Field) -> String {
+    match display(&(field.get)(&Settings::default())) {
+        value if value.is_empty() => "none".into(),
+        value if value.len() > LONG_LIST => format!("`{}`", value.replace(", ", "`, `")),
+        value => format!("`{value}`"),
+    }
+}
+
+fn unit(unit: Unit) -> Option<&'static str> {
+    match unit {
+        Unit::None | Unit::OpenSslNames => None,
+        Unit::Seconds => Some("seconds, as a number"),
+        Unit::Time => Some("duration"),
+        Unit::Bytes => Some("size in bytes"),
+        Unit::Count(counted) => Some(counted),
+    }
+}
+
+#[test]
+fn documentation_is_up_to_date() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/settings.md");
+    let expected = markdown();
+    if std::env::var_os("PORTCULLIS_UPDATE_DOCS").is_some() {
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, &expected).unwrap();
+    }
+    let found = std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(found == expected, "docs/settings.md is stale: run cargo xtask generate pages");
+}
+
+#[test]
+fn examples_are_valid_in_a_settings_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("settings.yaml");
+    let examples: String = FIELDS.iter().map(|field| format!("{}: {}\n", field.key, field.example)).collect();
+    std::fs::write(&file, examples).unwrap();
+    let settings = Inputs { file: Some(file), ..Inputs::default() }.load().unwrap().settings;
+    assert_eq!(Settings::default().diff(&settings).len(), FIELDS.len());
+}

@@ -1,0 +1,130 @@
+//! Metadata of a setting: name, class, unit and documentation. The table in `schema` defines one for each setting.
+
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::Value as Json;
+
+use super::Settings;
+pub use super::value::Unit;
+use super::value::{Invalid, Raw};
+
+/// Whether a change applies to the running generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// Applies immediately, without closing connections.
+    Dynamic,
+    /// Requires a new generation, for this reason.
+    Restart(&'static str),
+}
+
+impl Class {
+    /// Name in tables, JSON and metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Dynamic => "dynamic",
+            Self::Restart(_) => "restart",
+        }
+    }
+}
+
+/// Number of changes by class, for settings and objects, and of rejected changes to settings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChangeCounts {
+    pub dynamic: u64,
+    pub restart: u64,
+    pub rejected: u64,
+}
+
+impl ChangeCounts {
+    /// Counts the changes to settings.
+    pub fn add(&mut self, changes: &[SettingChange]) {
+        for change in changes {
+            match change.class {
+                Class::Dynamic => self.dynamic += 1,
+                Class::Restart(_) => self.restart += 1,
+            }
+        }
+    }
+
+    /// Returns the larger values, because counters must not decrease.
+    pub fn max(self, other: Self) -> Self {
+        Self {
+            dynamic: self.dynamic.max(other.dynamic),
+            restart: self.restart.max(other.restart),
+            rejected: self.rejected.max(other.rejected),
+        }
+    }
+}
+
+/// Row of the table in `schema`.
+#[derive(Debug)]
+pub struct Field {
+    /// Key in the settings file and the ConfigMap, and name of the flag.
+    pub key: &'static str,
+    /// Markdown, one paragraph.
+    pub doc: &'static str,
+    pub class: Class,
+    pub unit: Unit,
+    /// A valid value other than the default.
+    pub example: &'static str,
+    /// Parses `raw` and sets the field.
+    pub set: fn(&mut Settings, raw: &Raw) -> Result<(), Invalid>,
+    /// Copies the field from the first settings to the second.
+    pub copy: fn(&Settings, &mut Settings),
+    /// Returns the value in a form that `set` accepts.
+    pub get: fn(&Settings) -> Json,
+}
+
+impl Field {
+    /// Returns the name of the environment variable.
+    pub fn env(&self) -> String {
+        format!("PORTCULLIS_{}", self.key.to_ascii_uppercase().replace('-', "_"))
+    }
+}
+
+/// Difference between two [`Settings`].
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct SettingChange {
+    pub key: &'static str,
+    #[serde(flatten)]
+    pub class: Class,
+    pub old: Json,
+    pub new: Json,
+}
+
+/// As `"class": "dynamic"`, or `"class": "restart", "reason": …`.
+impl Serialize for Class {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut entries = vec![("class", self.as_str())];
+        if let Self::Restart(reason) = self {
+            entries.push(("reason", reason));
+        }
+        serializer.collect_map(entries)
+    }
+}
+
+/// Formats a value for users: text without quotes, and lists separated by commas.
+pub fn display(value: &Json) -> String {
+    match value {
+        Json::Null => String::new(),
+        Json::String(text) => text.clone(),
+        Json::Array(items) => items.iter().map(display).collect::<Vec<_>>().join(", "),
+        Json::Object(entries) => {
+            let entries: Vec<_> =
+                entries.iter().map(|(key, value)| format!("{key}={}", display(value))).collect();
+            entries.join(", ")
+        }
+        Json::Bool(_) | Json::Number(_) => value.to_string(),
+    }
+}
+
+/// Converts a field name such as `http_port` to a key such as `http-port`.
+pub(super) const fn kebab_case<const N: usize>(name: &str) -> [u8; N] {
+    let mut key = [0; N];
+    let mut i = 0;
+    while i < N {
+        key[i] = if name.as_bytes()[i] == b'_' { b'-' } else { name.as_bytes()[i] };
+        i += 1;
+    }
+    key
+}

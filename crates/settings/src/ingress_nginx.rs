@@ -1,0 +1,102 @@
+//! ConfigMap keys and flags of ingress-nginx that are not settings of Portcullis.
+//!
+//! Keys that configure nginx internals are accepted with a notice, and keys with a missing effect with a warning.
+//! Keys that restrict access close the routes, because ignoring them would leave the gateway more open than intended.
+
+mod flags;
+mod keys;
+mod snippet;
+
+use std::borrow::Cow;
+
+pub(super) use flags::{DEFAULTS, Takes, all as all_flags};
+pub(super) use snippet::is_harmless;
+
+use super::field::Unit;
+use super::modsecurity;
+use super::value::{Raw, Scalar};
+
+/// Handling of a key or flag.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Treatment {
+    /// Different name for this setting and value.
+    SameAs(&'static str, Raw),
+    /// Not needed, for this reason.
+    NotNeeded(&'static str),
+    /// Not supported, for this reason.
+    Unsupported(Cow<'static, str>),
+    /// The value is not what this text describes.
+    Invalid(&'static str),
+    /// Restricts access, but is not enforced.
+    Unenforced(Cow<'static, str>),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Rule {
+    NotNeeded(&'static str),
+    /// Not supported. The first value describes the behavior of Portcullis, for which no warning is needed.
+    Unsupported(&'static str, &'static str),
+    /// A different name for a setting, which takes these values.
+    Expects(&'static str),
+    /// ModSecurity rules, with the reasons for those that only detect and for all others.
+    Firewall(&'static str, &'static str),
+    /// nginx configuration.
+    Snippet,
+}
+
+impl Rule {
+    fn apply(self, value: &Raw) -> Treatment {
+        match self {
+            Self::NotNeeded(why) => Treatment::NotNeeded(why),
+            _ if is_off(value) => Treatment::NotNeeded("it is always off"),
+            Self::Unsupported(here, _) if is(value, here) => {
+                Treatment::NotNeeded("this is the default behavior")
+            }
+            Self::Unsupported(_, why) => Treatment::Unsupported(why.into()),
+            Self::Expects(expected) => Treatment::Invalid(expected),
+            Self::Firewall(why, _) if modsecurity::only_detects(&value.to_string()) => {
+                Treatment::Unsupported(why.into())
+            }
+            Self::Firewall(_, why) => Treatment::Unenforced(why.into()),
+            Self::Snippet => snippet::treatment(&value.to_string()),
+        }
+    }
+}
+
+/// Looks up a key of the ConfigMap or settings file.
+pub(super) fn key(key: &str, value: &Raw) -> Option<Treatment> {
+    keys::alias(key, value).or_else(|| find(keys::KEYS, key).map(|rule| rule.apply(value)))
+}
+
+/// Looks up a flag.
+pub(super) fn flag(flag: &str, value: &Raw) -> Option<Treatment> {
+    flags::alias(flag, value).or_else(|| flags::rule(flag).map(|rule| rule.apply(value)))
+}
+
+/// Names in the table can end with `*`.
+fn find(table: &[(&str, Rule)], key: &str) -> Option<Rule> {
+    let is_it = |name: &str| match name.strip_suffix('*') {
+        Some(prefix) => key.starts_with(prefix),
+        None => name == key,
+    };
+    table.iter().find(|(name, _)| is_it(name)).map(|(_, rule)| *rule)
+}
+
+fn is(value: &Raw, text: &str) -> bool {
+    matches!(value, Raw::Text(value) if value.trim().eq_ignore_ascii_case(text))
+}
+
+/// Whether the value turns the feature off.
+fn is_off(value: &Raw) -> bool {
+    match value {
+        Raw::Text(text) => {
+            let text = text.trim();
+            text.is_empty() || text == "off" || bool::read(text, Unit::None) == Some(false)
+        }
+        Raw::List(items) => items.is_empty(),
+        Raw::Map(entries) => entries.is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,125 @@
+//! Flags of ingress-nginx.
+
+use super::Rule::{self, NotNeeded, Unsupported};
+use super::Treatment;
+use crate::field::Unit;
+use crate::value::{Raw, Scalar};
+
+/// Whether a flag needs a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Takes {
+    Switch,
+    Value,
+}
+use Takes::{Switch, Value};
+
+/// Defaults of ingress-nginx that differ from those of Portcullis, by settings key.
+pub const DEFAULTS: &[(&str, &str)] = &[
+    ("source", "kubernetes"),
+    ("http-port", "80"),
+    ("https-port", "443"),
+    ("admin-bind-address", "::"),
+    ("ingress-class", "nginx"),
+    ("controller-class", "k8s.io/ingress-nginx"),
+    ("election-id", "ingress-controller-leader"),
+    ("update-status-on-shutdown", "true"),
+];
+
+/// Returns all flags that are not settings.
+pub fn all() -> impl Iterator<Item = (&'static str, Takes)> {
+    FLAGS.iter().map(|(name, takes, _)| (*name, *takes))
+}
+
+pub(super) fn rule(flag: &str) -> Option<Rule> {
+    FLAGS.iter().find(|(name, ..)| *name == flag).map(|(.., rule)| *rule)
+}
+
+/// Converts flags that are a different name for a setting.
+pub(super) fn alias(flag: &str, value: &Raw) -> Option<Treatment> {
+    let Raw::Text(text) = value else { return None };
+    let (setting, value) = match flag {
+        "healthz-port" => ("admin-port", text.clone()),
+        "healthz-host" if text.is_empty() => ("admin-bind-address", "::".to_owned()),
+        "healthz-host" => ("admin-bind-address", text.clone()),
+        "disable-svc-external-name" => ("allow-external-name", (!bool::read(text, Unit::None)?).to_string()),
+        // From level 5 on, ingress-nginx logs decisions.
+        "v" => {
+            let level = if text.parse::<u8>().ok()? >= 5 { "debug" } else { "info" };
+            ("log-level", level.to_owned())
+        }
+        _ => return None,
+    };
+    Some(Treatment::SameAs(setting, Raw::Text(value)))
+}
+
+const NGINX: &str = "it configures nginx internals";
+const METRICS: &str = "docs/metrics.md lists the metrics and their labels";
+const PASSTHROUGH: &str = "TLS passthrough needs no separate port";
+const GEOIP: &str = "there is no GeoIP database";
+const KUBECONFIG: &str = "set the API server and its CA in a kubeconfig file (`--kubeconfig`)";
+
+/// Sorted by name.
+const FLAGS: &[(&str, Takes, Rule)] = &[
+    ("apiserver-host", Value, Unsupported("", KUBECONFIG)),
+    ("bucket-factor", Value, NotNeeded(METRICS)),
+    ("certificate-authority", Value, Unsupported("", KUBECONFIG)),
+    ("deep-inspect", Switch, NotNeeded("annotations cannot inject configuration")),
+    ("default-server-port", Value, NotNeeded(NGINX)),
+    ("disable-catch-all", Switch, Unsupported("", "Ingresses without a host are served")),
+    (
+        "disable-full-test",
+        Switch,
+        NotNeeded("the webhook always validates an Ingress together with all others"),
+    ),
+    (
+        "disable-leader-election",
+        Switch,
+        NotNeeded("the replicas always elect a leader, which writes the status of Ingresses"),
+    ),
+    ("disable-svc-external-name", Switch, NotNeeded("use the setting `allow-external-name`")),
+    ("disable-sync-events", Switch, NotNeeded("there are no Events about reloads")),
+    ("dynamic-configuration-retries", Value, NotNeeded(NGINX)),
+    ("election-ttl", Value, NotNeeded("a replica that stops renewing the Lease loses it after 15 s")),
+    ("enable-annotation-validation", Switch, NotNeeded("annotations are always validated")),
+    ("enable-metrics", Switch, NotNeeded("the admin port always serves metrics")),
+    (
+        "enable-ssl-chain-completion",
+        Switch,
+        Unsupported("", "put the intermediate certificates into `tls.crt`"),
+    ),
+    ("enable-topology-aware-routing", Switch, Unsupported("", "endpoints of all zones get requests")),
+    (
+        "health-check-path",
+        Value,
+        Unsupported("/healthz", "the health checks are /healthz and /readyz on the admin port"),
+    ),
+    ("health-check-timeout", Value, NotNeeded("set the timeout in the probe of the pod")),
+    ("healthz-host", Value, NotNeeded("use the setting `admin-bind-address`")),
+    ("healthz-port", Value, NotNeeded("use the setting `admin-port`")),
+    ("internal-logger-address", Value, NotNeeded(NGINX)),
+    ("length-buckets", Value, NotNeeded(METRICS)),
+    ("max-buckets", Value, NotNeeded(METRICS)),
+    ("maxmind-edition-ids", Value, NotNeeded(GEOIP)),
+    ("maxmind-license-key", Value, NotNeeded(GEOIP)),
+    ("maxmind-mirror", Value, NotNeeded(GEOIP)),
+    ("maxmind-retries-count", Value, NotNeeded(GEOIP)),
+    ("maxmind-retries-timeout", Value, NotNeeded(GEOIP)),
+    ("metrics-per-host", Switch, NotNeeded(METRICS)),
+    ("metrics-per-undefined-host", Switch, NotNeeded(METRICS)),
+    ("monitor-max-batch-size", Value, NotNeeded(METRICS)),
+    ("post-shutdown-grace-period", Value, NotNeeded("the process exits when its last connection has closed")),
+    ("profiler-address", Value, NotNeeded("there is no Go profiler")),
+    ("profiler-port", Value, NotNeeded("there is no Go profiler")),
+    ("profiling", Switch, NotNeeded("there is no Go profiler")),
+    ("report-status-classes", Switch, Unsupported("", METRICS)),
+    ("shutdown-grace-period", Value, Unsupported("0", "use a `preStop` hook with `sleep`")),
+    ("size-buckets", Value, NotNeeded(METRICS)),
+    ("ssl-passthrough-proxy-port", Value, NotNeeded(PASSTHROUGH)),
+    ("status-port", Value, NotNeeded(NGINX)),
+    ("status-update-interval", Value, NotNeeded("the status is written when addresses change")),
+    ("stream-port", Value, NotNeeded(NGINX)),
+    ("sync-period", Value, NotNeeded("all changes are watched")),
+    ("sync-rate-limit", Value, NotNeeded("there are no reloads")),
+    ("time-buckets", Value, NotNeeded(METRICS)),
+    ("v", Value, NotNeeded("use the setting `log-level`")),
+];

@@ -1,0 +1,143 @@
+//! ConfigMap keys of ingress-nginx.
+
+use super::Rule::{self, Expects, Firewall, NotNeeded, Snippet, Unsupported};
+use super::Treatment;
+use crate::field::Unit;
+use crate::value::{Raw, Scalar};
+
+/// Converts keys that are a different name for a setting.
+pub(super) fn alias(key: &str, value: &Raw) -> Option<Treatment> {
+    let Raw::Text(text) = value else { return None };
+    let text = text.trim();
+    let (setting, value) = match key {
+        "disable-access-log" | "disable-http-access-log" => {
+            ("access-log", (!bool::read(text, Unit::None)?).to_string())
+        }
+        "error-log-level" => ("log-level", log_level(text)?.to_owned()),
+        "worker-processes" if text == "auto" => ("workers", "0".to_owned()),
+        "worker-processes" => ("workers", text.to_owned()),
+        // 0 means the limit of open files.
+        "max-worker-connections" if text != "0" => ("max-connections", text.to_owned()),
+        "large-client-header-buffers" => ("client-max-header-bytes", buffers(text)?.to_string()),
+        _ => return None,
+    };
+    Some(Treatment::SameAs(setting, Raw::Text(value)))
+}
+
+/// Converts the log levels of nginx.
+fn log_level(nginx: &str) -> Option<&'static str> {
+    Some(match nginx {
+        "emerg" | "alert" | "crit" | "error" => "error",
+        "warn" => "warn",
+        "notice" | "info" => "info",
+        "debug" => "debug",
+        _ => return None,
+    })
+}
+
+/// Returns the total size of buffers such as `4 16k`.
+fn buffers(text: &str) -> Option<u64> {
+    let (number, size) = text.split_once(char::is_whitespace)?;
+    let size = u64::read(size.trim(), Unit::Bytes)?;
+    number.parse::<u64>().ok()?.checked_mul(size)
+}
+
+const NGINX: &str = "it configures nginx internals";
+const INJECTION: &str = "annotations cannot inject configuration";
+const STREAMED: &str = "responses are always streamed";
+const STDOUT: &str = "logs are written to stdout";
+const FOREVER: &str = "connections have no limit for requests or age";
+const STREAMS: &str = "it only affects TCP and UDP services";
+const FIREWALL: &str = "web application firewalls are not supported";
+const TICKETS: &str = "sessions are only resumed with tickets";
+const SYSLOG: &str = "it requires `enable-syslog`";
+const ANNOTATION: &str = "use the annotation of the same name";
+const NOT_YET: &str = "not implemented";
+
+/// Sorted by name. Keys of [`alias`] are listed for the case of invalid values.
+pub(super) const KEYS: &[(&str, Rule)] = &[
+    ("access-log-params", NotNeeded(STDOUT)),
+    ("access-log-path", NotNeeded(STDOUT)),
+    ("annotation-value-word-blocklist", NotNeeded(INJECTION)),
+    ("annotations-risk-level", NotNeeded(INJECTION)),
+    ("app-root", Unsupported("", ANNOTATION)),
+    ("bind-address-ipv*", Unsupported("", "use the setting `bind-address`")),
+    ("client-body-buffer-size", NotNeeded(NGINX)),
+    ("client-header-buffer-size", NotNeeded(NGINX)),
+    ("debug-connections", NotNeeded("use the setting `log-level`, which applies to all connections")),
+    ("default-type", NotNeeded("the type from the backend is not changed")),
+    ("disable-access-log", Expects("true or false")),
+    ("disable-http-access-log", Expects("true or false")),
+    ("disable-ipv6", NotNeeded("use the setting `bind-address`")),
+    ("disable-ipv6-dns", NotNeeded("IPv4 and IPv6 addresses are used")),
+    ("disable-stream-access-log", NotNeeded(STREAMS)),
+    ("enable-access-log-for-default-backend", NotNeeded("all requests are logged")),
+    ("enable-aio-write", NotNeeded(NGINX)),
+    ("enable-auth-access-log", NotNeeded("all requests are logged")),
+    // Only detects by default. Rules that deny requests are enabled by `modsecurity-snippet`.
+    ("enable-modsecurity", Unsupported("", FIREWALL)),
+    ("enable-multi-accept", NotNeeded(NGINX)),
+    ("enable-owasp-modsecurity-crs", Unsupported("", FIREWALL)),
+    ("enable-serial-reloads", NotNeeded("there are no reloads")),
+    ("enable-syslog", Unsupported("", STDOUT)),
+    ("error-log-level", Expects("emerg, alert, crit, error, warn, notice, info or debug")),
+    ("error-log-path", NotNeeded("logs are written to stderr")),
+    ("forwarded-for-proxy-protocol-header", NotNeeded("this header is not needed")),
+    ("forwarded-host-header", Unsupported("X-Forwarded-Host", NOT_YET)),
+    ("geoip*", NotNeeded("it requires `use-geoip2`")),
+    ("global-allowed-response-headers", NotNeeded("`custom-headers` needs no allowlist")),
+    ("grpc-buffer-size-kb", NotNeeded(NGINX)),
+    ("gzip-disable", NotNeeded("it only affects obsolete browsers")),
+    ("http-access-log-path", NotNeeded(STDOUT)),
+    ("http-snippet", Snippet),
+    ("http2-max-field-size", NotNeeded("use the setting `client-max-header-bytes`")),
+    ("http2-max-header-size", NotNeeded("use the setting `client-max-header-bytes`")),
+    ("http2-max-requests", NotNeeded(FOREVER)),
+    ("ignore-invalid-headers", NotNeeded("requests with invalid headers are always rejected")),
+    ("jaeger-*", NotNeeded("it was removed from ingress-nginx")),
+    ("keep-alive-requests", NotNeeded(FOREVER)),
+    ("large-client-header-buffers", Expects("a number and a size, such as 4 16k")),
+    ("limit-conn-zone-variable", Unsupported("$binary_remote_addr", "limits apply per client address")),
+    ("log-format-stream", NotNeeded(STREAMS)),
+    ("lua-shared-dicts", NotNeeded(NGINX)),
+    ("main-snippet", Unsupported("", "nginx configuration is never executed")),
+    ("map-hash-bucket-size", NotNeeded(NGINX)),
+    ("max-worker-connections", NotNeeded("use the setting `max-connections`")),
+    ("max-worker-open-files", NotNeeded("only the limit of the system applies")),
+    (
+        "modsecurity-snippet",
+        Firewall(FIREWALL, "web application firewalls are not supported, and their rules may deny requests"),
+    ),
+    ("nginx-status-ipv*", NotNeeded("the admin port serves the status")),
+    ("opentelemetry-config", NotNeeded(NGINX)),
+    ("preserve-trailing-slash", Unsupported("", ANNOTATION)),
+    ("proxy-buffer-size", NotNeeded(NGINX)),
+    ("proxy-buffering", NotNeeded(STREAMED)),
+    ("proxy-buffers-number", NotNeeded(NGINX)),
+    ("proxy-busy-buffers-size", NotNeeded(NGINX)),
+    ("proxy-headers-hash-*", NotNeeded(NGINX)),
+    ("proxy-max-temp-file-size", NotNeeded(STREAMED)),
+    ("proxy-ssl-location-only", NotNeeded(NGINX)),
+    ("proxy-stream-next-upstream*", NotNeeded("use the setting `proxy-next-upstream-tries`")),
+    ("proxy-stream-responses", NotNeeded(STREAMS)),
+    ("relative-redirects", Unsupported("", ANNOTATION)),
+    ("reuse-port", NotNeeded("workers always have separate sockets")),
+    ("server-name-hash-*", NotNeeded(NGINX)),
+    ("ssl-buffer-size", NotNeeded("the record size is adjusted automatically")),
+    ("ssl-dh-param", NotNeeded("finite-field Diffie-Hellman is not supported")),
+    ("ssl-early-data", NotNeeded("early data is never accepted, because it can be replayed")),
+    ("ssl-prefer-server-ciphers", NotNeeded("the order of the server always applies")),
+    ("ssl-session-cache*", NotNeeded(TICKETS)),
+    ("ssl-session-ticket-key", Unsupported("", "use the setting `ssl-session-ticket-secret`")),
+    ("stream-access-log-path", NotNeeded(STDOUT)),
+    ("stream-snippet", Unsupported("", "nginx configuration is never executed")),
+    ("strict-validate-path-type", NotNeeded("paths are always validated")),
+    ("syslog-*", NotNeeded(SYSLOG)),
+    ("upstream-hash-by*", Unsupported("", ANNOTATION)),
+    ("upstream-keepalive-requests", NotNeeded(FOREVER)),
+    ("upstream-keepalive-time", NotNeeded(FOREVER)),
+    ("use-geoip", NotNeeded("its databases no longer exist")),
+    ("use-geoip2", Unsupported("", "there is no GeoIP database")),
+    ("variables-hash-*", NotNeeded(NGINX)),
+    ("worker-cpu-affinity", NotNeeded(NGINX)),
+];

@@ -1,0 +1,182 @@
+//! nginx configuration in ConfigMap keys, which is never executed. If it may restrict access, all routes are closed.
+
+use super::Treatment;
+
+/// Directives that do not restrict access. Names can end with `*`.
+const HARMLESS: &[&str] = &[
+    "access_log",
+    "add_header",
+    "brotli*",
+    "charset*",
+    "client_*",
+    "error_log",
+    "etag",
+    "expires",
+    "gzip*",
+    "keepalive_*",
+    "large_client_header_buffers",
+    "limit_conn_zone",
+    "limit_req_zone",
+    "log_*",
+    "lua_package_path",
+    "lua_shared_dict",
+    "more_*",
+    "open_file_cache*",
+    "proxy_buffer*",
+    "proxy_busy_buffers_size",
+    "proxy_cache*",
+    "proxy_connect_timeout",
+    "proxy_hide_header",
+    "proxy_pass_header",
+    "proxy_read_timeout",
+    "proxy_send_timeout",
+    "proxy_set_header",
+    "proxy_temp_*",
+    "resolver*",
+    "send_timeout",
+    "sendfile*",
+    "server_tokens",
+    "set",
+    "ssl_session_*",
+    "tcp_*",
+    "types_hash_*",
+    "underscores_in_headers",
+    "variables_hash_*",
+];
+
+/// Blocks that only define something and do not apply to requests by themselves.
+const DEFINITIONS: &[&str] = &["geo", "map", "server", "split_clients", "types", "upstream"];
+
+/// Limit for the length of a message.
+const MAX_NAMED: usize = 100;
+
+pub(super) fn treatment(snippet: &str) -> Treatment {
+    let directives = unsafe_to_ignore(snippet);
+    if directives.is_empty() {
+        return Treatment::Unsupported("nginx configuration is never executed".into());
+    }
+    let why = format!(
+        "nginx configuration is never executed, and `{}` may restrict access",
+        directives.join("`, `")
+    );
+    Treatment::Unenforced(why.into())
+}
+
+/// Returns the directives that may restrict access, or that keep a header field of the client from backends. The
+/// content of their blocks is skipped.
+fn unsafe_to_ignore(snippet: &str) -> Vec<&str> {
+    let mut found = Vec::new();
+    let mut add = |name| found.extend((found.len() < MAX_NAMED && !found.contains(&name)).then_some(name));
+    let mut depth = 0_usize;
+    let mut directive = None;
+    for word in Words(snippet) {
+        match (word, directive) {
+            ("{", Some(name)) if depth == 0 && !DEFINITIONS.contains(&name) => add(name),
+            (";", Some(name)) if depth == 0 && (!is_harmless(name) || name.ends_with("_input_headers")) => {
+                add(name)
+            }
+            _ => {}
+        }
+        match word {
+            "{" => (depth, directive) = (depth + 1, None),
+            "}" => (depth, directive) = (depth.saturating_sub(1), None),
+            ";" => directive = None,
+            _ => directive = directive.or(Some(word)),
+        }
+    }
+    // An incomplete directive counts as unknown.
+    directive.into_iter().for_each(add);
+    found
+}
+
+/// Whether a directive restricts no access.
+pub fn is_harmless(directive: &str) -> bool {
+    HARMLESS.iter().any(|known| match known.strip_suffix('*') {
+        Some(prefix) => directive.starts_with(prefix),
+        None => *known == directive,
+    })
+}
+
+/// Splits a configuration into words. Skips comments.
+struct Words<'a>(&'a str);
+
+impl<'a> Iterator for Words<'a> {
+    type Item = &'a str;
+
+    fn next(&mut self) -> Option<&'a str> {
+        loop {
+            self.0 = self.0.trim_start();
+            match self.0.strip_prefix('#') {
+                Some(comment) => self.0 = comment.split_once('\n').map_or("", |(_, rest)| rest),
+                None => break,
+            }
+        }
+        let first = self.0.chars().next()?;
+        let end = match first {
+            '{' | '}' | ';' => 1,
+            '"' | '\'' => string_end(self.0, first),
+            _ => self.0.find(|c: char| c.is_whitespace() || c == ';' || c == '{').unwrap_or(self.0.len()),
+        };
+        let (word, rest) = self.0.split_at(end.max(first.len_utf8()));
+        self.0 = rest;
+        Some(word)
+    }
+}
+
+/// Returns the end of the string at the start of `text`. Quotes can be escaped.
+fn string_end(text: &str, quote: char) -> usize {
+    let mut escaped = true;
+    for (at, c) in text.char_indices() {
+        if c == quote && !escaped {
+            return at + 1;
+        }
+        escaped = c == '\\' && !escaped;
+    }
+    text.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn finds_directives_that_may_restrict_access() {
+        for (snippet, directive) in [
+            ("deny all;", Some("deny")),
+            ("add_header X-A b; # deny all;\nallow 10.0.0.0/8;", Some("allow")),
+            ("if ($http_user_agent ~ bot) { return 403; }", Some("if")),
+            ("location /admin { deny all; }", Some("location")),
+            ("map $a $b { default 1; }\nlimit_req zone=a;", Some("limit_req")),
+            ("SecRuleEngine On", Some("SecRuleEngine")),
+            ("auth_basic \"a;\\\" b\"; add_header a b;", Some("auth_basic")),
+            ("more_clear_input_headers X-User;", Some("more_clear_input_headers")),
+            ("add_header a \"deny all;\";", None),
+            ("more_set_headers 'X-Frame-Options: DENY';", None),
+            ("map $http_x $y { default 1; ~*a{2} 0; }\nupstream z { server 192.0.2.1; }", None),
+            ("proxy_cache_path /tmp/a keys_zone=a:1m;\n", None),
+            (" # nothing\n", None),
+        ] {
+            assert_eq!(unsafe_to_ignore(snippet), Vec::from_iter(directive), "{snippet}");
+        }
+        assert_eq!(
+            unsafe_to_ignore("deny a; if ($a) { return 403; } deny b; root /;"),
+            ["deny", "if", "root"]
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn finds_directives_after_harmless_ones(before in "(add_header a 'b;c'; |map a b \\{ c d; \\} |# x;\n){0,5}") {
+            let snippet = format!("{before}deny all;");
+            prop_assert_eq!(unsafe_to_ignore(&snippet), ["deny"]);
+            prop_assert!(unsafe_to_ignore(&before).is_empty());
+        }
+
+        #[test]
+        fn never_panics(snippet in "[a-z\"'\\\\{};# \nü]{0,60}") {
+            let _ = unsafe_to_ignore(&snippet);
+        }
+    }
+}

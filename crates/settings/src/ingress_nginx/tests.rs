@@ -1,0 +1,100 @@
+use clap::{Arg, Args, Command};
+
+use super::*;
+use crate::flags::{FLAGS, ServeArgs};
+use crate::schema::{FIELDS, field};
+
+fn text(value: &str) -> Raw {
+    Raw::Text(value.into())
+}
+
+#[test]
+fn excludes_settings_of_portcullis() {
+    for (name, _) in keys::KEYS {
+        assert!(field(name).is_none(), "{name}");
+        let prefix = name.strip_suffix('*');
+        let hidden = FIELDS.iter().find(|field| prefix.is_some_and(|prefix| field.key.starts_with(prefix)));
+        assert!(hidden.is_none(), "{name} would hide {hidden:?}");
+    }
+    for (flag, _) in all_flags() {
+        assert!(!FLAGS.contains(&flag), "{flag}");
+    }
+}
+
+/// The names come from the documentation and the source of ingress-nginx.
+#[test]
+fn knows_all_keys_and_flags() {
+    for name in include_str!("../../../../tests/ingress-nginx/keys.txt").lines() {
+        assert!(field(name).is_some() || key(name, &text("1")).is_some(), "{name}");
+    }
+    let command = ServeArgs::augment_args(Command::new("serve"));
+    let flags: Vec<_> = command.get_arguments().filter_map(Arg::get_long).collect();
+    for name in include_str!("../../../../tests/ingress-nginx/flags.txt").lines() {
+        // Defined by clap.
+        assert!(flags.contains(&name) || name == "version", "{name}");
+    }
+}
+
+#[test]
+fn tables_are_sorted() {
+    let keys: Vec<_> = keys::KEYS.iter().map(|(name, _)| *name).collect();
+    assert!(keys.is_sorted(), "{keys:?}");
+    let flags: Vec<_> = all_flags().map(|(name, _)| name).collect();
+    assert!(flags.is_sorted(), "{flags:?}");
+}
+
+#[test]
+fn does_not_warn_about_default_values() {
+    for (name, rule) in keys::KEYS {
+        let [off, empty] = ["false", ""].map(|value| rule.apply(&text(value)));
+        assert!(matches!(off, Treatment::NotNeeded(_)) && off.clone() == empty, "{name}: {off:?}, {empty:?}");
+    }
+    for (key_name, value) in [("limit-conn-zone-variable", "$binary_remote_addr"), ("app-root", "off")] {
+        assert!(matches!(key(key_name, &text(value)), Some(Treatment::NotNeeded(_))), "{key_name}");
+    }
+    assert!(matches!(key("app-root", &text("/a")), Some(Treatment::Unsupported(_))));
+}
+
+#[test]
+fn reports_unenforced_restrictions() {
+    for (name, value) in [
+        ("http-snippet", "deny all;"),
+        ("http-snippet", "auth_request /a;"),
+        ("modsecurity-snippet", "SecRuleEngine On"),
+    ] {
+        assert!(matches!(key(name, &text(value)), Some(Treatment::Unenforced(_))), "{name}");
+    }
+    assert!(matches!(key("http-snippet", &text("add_header a b;")), Some(Treatment::Unsupported(_))));
+}
+
+#[test]
+fn matches_prefixes() {
+    for name in ["geoip2-autoreload-in-minutes", "syslog-host", "jaeger-endpoint"] {
+        assert!(matches!(key(name, &text("x")), Some(Treatment::NotNeeded(_))), "{name}");
+    }
+    assert_eq!(key("geopi", &text("1")), None);
+}
+
+#[test]
+fn converts_aliases() {
+    let same = |key, value: &str| Some(Treatment::SameAs(key, text(value)));
+    for (name, value, expected) in [
+        ("disable-access-log", "true", same("access-log", "false")),
+        ("error-log-level", "crit", same("log-level", "error")),
+        ("worker-processes", "auto", same("workers", "0")),
+        ("worker-processes", "4", same("workers", "4")),
+        ("max-worker-connections", "1024", same("max-connections", "1024")),
+        ("large-client-header-buffers", "4 16k", same("client-max-header-bytes", "65536")),
+    ] {
+        assert_eq!(key(name, &text(value)), expected, "{name}: {value}");
+    }
+    for (name, value, expected) in [
+        ("healthz-port", "10254", same("admin-port", "10254")),
+        ("healthz-host", "", same("admin-bind-address", "::")),
+        ("disable-svc-external-name", "true", same("allow-external-name", "false")),
+        ("v", "2", same("log-level", "info")),
+        ("v", "5", same("log-level", "debug")),
+    ] {
+        assert_eq!(flag(name, &text(value)), expected, "{name}: {value}");
+    }
+}

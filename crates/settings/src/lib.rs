@@ -1,0 +1,31 @@
+//! Settings from flags, environment variables, files and ConfigMaps.
+//!
+//! The table in `schema` defines all settings, with their defaults and documentation. [`Settings`](schema::Settings)
+//! do not change after loading.
+
+mod check;
+pub mod choices;
+#[cfg(test)]
+mod docs;
+pub mod field;
+pub mod flags;
+pub mod gateway_addresses;
+mod ingress_nginx;
+mod listeners;
+pub mod load;
+pub mod log_line;
+pub mod map_pattern;
+pub mod modsecurity;
+pub mod openssl;
+pub mod places;
+pub mod reload;
+mod replacements;
+pub mod schema;
+mod serialized;
+mod snippet;
+pub mod snippets;
+pub mod traces;
+pub mod value;
+
+pub use field::{ChangeCounts, Class, SettingChange};
+pub use schema::Settings;

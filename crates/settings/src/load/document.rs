@@ -1,0 +1,99 @@
+//! Parser for settings files in YAML or JSON, with line numbers.
+
+use std::fmt;
+use std::path::Path;
+
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, Deserializer, MapAccess, Visitor};
+use serde_saphyr::{Spanned, UserMessageFormatter};
+
+use super::LoadError;
+use crate::value::Raw;
+
+pub(super) struct SettingEntry {
+    pub key: String,
+    pub value: Raw,
+    /// Starts at 1. 0 if unknown.
+    pub line: u64,
+}
+
+pub(super) struct Document {
+    pub entries: Vec<SettingEntry>,
+    /// The file is a ConfigMap manifest.
+    pub is_manifest: bool,
+}
+
+/// An empty file is valid.
+pub(super) fn parse(file: &Path, text: &str) -> Result<Document, LoadError> {
+    // `kind` is not a setting. Invalid documents are reported below.
+    let kind = read::<Header>(file, text).ok().and_then(|header| header.kind);
+    let is_manifest = kind.is_some();
+    let entries = match kind {
+        None => read::<Option<Entries>>(file, text)?,
+        Some(kind) if kind.value == "ConfigMap" => read::<Manifest>(file, text)?.data,
+        Some(kind) => {
+            let message = "expected a map of settings or a ConfigMap, but found a different kind";
+            return Err(LoadError::Syntax {
+                file: file.to_owned(),
+                line: kind.referenced.line(),
+                message: message.into(),
+            });
+        }
+    };
+    Ok(Document { entries: entries.map(|entries| entries.0).unwrap_or_default(), is_manifest })
+}
+
+fn read<T: DeserializeOwned>(file: &Path, text: &str) -> Result<T, LoadError> {
+    let options = serde_saphyr::options! {
+        strict_booleans: true,
+        leading_zero_numbers_as_strings: true,
+        underscored_numbers_as_strings: true,
+        with_snippet: false,
+    };
+    serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+        let line = error.location().map_or(0, |location| location.line());
+        let message = error.render_with_formatter(&UserMessageFormatter);
+        // `LoadError` already contains the position.
+        let message = message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message);
+        LoadError::Syntax { file: file.to_owned(), line, message: message.to_owned() }
+    })
+}
+
+/// Used to detect manifests.
+#[derive(Deserialize)]
+struct Header {
+    kind: Option<Spanned<String>>,
+}
+
+/// `v1 ConfigMap`.
+#[derive(Deserialize)]
+struct Manifest {
+    data: Option<Entries>,
+}
+
+struct Entries(Vec<SettingEntry>);
+
+impl<'de> Deserialize<'de> for Entries {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(EntriesVisitor)
+    }
+}
+
+struct EntriesVisitor;
+
+impl<'de> Visitor<'de> for EntriesVisitor {
+    type Value = Entries;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map of settings")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Entries, A::Error> {
+        let mut entries = Vec::new();
+        while let Some(key) = map.next_key::<Spanned<String>>()? {
+            let value = map.next_value()?;
+            entries.push(SettingEntry { line: key.referenced.line(), key: key.value, value });
+        }
+        Ok(Entries(entries))
+    }
+}

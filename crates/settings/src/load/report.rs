@@ -1,0 +1,152 @@
+//! Errors and notices about settings. A [`SettingProblem`] prevents loading, a [`Notice`] does not.
+
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+
+use crate::value::Invalid;
+
+/// Source of a value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// Used for rules between settings, which a default can violate.
+    Default,
+    Flag,
+    Environment,
+    /// Settings file with line number, or 0 if unknown.
+    File(Arc<PathBuf>, u64),
+    /// Settings file that is a ConfigMap manifest, with line number.
+    Manifest(Arc<PathBuf>, u64),
+    ConfigMap(ObjectName),
+}
+
+/// Report about a setting that may not have the intended effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    pub severity: Severity,
+    /// In CamelCase. Stable, for use in scripts.
+    pub reason: &'static str,
+    pub origin: Origin,
+    /// Settings key or unknown name.
+    pub key: String,
+    pub message: String,
+}
+
+/// Unknown key.
+pub const UNKNOWN: &str = "UnknownSetting";
+/// Invalid value, which was replaced.
+pub const INVALID: &str = "InvalidSetting";
+/// Setting of ingress-nginx whose effect is not supported.
+pub const UNSUPPORTED: &str = "UnsupportedSetting";
+/// The setting restricts access but cannot be enforced, so all routes are closed.
+pub const UNENFORCED: &str = "UnenforcedRestriction";
+/// Setting of ingress-nginx that is not needed.
+pub const WITHOUT_EFFECT: &str = "SettingWithoutEffect";
+/// Valid, but probably not intended.
+pub const DOUBTFUL: &str = "DoubtfulSetting";
+
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error("cannot read settings file {}: {source}", file.display())]
+    Read { file: PathBuf, source: io::Error },
+    /// Invalid YAML, or neither a flat map nor a ConfigMap.
+    #[error("{}:{line}: {message}", file.display())]
+    Syntax { file: PathBuf, line: u64, message: String },
+    #[error("{}", .0.iter().map(SettingProblem::to_string).collect::<Vec<_>>().join("\n"))]
+    Problems(Vec<SettingProblem>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}{}: {fault}", origin.prefix(), origin.format_key(key))]
+pub struct SettingProblem {
+    pub origin: Origin,
+    /// Settings key or unknown name.
+    pub key: String,
+    pub fault: SettingError,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingError {
+    #[error("unknown setting{}", nearest.map(|key| format!(", did you mean {key}?")).unwrap_or_default())]
+    Unknown { nearest: Option<&'static str> },
+    #[error(transparent)]
+    Invalid(#[from] Invalid),
+    /// Valid for its type, but not for the setting.
+    #[error("{value:?} {expected}")]
+    BrokenRule { value: String, expected: &'static str },
+}
+
+impl LoadError {
+    /// Whether all errors are in command-line flags.
+    pub fn is_wrong_usage(&self) -> bool {
+        matches!(self, Self::Problems(problems) if problems.iter().all(|problem| problem.origin == Origin::Flag))
+    }
+}
+
+impl Origin {
+    pub fn is_config_map(&self) -> bool {
+        matches!(self, Self::ConfigMap(_) | Self::Manifest(..))
+    }
+
+    /// Prefix of messages. Empty if the name of the setting already shows the source.
+    fn prefix(&self) -> String {
+        match self {
+            Self::Default | Self::Flag | Self::Environment => String::new(),
+            Self::File(..) | Self::Manifest(..) | Self::ConfigMap(_) => format!("{self}: "),
+        }
+    }
+
+    /// Formats the name for the source.
+    fn format_key(&self, key: &str) -> String {
+        match self {
+            Self::Flag => format!("--{key}"),
+            Self::Environment => {
+                format!("{}{}", super::ENVIRONMENT_PREFIX, key.to_ascii_uppercase().replace('-', "_"))
+            }
+            Self::Default | Self::File(..) | Self::Manifest(..) | Self::ConfigMap(_) => key.to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Default => f.write_str("default"),
+            Self::Flag => f.write_str("flag"),
+            Self::Environment => f.write_str("environment"),
+            Self::File(file, 0) | Self::Manifest(file, 0) => write!(f, "{}", file.display()),
+            Self::File(file, line) | Self::Manifest(file, line) => write!(f, "{}:{line}", file.display()),
+            Self::ConfigMap(name) => write!(f, "ConfigMap {name}"),
+        }
+    }
+}
+
+impl Notice {
+    pub fn diagnostic(&self) -> Diagnostic {
+        let (file, line) = match &self.origin {
+            Origin::File(file, line) | Origin::Manifest(file, line) => (Some(file.clone()), *line),
+            _ => (None, 0),
+        };
+        let object = match &self.origin {
+            Origin::ConfigMap(name) => Some(ObjectRef::new(Kind::ConfigMap, name)),
+            _ => None,
+        };
+        let message = match line {
+            0 => self.message.clone(),
+            line => format!("line {line}: {}", self.message),
+        };
+        let field = self.origin.format_key(&self.key);
+        Diagnostic { severity: self.severity, file, object, field, reason: self.reason, message }
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}: {}", self.origin.prefix(), self.origin.format_key(&self.key), self.message)
+    }
+}

@@ -1,0 +1,221 @@
+//! Access log format with variables, like `log_format` in nginx.
+
+use http::HeaderName;
+use serde_json::Value as Json;
+
+use super::field::Unit;
+use super::snippets::request_text::RequestText;
+use super::value::Scalar;
+
+/// Formats with the same text are equal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogLineFormat {
+    written: String,
+    pub pieces: Vec<Piece>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Piece {
+    Text(String),
+    Variable(Variable),
+    /// `$http_NAME`: a request header.
+    Field(HeaderName),
+    /// A variable of snippets, which is computed before the request is forwarded.
+    Other(String),
+}
+
+macro_rules! variables {
+    ($($(#[doc = $doc:literal])* $variant:ident = $($name:literal)|+,)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Variable { $($(#[doc = $doc])* $variant,)+ }
+
+        impl Variable {
+            fn of(name: &str) -> Option<Self> {
+                match name {
+                    $($($name)|+ => Some(Self::$variant),)+
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+variables! {
+    /// Client address, also used for access control and limits.
+    Client = "remote_addr" | "the_real_ip" | "realip_remote_addr" | "proxy_protocol_addr",
+    /// From basic authentication.
+    User = "remote_user",
+    /// `22/Dec/2026:05:08:38 +0000`.
+    LocalTime = "time_local",
+    /// `2026-12-22T05:08:38+00:00`.
+    IsoTime = "time_iso8601",
+    /// Unix time in seconds, with milliseconds.
+    UnixTime = "msec",
+    Request = "request",
+    Method = "request_method",
+    /// Path and query.
+    Target = "request_uri",
+    Path = "uri" | "document_uri",
+    Query = "args" | "query_string",
+    Protocol = "server_protocol",
+    Scheme = "scheme" | "pass_access_scheme",
+    /// `on` for TLS.
+    Https = "https",
+    /// `TLSv1.2` or `TLSv1.3`.
+    TlsVersion = "ssl_protocol",
+    /// The server name that the client requested.
+    ServerName = "ssl_server_name",
+    Host = "host" | "server_name" | "best_http_host",
+    Status = "status",
+    /// Size of the response body in bytes.
+    Sent = "bytes_sent" | "body_bytes_sent",
+    /// Size of the request body in bytes.
+    Received = "request_length",
+    /// Seconds from the request head to the end of the response.
+    Duration = "request_time",
+    RequestId = "req_id" | "request_id",
+    /// Received X-Forwarded-For, with the client address appended.
+    ForwardedFor = "proxy_add_x_forwarded_for",
+    Endpoint = "upstream_addr",
+    EndpointStatus = "upstream_status",
+    /// Seconds until the response head.
+    EndpointDuration = "upstream_response_time" | "upstream_header_time",
+    EndpointSent = "upstream_response_length" | "upstream_bytes_received",
+    /// `NAMESPACE-SERVICE-PORT`.
+    Backend = "proxy_upstream_name",
+    /// Always empty, because `Backend` already shows the canary.
+    AlternativeBackend = "proxy_alternative_upstream_name",
+    Namespace = "namespace",
+    Ingress = "ingress_name",
+    Service = "service_name",
+    Port = "service_port",
+}
+
+impl LogLineFormat {
+    fn parse(text: &str) -> Self {
+        let mut pieces = Vec::new();
+        // Each request must be a single line.
+        let line = text.replace(char::is_control, " ");
+        let mut rest = &*line;
+        while let Some(at) = rest.find('$') {
+            let (before, variable) = rest.split_at(at);
+            // `${name}` ends with the brace, `$name` before the next character that is not part of a name.
+            let name = variable.get(1..).unwrap_or_default();
+            let braced = name.strip_prefix('{').and_then(|name| name.split_once('}'));
+            let end = name.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(name.len());
+            let (name, after) = braced.unwrap_or_else(|| name.split_at(end));
+            if !before.is_empty() {
+                pieces.push(Piece::Text(before.to_owned()));
+            }
+            pieces.push(if name.is_empty() { Piece::Text("$".to_owned()) } else { Piece::variable(name) });
+            rest = after;
+        }
+        if !rest.is_empty() {
+            pieces.push(Piece::Text(rest.to_owned()));
+        }
+        Self { written: text.to_owned(), pieces }
+    }
+
+    /// Returns the request headers in the format.
+    pub fn fields(&self) -> impl Iterator<Item = &HeaderName> {
+        self.pieces.iter().filter_map(|piece| match piece {
+            Piece::Field(name) => Some(name),
+            Piece::Text(_) | Piece::Variable(_) | Piece::Other(_) => None,
+        })
+    }
+
+    pub fn has(&self, variable: Variable) -> bool {
+        self.pieces.contains(&Piece::Variable(variable))
+    }
+
+    /// The variables of snippets by name. Unknown ones are taken for those that a snippet assigns.
+    pub fn others(&self) -> impl Iterator<Item = (&str, RequestText)> {
+        self.other_names().filter_map(|name| {
+            let written = format!("${{{name}}}");
+            let text = RequestText::parse(&written)
+                .or_else(|_| RequestText::parse_with_own(&written, &[name.into()]));
+            Some((name, text.ok()?))
+        })
+    }
+
+    /// Returns the first variable that only a snippet can assign.
+    pub fn unknown(&self) -> Option<&str> {
+        self.other_names()
+            .find(|name| !RequestText::parse(&format!("${{{name}}}")).is_ok_and(|it| !it.is_late()))
+    }
+
+    fn other_names(&self) -> impl Iterator<Item = &str> {
+        self.pieces.iter().filter_map(|piece| match piece {
+            Piece::Other(name) => Some(&**name),
+            Piece::Text(_) | Piece::Variable(_) | Piece::Field(_) => None,
+        })
+    }
+}
+
+impl Piece {
+    fn variable(name: &str) -> Self {
+        if let Some(variable) = Variable::of(name) {
+            return Self::Variable(variable);
+        }
+        let field = name.strip_prefix("http_").map(|field| field.replace('_', "-"));
+        match field.and_then(|field| HeaderName::from_bytes(field.as_bytes()).ok()) {
+            Some(field) => Self::Field(field),
+            None => Self::Other(name.to_owned()),
+        }
+    }
+}
+
+impl Scalar for LogLineFormat {
+    fn read(text: &str, _: Unit) -> Option<Self> {
+        (!text.is_empty()).then(|| Self::parse(text))
+    }
+
+    fn write(&self, _: Unit) -> Json {
+        Json::from(self.written.as_str())
+    }
+
+    fn expected(_: Unit) -> String {
+        "text with variables such as $remote_addr".into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::header::USER_AGENT;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn parses_variables() {
+        let form = LogLineFormat::parse("$remote_addr-${status}s [$http_user_agent] $5 $ $geoip2_city");
+        let text = |text: &str| Piece::Text(text.into());
+        assert_eq!(
+            form.pieces,
+            [
+                Piece::Variable(Variable::Client),
+                text("-"),
+                Piece::Variable(Variable::Status),
+                text("s ["),
+                Piece::Field(USER_AGENT),
+                text("] "),
+                Piece::Other("5".into()),
+                text(" "),
+                text("$"),
+                text(" "),
+                Piece::Other("geoip2_city".into()),
+            ]
+        );
+        assert_eq!(form.unknown(), Some("5"));
+        assert_eq!(form.fields().collect::<Vec<_>>(), [&USER_AGENT]);
+        assert!(form.has(Variable::Status) && !form.has(Variable::User));
+    }
+
+    proptest! {
+        #[test]
+        fn keeps_text_without_variables(text in "[a-z \"{}:é]{1,20}", any in ".{0,30}") {
+            prop_assert_eq!(LogLineFormat::parse(&text).pieces, [Piece::Text(text)]);
+            let _ = LogLineFormat::parse(&any);
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Snippets of nginx configuration, as far as the gateway has an equivalent.
+//!
+//! A snippet is parsed once into plain data: rules for header fields, a script for the rewrite phase, and access
+//! rules. nginx is not involved. A directive without an equivalent makes the whole snippet invalid, unless it is known
+//! to restrict no access.
+
+pub mod access_rules;
+pub mod body_rules;
+pub mod cookie_flags;
+mod directives;
+pub mod error;
+pub mod facts;
+pub mod header_rules;
+pub mod locations;
+pub mod proxying;
+pub mod replacements;
+pub mod request_text;
+pub mod script;
+mod syntax;
+#[cfg(test)]
+mod tests;
+pub mod variables;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::{HeaderName, Method};
+use portcullis_base::regex::BoundedRegex;
+
+use access_rules::{AccessRules, MethodRule};
+use cookie_flags::Cookies;
+use directives::declarations::Declarations;
+pub use error::SnippetError;
+use header_rules::HeaderRules;
+use locations::{LocationBlock, LocationPath};
+use proxying::{ProxyOptions, ProxyPass, ServicePort};
+use replacements::Replacement;
+use request_text::RequestText;
+use script::Statement;
+
+/// In bytes: what the API server allows for all annotations of an object.
+const MAX_LENGTH: usize = 256 << 10;
+
+/// A parsed snippet, or a `location` in it. Statements run in their order, then the access rules apply, and the header
+/// fields last.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Snippet {
+    pub statements: Vec<Statement>,
+    /// The number of statements of earlier snippets, which also run for a request in one of `locations`.
+    pub common_statements: usize,
+    pub access: AccessRules,
+    pub method_rules: Vec<MethodRule>,
+    pub headers: HeaderRules,
+    /// `grpc_set_header`.
+    pub grpc_fields: Vec<(HeaderName, RequestText)>,
+    pub locations: Vec<LocationBlock>,
+    /// Only in a location.
+    pub pass: Option<Arc<ProxyPass>>,
+    /// The location is only for `X-Accel-Redirect` and rewrites.
+    pub is_internal: bool,
+    pub proxy: ProxyOptions,
+    /// `default_type`: the media type of responses with a text of the snippet.
+    pub media_type: Option<Box<str>>,
+    /// The annotations that have the effect of some of the directives, with their values.
+    pub annotations: Vec<(&'static str, String)>,
+    /// The variables that any block assigns.
+    pub variables: Vec<Box<str>>,
+    /// The Services that any block forwards to.
+    pub services: Vec<ServicePort>,
+    /// Ignored directives that have an effect in nginx.
+    pub left_out: Vec<Box<str>>,
+}
+
+/// The block of nginx configuration that a snippet is inserted into.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Context {
+    Server,
+    /// The location of a route.
+    Route,
+    /// The location that sends the request to `auth-url`.
+    Login,
+    /// A `location` in a snippet.
+    Location,
+    If,
+}
+
+#[derive(Clone, Copy)]
+pub enum Origin<'a> {
+    /// Directives that are `dispensable` are left out if they are not supported.
+    Setting { dispensable: fn(&str) -> bool },
+    /// `variables` are those that the snippets of the object assign.
+    Annotation { namespace: &'a str, variables: &'a [Box<str>] },
+}
+
+impl Snippet {
+    pub fn parse(text: &str, context: Context, origin: Origin<'_>) -> Result<Self, SnippetError> {
+        directives::read(&split(text)?, context, origin)
+    }
+
+    /// The variables that a snippet assigns; none if it is malformed.
+    pub fn variables_in(text: &str) -> Vec<Box<str>> {
+        split(text).and_then(|directives| Declarations::of(&directives)).unwrap_or_default().names
+    }
+
+    /// Whether requests pass without being changed or denied, apart from header fields.
+    pub fn is_passive(&self) -> bool {
+        self.statements.is_empty()
+            && self.access.is_empty()
+            && self.method_rules.is_empty()
+            && self.locations.is_empty()
+    }
+
+    /// Whether no `limit_except` denies the request.
+    pub fn admits_method(&self, method: &Method, client: IpAddr) -> bool {
+        self.method_rules.iter().all(|rule| rule.admit(method, client))
+    }
+
+    /// Calls `visit` with each regular expression.
+    pub fn visit_patterns<'a>(&'a self, visit: &mut impl FnMut(&'a BoundedRegex)) {
+        self.statements.iter().for_each(|statement| statement.visit_patterns(visit));
+        self.headers.replacements.iter().filter_map(Replacement::pattern).for_each(&mut *visit);
+        for flags in self.headers.cookie_flags.iter().flat_map(|flags| flags.iter()) {
+            if let Cookies::Matching(pattern) = &flags.cookies {
+                visit(pattern);
+            }
+        }
+        for location in &self.locations {
+            if let LocationPath::Pattern(pattern) = &location.path {
+                visit(pattern);
+            }
+            location.snippet.visit_patterns(visit);
+        }
+    }
+
+    /// Appends the directives of `other`.
+    pub fn extend(&mut self, other: &Self) {
+        if !other.locations.is_empty() {
+            self.common_statements = self.statements.len() + other.common_statements;
+        }
+        self.statements.extend(other.statements.iter().cloned());
+        self.access.extend(&other.access);
+        self.method_rules.extend(other.method_rules.iter().cloned());
+        self.headers.extend(&other.headers);
+        self.locations.extend(other.locations.iter().cloned());
+        self.proxy = other.proxy.within(self.proxy);
+        self.media_type = other.media_type.clone().or(self.media_type.take());
+        self.variables.extend(other.variables.iter().cloned());
+    }
+}
+
+fn split(text: &str) -> Result<Vec<syntax::Directive>, SnippetError> {
+    if text.len() > MAX_LENGTH {
+        return Err(SnippetError::Limit { limit: MAX_LENGTH, what: "bytes" });
+    }
+    syntax::directives(text).ok_or(SnippetError::Malformed)
+}

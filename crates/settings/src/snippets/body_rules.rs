@@ -1,0 +1,34 @@
+//! Changes to the bodies of responses: `sub_filter*` and `gzip*`.
+
+use super::request_text::RequestText;
+
+/// In lower case. `text/html` is always included, and `*` includes all.
+pub type MediaTypes = Box<[String]>;
+
+/// `None` inherits the value of the enclosing block.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BodyRules {
+    /// Texts and their replacements. Any of them override all of the enclosing block.
+    pub substitutions: Vec<(RequestText, RequestText)>,
+    pub substitutes_once: Option<bool>,
+    pub substituted_types: Option<MediaTypes>,
+    pub keeps_last_modified: Option<bool>,
+    pub gzip: Option<bool>,
+    pub gzip_types: Option<MediaTypes>,
+    pub gzip_min_length: Option<u64>,
+    pub gzip_level: Option<u32>,
+}
+
+impl BodyRules {
+    /// Adds the directives of the same block.
+    pub fn extend(&mut self, other: &Self) {
+        self.substitutions.extend_from_slice(&other.substitutions);
+        self.substitutes_once = other.substitutes_once.or(self.substitutes_once);
+        self.substituted_types = other.substituted_types.clone().or(self.substituted_types.take());
+        self.keeps_last_modified = other.keeps_last_modified.or(self.keeps_last_modified);
+        self.gzip = other.gzip.or(self.gzip);
+        self.gzip_types = other.gzip_types.clone().or(self.gzip_types.take());
+        self.gzip_min_length = other.gzip_min_length.or(self.gzip_min_length);
+        self.gzip_level = other.gzip_level.or(self.gzip_level);
+    }
+}

@@ -1,0 +1,83 @@
+//! `proxy_cookie_flags`: sets or removes attributes of the cookies of a backend.
+
+use http::HeaderMap;
+use http::header::SET_COOKIE;
+use portcullis_base::regex::BoundedRegex;
+use portcullis_base::work;
+
+use super::replacements::edit;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CookieFlags {
+    pub cookies: Cookies,
+    /// For each of [`ATTRIBUTES`]: its new form, which is empty to remove it.
+    attributes: [Option<&'static str>; 3],
+}
+
+/// Names ignore case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cookies {
+    All,
+    Named(Box<str>),
+    Matching(BoundedRegex),
+}
+
+const ATTRIBUTES: [&str; 3] = ["secure", "httponly", "samesite"];
+
+impl CookieFlags {
+    /// `None` if a flag is unknown.
+    pub fn new(cookies: Cookies, flags: &[&str]) -> Option<Self> {
+        let [mut secure, mut http_only, mut same_site] = [None; 3];
+        for flag in flags {
+            match &*flag.to_ascii_lowercase() {
+                "secure" => secure = Some("Secure"),
+                "nosecure" => secure = Some(""),
+                "httponly" => http_only = Some("HttpOnly"),
+                "nohttponly" => http_only = Some(""),
+                "samesite=strict" => same_site = Some("SameSite=Strict"),
+                "samesite=lax" => same_site = Some("SameSite=Lax"),
+                "samesite=none" => same_site = Some("SameSite=None"),
+                "nosamesite" => same_site = Some(""),
+                _ => return None,
+            }
+        }
+        Some(Self { cookies, attributes: [secure, http_only, same_site] })
+    }
+
+    fn covers(&self, name: &str) -> bool {
+        match &self.cookies {
+            Cookies::All => true,
+            Cookies::Named(own) => own.eq_ignore_ascii_case(name),
+            Cookies::Matching(pattern) => pattern.is_match(name.as_bytes()),
+        }
+    }
+
+    fn change(&self, cookie: &str) -> String {
+        let mut parts: Vec<_> = cookie.split(';').map(str::trim).collect();
+        for (name, new) in ATTRIBUTES.into_iter().zip(self.attributes) {
+            let Some(new) = new else { continue };
+            let is_it =
+                |part: &str| part.split('=').next().is_some_and(|it| it.trim().eq_ignore_ascii_case(name));
+            let mut is_present = false;
+            for part in parts.iter_mut().skip(1).filter(|part| is_it(part)) {
+                is_present = true;
+                if !part.eq_ignore_ascii_case(new) {
+                    *part = new;
+                }
+            }
+            parts.extend((!is_present).then_some(new));
+        }
+        parts.retain(|part| !part.is_empty());
+        parts.join("; ")
+    }
+}
+
+/// Applies the first rule that covers a cookie.
+pub fn apply(rules: &[CookieFlags], headers: &mut HeaderMap) {
+    edit(headers, SET_COOKIE, |cookie| {
+        let (name, _) = cookie.split(';').next()?.split_once('=')?;
+        let mut affordable = rules.iter().take_while(|_| work::spend(20 + name.len()));
+        let rule = affordable.find(|rule| rule.covers(name.trim()))?;
+        work::spend(20 * cookie.len()).then(|| rule.change(cookie))
+    });
+}

@@ -1,0 +1,29 @@
+//! Conditions of `if`.
+
+use super::Reader;
+use crate::snippets::script::Condition;
+
+/// Reads the words between `if` and its block: `($variable)`, or `($variable OPERATOR value)`. `None` for tests of
+/// files.
+pub(super) fn condition(words: &[&str], reader: &mut Reader<'_>) -> Option<Condition> {
+    let mut words = words.to_vec();
+    *words.first_mut()? = words.first()?.strip_prefix('(')?;
+    *words.last_mut()? = words.last()?.strip_suffix(')')?;
+    words.retain(|word| !word.is_empty());
+    let (variable, rest) = words.split_first()?;
+    let text = reader.text(variable).filter(|_| variable.starts_with('$'))?;
+    Some(match rest {
+        [] => Condition::Holds(text),
+        [operator @ ("=" | "!="), value @ ..] if value.len() < 2 => Condition::Equals {
+            text,
+            value: reader.text(value.first().copied().unwrap_or_default())?,
+            is_negated: *operator == "!=",
+        },
+        [operator @ ("~" | "~*" | "!~" | "!~*"), expression] => Condition::Matches {
+            text,
+            pattern: reader.pattern(expression, operator.ends_with('*'))?,
+            is_negated: operator.starts_with('!'),
+        },
+        _ => return None,
+    })
+}

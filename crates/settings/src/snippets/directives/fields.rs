@@ -1,0 +1,194 @@
+//! Directives for the header fields of requests and responses.
+
+use http::HeaderName;
+use http::header::{CONNECTION, HOST, UPGRADE};
+
+use super::{Reader, units};
+use crate::snippets::Context;
+use crate::snippets::cookie_flags::{CookieFlags, Cookies};
+use crate::snippets::header_rules::{Expiry, InputRule, ResponseRule};
+use crate::snippets::replacements::{self, Replacement, ResponsePart};
+use crate::snippets::request_text::RequestText;
+use crate::snippets::variables::is_reserved;
+
+impl Reader<'_> {
+    /// The directives for responses that are also allowed inside `if`.
+    pub(super) fn response_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        let mut rules = Vec::new();
+        match (name, arguments) {
+            ("more_set_headers", fields) if is_plain(fields) => {
+                for field in fields {
+                    let (name, value) = field.split_once(':').unwrap_or((field, ""));
+                    let (name, value) = (name.trim().parse().ok()?, value.trim());
+                    rules.push(if value.is_empty() {
+                        ResponseRule::Remove(name)
+                    } else {
+                        ResponseRule::Set(name, self.text(value)?)
+                    });
+                }
+            }
+            ("more_clear_headers", names) if is_plain(names) => {
+                for name in names.iter().map(|name| name.trim_end_matches(':')) {
+                    rules.push(match name.strip_suffix('*') {
+                        Some(start) => ResponseRule::RemovePrefix(start.to_ascii_lowercase().into()),
+                        None => ResponseRule::Remove(name.parse().ok()?),
+                    });
+                }
+            }
+            // The gateway forwards the cookies of the authentication service by itself.
+            ("add_header", [name, value, ..])
+                if name.eq_ignore_ascii_case("set-cookie") && self.is_login_cookie(value) => {}
+            ("add_header", [name, value, rest @ ..]) if matches!(rest, [] | ["always"]) => {
+                let (name, value) = (name.parse().ok()?, self.text(value)?);
+                rules.push(ResponseRule::Add { name, value, always: !rest.is_empty() });
+            }
+            ("expires", [time]) => rules.push(ResponseRule::Expires(expiry(time)?)),
+            _ => return None,
+        }
+        self.snippet.headers.response.append(&mut rules);
+        Some(())
+    }
+
+    /// The directives for the fields of backends.
+    pub(super) fn backend_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        let headers = &mut self.snippet.headers;
+        match (name, arguments) {
+            // The field of the backend is removed before others are set.
+            ("proxy_hide_header", [name]) => {
+                headers.response.insert(0, ResponseRule::Remove(name.parse().ok()?))
+            }
+            ("proxy_redirect", _) => self.replacement(ResponsePart::Redirect, arguments)?,
+            ("proxy_cookie_domain", _) => self.replacement(ResponsePart::CookieDomain, arguments)?,
+            ("proxy_cookie_path", _) => self.replacement(ResponsePart::CookiePath, arguments)?,
+            ("proxy_cookie_flags", ["off"]) => headers.cookie_flags = Some(Vec::new().into()),
+            ("proxy_cookie_flags", [cookies, flags @ ..]) if !flags.is_empty() => {
+                let cookies = match cookies.strip_prefix('~') {
+                    Some("") => Cookies::All,
+                    Some(pattern) => Cookies::Matching(self.pattern(pattern, true)?),
+                    None if cookies.contains('$') => return None,
+                    None => Cookies::Named((*cookies).into()),
+                };
+                let flags = CookieFlags::new(cookies, flags)?;
+                self.snippet.headers.add_cookie_flags([flags]);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn replacement(&mut self, part: ResponsePart, arguments: &[&str]) -> Option<()> {
+        match arguments {
+            [off] if replacements::is_off(off) => {}
+            [from, to] => {
+                self.text(to)?;
+                self.snippet.headers.replacements.push(Replacement::new(
+                    part,
+                    from,
+                    to,
+                    self.scope.variables,
+                )?);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    pub(super) fn request_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        match (name, arguments) {
+            ("proxy_set_header", [name, value]) => {
+                let name: HeaderName = name.parse().ok()?;
+                let sets_host = &mut self.snippet.proxy.sets_host;
+                *sets_host = Some(name == HOST || *sets_host == Some(true));
+                if !self.is_usual(&name, value) {
+                    let value = self.text(value)?;
+                    self.snippet.headers.request.push((name, value));
+                }
+            }
+            ("grpc_set_header", [name, value]) => {
+                let name = name.parse().ok()?;
+                if !self.is_usual(&name, value) {
+                    let value = self.text(value)?;
+                    self.snippet.grpc_fields.push((name, value));
+                }
+            }
+            ("more_set_input_headers", fields) if is_plain(fields) => {
+                for field in fields {
+                    let (name, value) = field.split_once(':').unwrap_or((field, ""));
+                    let rule = InputRule::Set(name.trim().parse().ok()?, self.text(value.trim())?);
+                    self.snippet.headers.input.push(rule);
+                }
+            }
+            ("more_clear_input_headers", names) if is_plain(names) => {
+                for name in names {
+                    self.snippet.headers.input.push(removal(name.trim_end_matches(':'))?);
+                }
+            }
+            ("auth_request_set", [variable, value]) => {
+                let name = variable.strip_prefix('$').filter(|name| !is_reserved(name))?;
+                let value = self.text(value)?;
+                self.snippet.headers.login_variables.push((name.into(), value));
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Whether the gateway already sends this field.
+    fn is_usual(&self, name: &HeaderName, value: &str) -> bool {
+        let is_host = matches!(value, "$host" | "$http_host" | "$best_http_host");
+        matches!(*name, UPGRADE | CONNECTION)
+            || (name == HOST && is_host && self.context != Context::Location)
+            || (name == "x-request-id" && matches!(value, "$req_id" | "$request_id"))
+    }
+
+    /// Whether a variable stands for `Set-Cookie` of the authentication service.
+    fn is_login_cookie(&self, variable: &str) -> bool {
+        let mut known = self.snippet.headers.login_variables.iter();
+        match known.find(|(known, _)| variable.strip_prefix('$') == Some(known)) {
+            Some((_, value)) => RequestText::parse("$upstream_http_set_cookie").is_ok_and(|it| it == *value),
+            None => {
+                variable == "$auth_cookie" && self.scope.variables.iter().all(|it| &**it != "auth_cookie")
+            }
+        }
+    }
+
+    /// Removes the request fields that an unsupported directive would set, so that the backend does not take the values
+    /// of the client for those of the gateway.
+    pub(super) fn remove_fields_of(&mut self, directive: &str, arguments: &[&str]) {
+        let headers = &mut self.snippet.headers;
+        match directive {
+            "proxy_set_header" => {
+                let name = arguments.first().and_then(|name| name.parse().ok()).filter(|name| name != HOST);
+                headers.request.extend(name.map(|name| (name, RequestText::literal(""))));
+            }
+            "more_set_input_headers" | "more_clear_input_headers" => {
+                let names = arguments.iter().filter_map(|field| field.split(':').next());
+                headers.input.extend(names.filter_map(removal));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn expiry(text: &str) -> Option<Expiry> {
+    Some(match (text, text.strip_prefix('-')) {
+        ("off", _) => Expiry::Off,
+        ("epoch", _) => Expiry::Epoch,
+        ("max", _) => Expiry::Max,
+        (_, Some(time)) => Expiry::Past(units::time(time)?),
+        (_, None) => Expiry::After(units::time(text.trim_start_matches('+'))?),
+    })
+}
+
+/// The rule that removes a request field, or all that start with a name that ends in `*`.
+fn removal(name: &str) -> Option<InputRule> {
+    Some(match name.trim().strip_suffix('*') {
+        Some(start) => InputRule::RemovePrefix(start.to_ascii_lowercase().into()),
+        None => InputRule::Set(name.trim().parse().ok()?, RequestText::literal("")),
+    })
+}
+
+/// Whether there are arguments, and no options among them that narrow a directive.
+fn is_plain(arguments: &[&str]) -> bool {
+    !arguments.is_empty() && !arguments.iter().any(|argument| argument.starts_with('-'))
+}

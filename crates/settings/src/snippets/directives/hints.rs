@@ -1,0 +1,68 @@
+//! Suggested alternatives to unsupported directives.
+
+pub(super) const VARIABLE: &str = "use one that docs/snippets.md lists, or assign it with `set`";
+pub(super) const DOLLAR: &str = "write `${literal_dollar}` for the character";
+pub(super) const BALANCER: &str =
+    "upstream_balancer requires `set $proxy_upstream_name` in the same location";
+pub(super) const LIMIT_EXCEPT: &str = "only `allow` and `deny` are supported in `limit_except`";
+
+/// By name, or by prefix if the name ends in `*`. The first match is used.
+const INSTEAD: &[(&str, &str)] = &[
+    ("allow", "it takes `all` or a network"),
+    ("deny", "it takes `all` or a network"),
+    ("add_header", "it takes a name, a value and optionally `always`"),
+    ("more_*", "use it without options, and for requests outside of `if`"),
+    ("proxy_set_header", "it takes a name and a value, outside of `if`"),
+    ("if", "use `=`, `!=`, `~` or `~*`, without look-around and references"),
+    ("return", "use a status and a text, or a URL"),
+    ("rewrite", "use a regular expression without look-around and references"),
+    ("location", "use a path, or a regular expression without look-around and references"),
+    (
+        "proxy_pass",
+        "use it in a `location` or `if` of an annotation, with NAME.NAMESPACE.svc; other servers need an ExternalName Service",
+    ),
+    ("limit_except", "use it in configuration-snippet or in a `location`"),
+    ("auth_basic*", "use the annotations `auth-type` and `auth-secret`"),
+    ("auth_request*", "use the annotation `auth-url`"),
+    ("limit_req*", "use the annotation `limit-rps`"),
+    ("limit_conn*", "use the annotation `limit-connections`"),
+    ("limit_rate*", "use the annotation `limit-rate`"),
+    ("satisfy", "use the annotation `satisfy`"),
+    ("error_page", "use the annotation `custom-http-errors`"),
+    ("proxy_intercept_errors", "use the annotation `custom-http-errors`"),
+    ("proxy_ssl_*", "use the annotations `proxy-ssl-*`"),
+    ("ssl_client_certificate", "use the annotation `auth-tls-secret`"),
+    ("ssl_verify_client", "use the annotation `auth-tls-verify-client`"),
+    ("ssl_*", "use the settings `ssl-*`"),
+    ("sub_filter*", "use at most 255 in a block, outside of `if`"),
+    ("*_by_lua*", "no code is run; use a backend that does it"),
+    ("root", "files are served by a backend"),
+    ("alias", "files are served by a backend"),
+    ("try_files", "files are served by a backend"),
+    ("modsecurity*", "there is no web application firewall; use one in front of the gateway or behind it"),
+];
+
+/// For a variable that controls nginx, or whose value comes from the request.
+pub(super) fn for_assignment(variable: &str) -> &'static str {
+    match &*variable.to_ascii_lowercase() {
+        "proxy_upstream_name" => {
+            "assign it in the location of an annotation, as NAMESPACE-SERVICE-PORT with its own namespace and a port number"
+        }
+        "proxy_alternative_upstream_name" => "it cannot be assigned; use the annotations `canary-*`",
+        "limit_rate" => "it cannot be assigned; use the annotation `limit-rate`",
+        "ssl_redirect" | "force_ssl_redirect" | "force_no_ssl_redirect" => {
+            "it cannot be assigned; use the annotation `ssl-redirect` or `force-ssl-redirect`"
+        }
+        _ => "it cannot be assigned; use another name, and `proxy_set_header` for fields of the backend",
+    }
+}
+
+pub(super) fn instead_of(directive: &str) -> &'static str {
+    let matches = |name: &str| match (name.strip_prefix('*'), name.strip_suffix('*')) {
+        (Some(part), _) => directive.contains(part.trim_end_matches('*')),
+        (None, Some(start)) => directive.starts_with(start),
+        (None, None) => directive == name,
+    };
+    let found = INSTEAD.iter().find(|(name, _)| matches(name));
+    found.map_or("use an equivalent annotation, see docs/annotations.md", |(_, instead)| instead)
+}

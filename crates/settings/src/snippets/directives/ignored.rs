@@ -1,0 +1,95 @@
+//! Directives without an equivalent that restrict no access.
+
+/// They tune nginx, with no effect on what clients or backends get. Names can end with `*`.
+const TUNING: &[&str] = &[
+    "access_log",
+    "chunked_transfer_encoding",
+    "client_body_buffer_size",
+    "client_body_in_single_buffer",
+    "client_body_timeout",
+    "client_header_*",
+    "error_log",
+    "etag",
+    "grpc_buffer_size",
+    "grpc_socket_keepalive",
+    "gzip_buffers",
+    "gzip_disable",
+    "gzip_http_version",
+    "gzip_proxied",
+    "gzip_static",
+    "gzip_vary",
+    "http2_*",
+    "keepalive_*",
+    "large_client_header_buffers",
+    "lingering_*",
+    "log_not_found",
+    "log_subrequest",
+    "open_file_cache*",
+    "proxy_buffer*",
+    "proxy_busy_buffers_size",
+    "proxy_headers_hash_*",
+    "proxy_max_temp_file_size",
+    "proxy_request_buffering",
+    "proxy_socket_keepalive",
+    "proxy_ssl_session_reuse",
+    "proxy_temp_*",
+    "reset_timedout_connection",
+    "resolver*",
+    "rewrite_log",
+    "send_timeout",
+    "sendfile*",
+    "server_tokens",
+    "ssl_buffer_size",
+    "tcp_*",
+    "types_hash_*",
+    "uninitialized_variable_warn",
+];
+
+/// They have an effect in nginx, which is reported as missing.
+const LEFT_OUT: &[&str] = &[
+    "absolute_redirect",
+    "brotli*",
+    "charset*",
+    "client_*",
+    "expires",
+    "grpc_connect_timeout",
+    "grpc_next_upstream*",
+    "grpc_read_timeout",
+    "grpc_send_timeout",
+    "gzip*",
+    "ignore_invalid_headers",
+    "log_*",
+    "modsecurity",
+    "modsecurity_transaction_id",
+    "opentelemetry*",
+    "opentracing*",
+    "port_in_redirect",
+    "proxy_cache*",
+    "proxy_connect_timeout",
+    "proxy_http_version",
+    "proxy_ignore_*",
+    "proxy_next_upstream*",
+    "proxy_no_cache",
+    "proxy_pass_header",
+    "proxy_read_timeout",
+    "proxy_send_timeout",
+    "server_name_in_redirect",
+    "ssl_session_*",
+    "ssl_stapling*",
+    "underscores_in_headers",
+];
+
+pub(super) fn is_tuning(directive: &str) -> bool {
+    is_listed(TUNING, directive)
+}
+
+pub(super) fn is_left_out(directive: &str, arguments: &[&str]) -> bool {
+    // It keeps a backend from `internal` locations.
+    let is_restriction = directive == "proxy_ignore_headers"
+        && arguments.iter().any(|field| field.eq_ignore_ascii_case("x-accel-redirect"));
+    is_listed(LEFT_OUT, directive) && !is_restriction
+}
+
+fn is_listed(names: &[&str], directive: &str) -> bool {
+    names.iter().any(|name| name.strip_suffix('*').map_or(*name == directive, |it| directive.starts_with(it)))
+}

@@ -1,0 +1,92 @@
+//! `set`, `return`, `rewrite` and `break`.
+
+use http::StatusCode;
+
+use super::Reader;
+use super::declarations::named_groups;
+use crate::snippets::Context;
+use crate::snippets::proxying::ServicePort;
+use crate::snippets::request_text::{RequestText, replace_variables};
+use crate::snippets::script::{Reply, RewriteDirective, RewriteFlag, Statement};
+use crate::snippets::variables::is_reserved;
+
+impl Reader<'_> {
+    pub(super) fn statement(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        let is_login = self.level() == Context::Login;
+        let statement = match (name, arguments) {
+            ("set", [name, value]) => self.assignment(name.strip_prefix('$')?, value)?,
+            ("break", []) if !is_login => Statement::Break,
+            ("return", [url]) if is_url(url) => {
+                Statement::Return(Reply { status: StatusCode::FOUND, text: Some(self.text(url)?) })
+            }
+            // nginx closes the connection for 444. An error response denies access too.
+            ("return", ["444"]) => Statement::Return(Reply { status: StatusCode::FORBIDDEN, text: None }),
+            ("return", [status, text @ ..]) if text.len() < 2 => {
+                let status: StatusCode = status.parse().ok().filter(|it: &StatusCode| it.as_u16() >= 200)?;
+                let text = match text {
+                    [text] => Some(self.text(text)?),
+                    _ if matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308) => return None,
+                    _ => None,
+                };
+                Statement::Return(Reply { status, text })
+            }
+            ("rewrite", [pattern, replacement, flag @ ..]) if !is_login => {
+                Statement::Rewrite(self.rewrite(pattern, replacement, flag)?)
+            }
+            _ => return None,
+        };
+        self.snippet.statements.push(statement);
+        Some(())
+    }
+
+    fn assignment(&mut self, name: &str, value: &str) -> Option<Statement> {
+        match (&*name.to_ascii_lowercase(), self.level()) {
+            ("args", Context::Server | Context::Route | Context::Location) => {
+                Some(Statement::SetQuery(self.text(value)?))
+            }
+            ("proxy_upstream_name", Context::Route | Context::Location) => {
+                let backend = ServicePort::of_upstream_name(value, self.scope.namespace?)?;
+                self.findings.services.insert(backend.clone());
+                Some(Statement::SetBackend(backend))
+            }
+            _ if is_reserved(name) => None,
+            _ => Some(Statement::Set(name.into(), self.text(value)?)),
+        }
+    }
+
+    fn rewrite(&mut self, pattern: &str, replacement: &str, flag: &[&str]) -> Option<RewriteDirective> {
+        let then = match flag {
+            ["permanent"] => RewriteFlag::Redirect(StatusCode::MOVED_PERMANENTLY),
+            ["redirect"] => RewriteFlag::Redirect(StatusCode::FOUND),
+            [] | ["last" | "break"] if is_url(replacement) => RewriteFlag::Redirect(StatusCode::FOUND),
+            [] => RewriteFlag::Next,
+            ["last"] => RewriteFlag::Last,
+            ["break"] => RewriteFlag::Break,
+            _ => return None,
+        };
+        let groups = named_groups(pattern);
+        let number =
+            |name: &str| groups.iter().find(|it| it.0 == name).map(|(_, number)| format!("${number}"));
+        let replacement = replace_variables(replacement, number);
+        let kept = replacement.strip_suffix('?');
+        Some(RewriteDirective {
+            pattern: self.pattern(pattern, false)?,
+            replacement: self.text(kept.unwrap_or(&replacement))?,
+            keeps_query: kept.is_none(),
+            then,
+        })
+    }
+}
+
+/// The statements that assign the named groups of a regular expression after it has matched.
+pub(super) fn assign_groups(pattern: &str) -> Vec<Statement> {
+    let assign = |(name, number): (String, u32)| {
+        let group = RequestText::parse_in_snippet(&format!("${number}"), &[]).ok()?;
+        (!is_reserved(&name)).then(|| Statement::Set(name.into(), group))
+    };
+    named_groups(pattern).into_iter().filter_map(assign).collect()
+}
+
+fn is_url(text: &str) -> bool {
+    ["http://", "https://", "$scheme://"].iter().any(|start| text.starts_with(start))
+}

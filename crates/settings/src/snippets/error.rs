@@ -1,0 +1,54 @@
+//! Why a snippet is refused.
+
+use std::fmt;
+
+use portcullis_base::diagnostics::quoted;
+use portcullis_base::regex::RegexError;
+
+/// Limit for the length of a message.
+const MAX_CAUSES: usize = 100;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SnippetError {
+    #[error("the text is not valid nginx configuration")]
+    Malformed,
+    #[error("{0}")]
+    Unsupported(Causes),
+    #[error("it has more than the limit of {limit} {what}: shorten it")]
+    Limit { limit: usize, what: &'static str },
+}
+
+/// Names of variables start with `$`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Cause {
+    #[error("the directive {} is not supported: {instead}", quoted(.name))]
+    Directive { name: Box<str>, instead: &'static str },
+    #[error("the variable {} is not supported: {instead}", quoted(.name))]
+    Variable { name: Box<str>, instead: &'static str },
+    #[error("the regular expression {} is not supported: {error}", quoted(.text))]
+    Pattern { text: Box<str>, error: RegexError },
+}
+
+/// All unsupported parts of a snippet, each once, in their order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Causes {
+    pub listed: Vec<Cause>,
+    has_more: bool,
+}
+
+impl Causes {
+    pub(super) fn add(&mut self, cause: Cause) {
+        if self.has_more || self.listed.contains(&cause) {
+            return;
+        }
+        self.has_more = self.listed.len() == MAX_CAUSES;
+        self.listed.extend((!self.has_more).then_some(cause));
+    }
+}
+
+impl fmt::Display for Causes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let causes: Vec<_> = self.listed.iter().map(Cause::to_string).collect();
+        write!(f, "{}{}", causes.join("; "), if self.has_more { "; and more" } else { "" })
+    }
+}

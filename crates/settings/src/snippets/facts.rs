@@ -1,0 +1,182 @@
+//! Variables whose values are not in the head of the request: those of its connection, its route and its response.
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use http::header::SET_COOKIE;
+use http::{HeaderMap, HeaderName, StatusCode};
+use portcullis_base::work;
+
+/// Provides the values of one kind of variable.
+pub trait Facts<F> {
+    fn write(&self, fact: F, out: &mut Vec<u8>);
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConnectionFact {
+    /// The ID that the backend gets, which can be that of the client.
+    ForwardedId,
+    /// A random ID.
+    GeneratedId,
+    Protocol,
+    RequestLength,
+    PeerAddress,
+    PeerPort,
+    ProxyProtocolAddress,
+    ServerPort,
+    TlsVersion,
+    TlsServerName,
+    ClientVerify,
+    ClientSubject,
+    ClientIssuer,
+    ClientCertificate,
+    LocalTime,
+    IsoTime,
+    UnixTime,
+}
+
+impl ConnectionFact {
+    /// `name` is in lower case.
+    pub(super) fn of(name: &str) -> Option<Self> {
+        Some(match name {
+            "req_id" => Self::ForwardedId,
+            "request_id" => Self::GeneratedId,
+            "server_protocol" => Self::Protocol,
+            "request_length" => Self::RequestLength,
+            "realip_remote_addr" => Self::PeerAddress,
+            "remote_port" | "realip_remote_port" => Self::PeerPort,
+            "proxy_protocol_addr" => Self::ProxyProtocolAddress,
+            "server_port" | "pass_port" | "pass_server_port" | "proxy_protocol_server_port" => {
+                Self::ServerPort
+            }
+            "ssl_protocol" => Self::TlsVersion,
+            "ssl_server_name" => Self::TlsServerName,
+            "ssl_client_verify" => Self::ClientVerify,
+            "ssl_client_s_dn" => Self::ClientSubject,
+            "ssl_client_i_dn" => Self::ClientIssuer,
+            "ssl_client_escaped_cert" => Self::ClientCertificate,
+            "time_local" => Self::LocalTime,
+            "time_iso8601" => Self::IsoTime,
+            "msec" => Self::UnixTime,
+            _ => return None,
+        })
+    }
+}
+
+/// ingress-nginx assigns these with `set`, so a snippet can assign other values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RouteFact {
+    Namespace,
+    Ingress,
+    Service,
+    ServicePort,
+    Path,
+    /// `NAMESPACE-SERVICE-PORT`.
+    Backend,
+    /// The authority in `proxy_pass`, or else like `Backend`.
+    ProxyHost,
+}
+
+impl RouteFact {
+    const ALL: [Self; 7] = [
+        Self::Namespace,
+        Self::Ingress,
+        Self::Service,
+        Self::ServicePort,
+        Self::Path,
+        Self::Backend,
+        Self::ProxyHost,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Namespace => "namespace",
+            Self::Ingress => "ingress_name",
+            Self::Service => "service_name",
+            Self::ServicePort => "service_port",
+            Self::Path => "location_path",
+            Self::Backend => "proxy_upstream_name",
+            Self::ProxyHost => "proxy_host",
+        }
+    }
+
+    pub(super) fn of(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|fact| fact.name().eq_ignore_ascii_case(name))
+    }
+}
+
+/// Has a value in response fields, and in `auth_request_set`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ResponseFact {
+    Status,
+    Duration,
+    SentField(HeaderName),
+    UpstreamAddress,
+    UpstreamStatus,
+    UpstreamDuration,
+    UpstreamField(HeaderName),
+    UpstreamCookie(Box<str>),
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct ResponseValues<'a> {
+    /// The head for the client.
+    pub sent: Option<(StatusCode, &'a HeaderMap)>,
+    /// Since the head of the request arrived.
+    pub duration: Duration,
+    /// The head of the backend or of the authentication service.
+    pub upstream: Option<(StatusCode, &'a HeaderMap)>,
+    pub upstream_address: Option<SocketAddr>,
+    pub upstream_duration: Option<Duration>,
+}
+
+impl ResponseFact {
+    /// `name` is in lower case.
+    pub fn of(name: &str) -> Option<Self> {
+        let field = |start| HeaderName::try_from(name.strip_prefix(start)?.replace('_', "-")).ok();
+        match name {
+            "status" => Some(Self::Status),
+            "request_time" => Some(Self::Duration),
+            "upstream_addr" => Some(Self::UpstreamAddress),
+            "upstream_status" => Some(Self::UpstreamStatus),
+            "upstream_response_time" | "upstream_header_time" => Some(Self::UpstreamDuration),
+            _ => (field("sent_http_").map(Self::SentField))
+                .or_else(|| field("upstream_http_").map(Self::UpstreamField))
+                .or_else(|| Some(Self::UpstreamCookie(name.strip_prefix("upstream_cookie_")?.into()))),
+        }
+    }
+
+    pub fn write(&self, out: &mut Vec<u8>, response: &ResponseValues<'_>) {
+        let mut text = |text: Option<String>| out.extend(text.unwrap_or_default().bytes());
+        let seconds = |duration: Duration| format!("{:.3}", duration.as_secs_f64());
+        match self {
+            Self::Status => _ = write!(out, "{:03}", response.sent.map_or(0, |(status, _)| status.as_u16())),
+            Self::Duration => text(Some(seconds(response.duration))),
+            Self::UpstreamAddress => text(response.upstream_address.map(|address| address.to_string())),
+            Self::UpstreamStatus => text(response.upstream.map(|(status, _)| status.as_str().to_owned())),
+            Self::UpstreamDuration => text(response.upstream_duration.map(seconds)),
+            Self::SentField(name) => out.extend(lines(response.sent, name).join(&b", "[..])),
+            Self::UpstreamField(name) => out.extend(lines(response.upstream, name).join(&b", "[..])),
+            Self::UpstreamCookie(name) => {
+                let cookies = lines(response.upstream, &SET_COOKIE).into_iter();
+                let pairs = cookies.filter_map(|cookie| cookie.split(|byte| *byte == b';').next());
+                out.extend_from_slice(first_value(pairs, name));
+            }
+        }
+    }
+}
+
+fn lines<'a>(head: Option<(StatusCode, &'a HeaderMap)>, name: &HeaderName) -> Vec<&'a [u8]> {
+    let lines = head.into_iter().flat_map(|(_, headers)| headers.get_all(name)).map(|line| line.as_bytes());
+    lines.take_while(|line| work::spend(30 + line.len())).collect()
+}
+
+/// The value of the first of the `NAME=VALUE` pairs with this name, in any case.
+pub(super) fn first_value<'a>(mut pairs: impl Iterator<Item = &'a [u8]>, name: &str) -> &'a [u8] {
+    let value = |pair: &'a [u8]| {
+        let (known, value) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
+        value.get(1..).filter(|_| known.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+    };
+    pairs.find_map(value).unwrap_or_default()
+}

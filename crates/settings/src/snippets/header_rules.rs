@@ -1,0 +1,99 @@
+//! Header fields that a route sets or removes in requests to its backend and in responses to clients.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderName, HeaderValue};
+
+use super::body_rules::BodyRules;
+use super::cookie_flags::CookieFlags;
+use super::replacements::{self, Replacement};
+use super::request_text::RequestText;
+
+/// Applied in order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HeaderRules {
+    /// Changes to the request of the client, before access control.
+    pub input: Vec<InputRule>,
+    /// `auth_request_set`: variables whose values are computed from the response of `auth-url`.
+    pub login_variables: Vec<(Box<str>, RequestText)>,
+    /// For the backend only. An empty value removes the field.
+    pub request: Vec<(HeaderName, RequestText)>,
+    /// Appended to the fields of the request.
+    pub added: Vec<(HeaderName, HeaderValue)>,
+    pub response: Vec<ResponseRule>,
+    /// Only for responses of the backend, before the other rules.
+    pub replacements: Vec<Replacement>,
+    /// `None` inherits those of the enclosing block.
+    pub cookie_flags: Option<Arc<Vec<CookieFlags>>>,
+    pub body: BodyRules,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum InputRule {
+    /// An empty value removes the field.
+    Set(HeaderName, RequestText),
+    /// Removes all fields whose names start with this.
+    RemovePrefix(Box<str>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ResponseRule {
+    /// Replaces the field of the backend.
+    Set(HeaderName, RequestText),
+    /// Keeps the field of the backend.
+    Append(HeaderName, RequestText),
+    /// `add_header`: appends after all other rules. Unless `always`, only for the statuses 200, 201, 204, 206 and
+    /// redirects.
+    Add {
+        name: HeaderName,
+        value: RequestText,
+        always: bool,
+    },
+    Remove(HeaderName),
+    /// Removes all fields whose names start with this.
+    RemovePrefix(Box<str>),
+    /// Only the last one applies, for the statuses of `Add`.
+    Expires(Expiry),
+}
+
+/// `expires`: sets `Expires` and `Cache-Control`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    Off,
+    Epoch,
+    Max,
+    After(Duration),
+    Past(Duration),
+}
+
+impl HeaderRules {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Adds rules that apply after these.
+    pub fn extend(&mut self, other: &Self) {
+        self.input.extend_from_slice(&other.input);
+        self.login_variables.extend_from_slice(&other.login_variables);
+        self.request.extend_from_slice(&other.request);
+        self.added.extend_from_slice(&other.added);
+        self.response.extend_from_slice(&other.response);
+        replacements::nest(&mut self.replacements, other.replacements.iter().cloned());
+        if let Some(flags) = &other.cookie_flags {
+            self.add_cookie_flags(flags.iter().cloned());
+        }
+        self.body.extend(&other.body);
+    }
+
+    pub(super) fn add_cookie_flags(&mut self, flags: impl IntoIterator<Item = CookieFlags>) {
+        Arc::make_mut(self.cookie_flags.get_or_insert_default()).extend(flags);
+    }
+}
+
+impl ResponseRule {
+    /// Whether it is an `add_header`.
+    pub fn is_added(&self) -> bool {
+        matches!(self, Self::Add { .. })
+    }
+}

@@ -1,0 +1,96 @@
+//! Where and how a block forwards requests: `proxy_pass` and the directives around it.
+
+use std::time::Duration;
+
+use portcullis_base::names::object::{ObjectName, is_label};
+
+use super::request_text::RequestText;
+
+/// The upstream of ingress-nginx, which forwards to the Service in `$proxy_upstream_name`.
+pub(super) const BALANCER: &str = "upstream_balancer";
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ServicePort {
+    pub service: ObjectName,
+    pub port: u16,
+}
+
+impl ServicePort {
+    /// Parses `NAME.NAMESPACE.svc` with an optional cluster domain and port. In the snippet's own `namespace`, the name
+    /// can end before `.svc`.
+    pub(super) fn of_authority(authority: &str, is_https: bool, namespace: &str) -> Option<Self> {
+        let (host, port) = match authority.split_once(':') {
+            Some((host, port)) => (host, port.parse().ok().filter(|port| *port > 0)?),
+            None => (authority, if is_https { 443 } else { 80 }),
+        };
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let labels: Vec<_> = host.split('.').collect();
+        let service = match labels[..] {
+            [name, other, "svc", ..] => ObjectName::new(other, name),
+            [name, own] if own == namespace => ObjectName::new(own, name),
+            _ => return None,
+        };
+        labels.iter().all(|label| is_label(label)).then_some(Self { service, port })
+    }
+
+    /// Parses `NAMESPACE-SERVICE-PORT`. All parts can have hyphens, so the namespace must be known and the port a number.
+    pub(super) fn of_upstream_name(name: &str, namespace: &str) -> Option<Self> {
+        let (name, port) = name.strip_prefix(namespace)?.strip_prefix('-')?.rsplit_once('-')?;
+        let port = port.parse().ok().filter(|port| *port > 0 && is_label(name))?;
+        Some(Self { service: ObjectName::new(namespace, name), port })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProxyPass {
+    /// With the authority as it is written. `None` for the balancer.
+    pub server: Option<(ServicePort, Box<str>)>,
+    pub is_https: bool,
+    pub target: PassedTarget,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PassedTarget {
+    Unchanged,
+    /// The path of the location is replaced.
+    Prefix {
+        from: Box<str>,
+        to: Box<str>,
+    },
+    /// Path and query. Unchanged if the text is empty.
+    Whole(RequestText),
+}
+
+/// `None` inherits the value of the enclosing block.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProxyOptions {
+    /// In bytes; 0 is unlimited.
+    pub max_body: Option<u64>,
+    pub connect_timeout: Option<Duration>,
+    pub read_timeout: Option<Duration>,
+    pub send_timeout: Option<Duration>,
+    /// `satisfy any`.
+    pub either_suffices: Option<bool>,
+    /// `auth_basic off`.
+    pub skips_password: bool,
+    /// `auth_request off`.
+    pub skips_login: bool,
+    /// Whether the `proxy_set_header` directives include `Host`. If not, nginx sends the authority of `proxy_pass`.
+    pub sets_host: Option<bool>,
+}
+
+impl ProxyOptions {
+    #[must_use]
+    pub fn within(self, outer: Self) -> Self {
+        Self {
+            max_body: self.max_body.or(outer.max_body),
+            connect_timeout: self.connect_timeout.or(outer.connect_timeout),
+            read_timeout: self.read_timeout.or(outer.read_timeout),
+            send_timeout: self.send_timeout.or(outer.send_timeout),
+            either_suffices: self.either_suffices.or(outer.either_suffices),
+            skips_password: self.skips_password || outer.skips_password,
+            skips_login: self.skips_login || outer.skips_login,
+            sets_host: self.sets_host.or(outer.sets_host),
+        }
+    }
+}

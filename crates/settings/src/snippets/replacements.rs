@@ -1,0 +1,195 @@
+//! Replacements in the redirects and cookies of a backend that does not know its public URL: `proxy_redirect`,
+//! `proxy_cookie_domain` and `proxy_cookie_path` of nginx.
+
+use std::borrow::Borrow;
+
+use http::header::{Entry, LOCATION, REFRESH, SET_COOKIE};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use portcullis_base::regex::{BoundedRegex, Bounds, Options};
+use portcullis_base::work;
+
+use super::request_text::{RequestText, RequestValues};
+use super::syntax;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResponsePart {
+    /// The URL in `Location` and `Refresh`.
+    Redirect,
+    CookieDomain,
+    CookiePath,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    pub part: ResponsePart,
+    pub from: Search,
+    pub to: RequestText,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Search {
+    /// A whole domain, or the start of a URL or path.
+    Text(RequestText),
+    /// A match replaces the whole value.
+    Pattern(BoundedRegex),
+}
+
+impl Search {
+    /// `~` starts a regular expression, `~*` one that ignores case.
+    pub fn parse(part: ResponsePart, text: &str, own: &[Box<str>]) -> Option<Self> {
+        let Some(pattern) = text.strip_prefix('~') else {
+            return RequestText::parse_with_own(text, own).ok().map(Self::Text);
+        };
+        let ignores_case = pattern.starts_with('*') || part == ResponsePart::CookieDomain;
+        let options = Options { ignores_case, ..Options::default() };
+        BoundedRegex::with(pattern.trim_start_matches('*'), options, Bounds::USUAL).ok().map(Self::Pattern)
+    }
+}
+
+/// Whether a value requests no replacement. `default` replaces nginx's internal name of a backend, which backends
+/// never see.
+pub fn is_off(text: &str) -> bool {
+    matches!(text, "" | "off" | "default")
+}
+
+impl Replacement {
+    /// `own` are the variables that snippets assign.
+    pub fn new(part: ResponsePart, from: &str, to: &str, own: &[Box<str>]) -> Option<Self> {
+        Some(Self {
+            part,
+            from: Search::parse(part, from, own)?,
+            to: RequestText::parse_in_snippet(to, own).ok()?,
+        })
+    }
+
+    /// Parses `FROM TO`, each optionally in quotes.
+    pub fn parse(part: ResponsePart, text: &str, own: &[Box<str>]) -> Option<Self> {
+        let [from, to] = &syntax::words(text)?[..] else { return None };
+        Self::new(part, from, to, own)
+    }
+
+    pub fn pattern(&self) -> Option<&BoundedRegex> {
+        if let Search::Pattern(pattern) = &self.from { Some(pattern) } else { None }
+    }
+
+    /// Resolves the variables, because the request is no longer available when the response arrives.
+    #[must_use]
+    pub fn for_request(&self, request: &RequestValues<'_>) -> Self {
+        let from = match &self.from {
+            Search::Text(text) => Search::Text(text.with_variables(request)),
+            Search::Pattern(_) => self.from.clone(),
+        };
+        Self { part: self.part, from, to: self.to.with_variables(request) }
+    }
+
+    fn replace(&self, value: &str) -> Option<String> {
+        let from = match &self.from {
+            Search::Pattern(pattern) => return Some(self.to.fill_groups(&pattern.groups(value)?)),
+            Search::Text(from) => from.fill_groups(&[]),
+        };
+        if self.part != ResponsePart::CookieDomain {
+            return value.strip_prefix(&from).map(|rest| self.to.fill_groups(&[]) + rest);
+        }
+        // A leading dot has no meaning (RFC 6265, section 5.2.3), except to old clients.
+        let is_same = value.trim_start_matches('.').eq_ignore_ascii_case(from.trim_start_matches('.'));
+        let to = is_same.then(|| self.to.fill_groups(&[]))?;
+        Some(if value.starts_with('.') && !to.starts_with('.') { format!(".{to}") } else { to })
+    }
+}
+
+/// Adds `inner`. As in nginx, they override the `outer` ones of their kind.
+pub fn nest<T: Borrow<Replacement>>(outer: &mut Vec<T>, inner: impl Iterator<Item = T> + Clone) {
+    for part in [ResponsePart::Redirect, ResponsePart::CookieDomain, ResponsePart::CookiePath] {
+        if inner.clone().any(|it| it.borrow().part == part) {
+            outer.retain(|it| it.borrow().part != part);
+        }
+    }
+    outer.extend(inner);
+}
+
+/// Applies the first matching replacement to each value. They must be results of [`Replacement::for_request`].
+pub fn apply(replacements: &[Replacement], headers: &mut HeaderMap) {
+    let replace = |part, value: &str| {
+        let affordable = replacements.iter().take_while(|_| work::spend(20 + value.len() / 8));
+        affordable.filter(|it| it.part == part).find_map(|it| it.replace(value))
+    };
+    edit(headers, LOCATION, |url| replace(ResponsePart::Redirect, url));
+    edit(headers, REFRESH, |refresh| {
+        let (delay, url) =
+            refresh.split_at_checked(refresh.to_ascii_lowercase().find("url=")? + "url=".len())?;
+        Some(format!("{delay}{}", replace(ResponsePart::Redirect, url)?))
+    });
+    let replace_attribute = |attribute: &str| {
+        let (name, value) = attribute.split_once('=')?;
+        let part = match name.trim().to_ascii_lowercase().as_str() {
+            "domain" => ResponsePart::CookieDomain,
+            "path" => ResponsePart::CookiePath,
+            _ => return None,
+        };
+        Some(format!("{name}={}", replace(part, value.trim())?))
+    };
+    edit(headers, SET_COOKIE, |cookie| {
+        let (pair, attributes) = cookie.split_once(';')?;
+        Some(attributes.split(';').fold(pair.to_owned(), |cookie, attribute| {
+            cookie + ";" + replace_attribute(attribute).as_deref().unwrap_or(attribute)
+        }))
+    });
+}
+
+pub(super) fn edit(headers: &mut HeaderMap, name: HeaderName, change: impl Fn(&str) -> Option<String>) {
+    let Entry::Occupied(values) = headers.entry(name) else { return };
+    for value in values {
+        let changed = str::from_utf8(value.as_bytes()).ok().and_then(&change);
+        if let Some(changed) = changed.and_then(|changed| HeaderValue::try_from(changed).ok()) {
+            *value = changed;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::ResponsePart::{CookieDomain, CookiePath, Redirect};
+    use super::*;
+
+    fn replaced(replacement: Replacement, name: &HeaderName, value: &str) -> String {
+        let mut headers = HeaderMap::from_iter([(name.clone(), value.parse().unwrap())]);
+        apply(&[replacement], &mut headers);
+        String::from_utf8(headers[name].as_bytes().to_vec()).unwrap()
+    }
+
+    #[test]
+    fn replaces_like_nginx() {
+        for (part, rule, name, value, expected) in [
+            (Redirect, "http:// https://", LOCATION, "http://a/http://", "https://a/http://"),
+            (Redirect, "http:// https://", LOCATION, "/?to=http://a", "/?to=http://a"),
+            (Redirect, "/ /app/", REFRESH, "5; URL=/next", "5; URL=/app/next"),
+            (Redirect, r"~*^HTTP://(\w+):80(/.*) https://$1$2", LOCATION, "http://a:80/b", "https://a/b"),
+            (CookieDomain, "app.local a.test", SET_COOKIE, "a=b; domain=.APP.local", "a=b; domain=.a.test"),
+            (CookieDomain, "app a.test", SET_COOKIE, "a=b; Domain=app.local", "a=b; Domain=app.local"),
+            (CookiePath, "/ /app/", SET_COOKIE, "path=/; Path=/x; Secure", "path=/; Path=/app/x; Secure"),
+            (CookiePath, "/ \"/; HttpOnly\"", SET_COOKIE, "a=b; Path=/", "a=b; Path=/; HttpOnly"),
+            (CookiePath, "/ /app/", LOCATION, "/x", "/x"),
+        ] {
+            assert_eq!(
+                replaced(Replacement::parse(part, rule, &[]).unwrap(), &name, value),
+                expected,
+                "{rule}"
+            );
+        }
+        for rule in ["/", "a b c", "a b; deny all", "~( b", "a $unknown"] {
+            assert_eq!(Replacement::parse(CookiePath, rule, &[]), None, "{rule}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn name_and_value_of_a_cookie_stay(rule in "[~*/().a]{1,5} [/$1a]{1,5}", rest in "( ?Path=|[;=/aü]){0,12}") {
+            if let Some(replacement) = Replacement::parse(CookiePath, &rule, &[]) {
+                let cookie = replaced(replacement, &SET_COOKIE, &format!("Path=/a;{rest}"));
+                prop_assert!(cookie.starts_with("Path=/a;"));
+            }
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! Text template with nginx variables, such as `$http_authorization` in a cache key.
+//!
+//! Filling it is charged to the [`work`] allowance, and leaves out parts once that is exhausted.
+
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use portcullis_base::work;
+
+use super::facts::ResponseValues;
+pub use super::variables::{Assigned, RequestValues};
+use super::variables::{KEPT_BYTE_COST, Variable};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestText(Box<[Piece]>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Piece {
+    Text(Box<str>),
+    Variable(Variable),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnknownVariable;
+
+/// Characters that a query cannot contain.
+const NOT_IN_QUERY: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'#')
+    .add(b'<')
+    .add(b'>')
+    .add(b'\\')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
+const NOT_IN_PATH: &AsciiSet = &NOT_IN_QUERY.add(b'?');
+
+/// Work units.
+const PIECE_COST: usize = 40;
+
+impl RequestText {
+    /// Variables are written as `$name` or `${name}`.
+    pub fn parse(text: &str) -> Result<Self, UnknownVariable> {
+        Self::parse_with_own(text, &[])
+    }
+
+    /// Like `parse`, but also accepts the variables that snippets assign.
+    pub fn parse_with_own(text: &str, own: &[Box<str>]) -> Result<Self, UnknownVariable> {
+        Self::parse_with(text, |name| Variable::among(name, own))
+    }
+
+    /// Like `parse_with_own`, but also accepts capture groups.
+    pub fn parse_in_snippet(text: &str, own: &[Box<str>]) -> Result<Self, UnknownVariable> {
+        Self::parse_with(text, |name| in_snippet(name, own))
+    }
+
+    fn parse_with(text: &str, find: impl Fn(&str) -> Option<Variable>) -> Result<Self, UnknownVariable> {
+        let mut parts = text.split('$');
+        let mut pieces: Vec<_> = parts.next().into_iter().map(|text| Piece::Text(text.into())).collect();
+        for (name, rest) in parts.map(split_name) {
+            pieces.push(Piece::Variable(find(name).ok_or(UnknownVariable)?));
+            pieces.push(Piece::Text(rest.into()));
+        }
+        pieces.retain(|piece| !matches!(piece, Piece::Text(text) if text.is_empty()));
+        Ok(Self(pieces.into()))
+    }
+
+    /// Text without variables, whatever it contains.
+    pub fn literal(text: &str) -> Self {
+        Self([Piece::Text(text.into())].into())
+    }
+
+    /// Bytes that are not UTF-8 become U+FFFD.
+    pub fn fill(&self, request: &RequestValues<'_>) -> String {
+        lossy(self.fill_bytes(request))
+    }
+
+    pub fn fill_bytes(&self, request: &RequestValues<'_>) -> Vec<u8> {
+        let mut filled = Vec::new();
+        for piece in &self.0 {
+            match piece {
+                Piece::Text(text) if work::spend(PIECE_COST + text.len()) => {
+                    filled.extend_from_slice(text.as_bytes())
+                }
+                Piece::Text(_) => break,
+                Piece::Variable(variable) => variable.write(&mut filled, request),
+            }
+        }
+        filled
+    }
+
+    /// Escapes what would end the path or the query of a URL.
+    pub fn fill_for_url(&self, request: &RequestValues<'_>, is_query: bool) -> String {
+        percent_encode(&self.fill_bytes(request), if is_query { NOT_IN_QUERY } else { NOT_IN_PATH })
+            .to_string()
+    }
+
+    /// The value of each variable, with whether it can carry credentials.
+    pub fn values<'a>(&'a self, request: &'a RequestValues<'_>) -> impl Iterator<Item = (Vec<u8>, bool)> {
+        self.0.iter().filter_map(|piece| match piece {
+            Piece::Text(_) => None,
+            Piece::Variable(variable) => Some((variable.value(request), variable.identifies_client())),
+        })
+    }
+
+    /// Replaces all variables except `$1` to `$9`.
+    #[must_use]
+    pub fn with_variables(&self, request: &RequestValues<'_>) -> Self {
+        self.resolve(request, |variable| matches!(variable, Variable::Group(_)))
+    }
+
+    /// Replaces all variables except those of the response. `None` if there are none of these.
+    pub fn until_response(&self, request: &RequestValues<'_>) -> Option<Self> {
+        self.is_late().then(|| self.resolve(request, |variable| matches!(variable, Variable::Response(_))))
+    }
+
+    /// Completes a result of [`Self::until_response`].
+    pub fn fill_response(&self, response: &ResponseValues<'_>) -> Vec<u8> {
+        let mut filled = Vec::new();
+        for piece in self.0.iter().take_while(|_| work::spend(PIECE_COST)) {
+            match piece {
+                Piece::Text(text) => filled.extend_from_slice(text.as_bytes()),
+                Piece::Variable(Variable::Response(fact)) => fact.write(&mut filled, response),
+                Piece::Variable(_) => {}
+            }
+        }
+        filled
+    }
+
+    fn resolve(&self, request: &RequestValues<'_>, is_kept: impl Fn(&Variable) -> bool) -> Self {
+        let resolve = |piece: &Piece| match piece {
+            Piece::Variable(variable) if !is_kept(variable) => {
+                Piece::Text(lossy(variable.value(request)).into())
+            }
+            _ => piece.clone(),
+        };
+        let is_affordable = |piece: &Piece| {
+            work::spend(
+                PIECE_COST + if let Piece::Text(text) = piece { KEPT_BYTE_COST * text.len() } else { 0 },
+            )
+        };
+        Self(self.0.iter().map(resolve).take_while(is_affordable).collect())
+    }
+
+    /// Completes a result of [`Self::with_variables`]. The first of `groups` is the whole match.
+    pub fn fill_groups(&self, groups: &[String]) -> String {
+        let texts = self.0.iter().map(|piece| match piece {
+            Piece::Text(text) => text,
+            Piece::Variable(Variable::Group(group)) => groups.get(*group).map_or("", String::as_str),
+            Piece::Variable(_) => "",
+        });
+        texts.take_while(|text| work::spend(PIECE_COST + KEPT_BYTE_COST * text.len())).collect()
+    }
+
+    /// Whether it has a variable of the response.
+    pub fn is_late(&self) -> bool {
+        self.0.iter().any(|piece| matches!(piece, Piece::Variable(Variable::Response(_))))
+    }
+
+    /// Whether it is `$uri` alone.
+    pub fn is_path(&self) -> bool {
+        matches!(&*self.0, [Piece::Variable(Variable::Path)])
+    }
+
+    /// Whether it is this text, without variables.
+    pub fn is(&self, text: &str) -> bool {
+        matches!(&*self.0, [Piece::Text(own)] if **own == *text) || (self.0.is_empty() && text.is_empty())
+    }
+}
+
+/// Splits the text after a `$` into the name of the variable and the rest.
+pub fn split_name(text: &str) -> (&str, &str) {
+    let braced = text.strip_prefix('{').and_then(|text| text.split_once('}'));
+    // A group has one digit.
+    let end = if text.starts_with(|char: char| char.is_ascii_digit()) {
+        Some(1)
+    } else {
+        text.find(|char: char| !char.is_ascii_alphanumeric() && char != '_')
+    };
+    braced.unwrap_or_else(|| text.split_at(end.unwrap_or(text.len())))
+}
+
+fn in_snippet(name: &str, own: &[Box<str>]) -> Option<Variable> {
+    match name.parse() {
+        Ok(group @ 1..=9) => Some(Variable::Group(group)),
+        _ => Variable::among(name, own),
+    }
+}
+
+/// The names that [`RequestText::parse_in_snippet`] rejects.
+pub(super) fn unknown_variables<'a>(text: &'a str, own: &'a [Box<str>]) -> impl Iterator<Item = &'a str> {
+    let names = text.split('$').skip(1).map(|part| split_name(part).0);
+    names.filter(|name| !name.is_empty() && in_snippet(name, own).is_none())
+}
+
+/// Replaces the variables for which `value` has one.
+pub fn replace_variables(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
+    /// Variables can repeat a value any number of times.
+    const MAX_LENGTH: usize = 8192;
+    let mut parts = text.split('$');
+    let start = parts.next().unwrap_or_default().to_owned();
+    parts.fold(start, |all, part| {
+        let (name, rest) = split_name(part);
+        match (all.len() < MAX_LENGTH).then(|| value(name)).flatten().filter(|it| it.len() < MAX_LENGTH) {
+            Some(value) => all + &value + rest,
+            None => all + "$" + part,
+        }
+    })
+}
+
+fn lossy(bytes: Vec<u8>) -> String {
+    String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{HeaderMap, HeaderName, HeaderValue, Method};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn filled_for(text: &str, target: &str, fields: &[(&str, &[u8])]) -> Option<Vec<u8>> {
+        let field = |(name, value): &(&str, &[u8])| {
+            (name.parse::<HeaderName>().unwrap(), HeaderValue::from_bytes(value).unwrap())
+        };
+        let values = RequestValues {
+            https: true,
+            host: "shop.test",
+            http_host: "Shop.test:8443",
+            method: &Method::PUT,
+            target,
+            path: target.split('?').next().unwrap(),
+            client: [192, 0, 2, 7].into(),
+            headers: &fields.iter().map(field).collect::<HeaderMap>(),
+            has_underscores: text.contains("both"),
+            assigned: None,
+            connection: None,
+            route: None,
+            response: None,
+        };
+        Some(RequestText::parse(text).ok()?.fill_bytes(&values))
+    }
+
+    fn filled(text: &str) -> Option<String> {
+        let fields: [(_, &[u8]); 3] = [
+            ("cookie", b"a=1; session=x y"),
+            ("authorization", b"Basic YW5uOnNlY3JldA=="),
+            ("x-tenant", b"blue"),
+        ];
+        filled_for(text, "/a b?c=d&e=f", &fields).map(lossy)
+    }
+
+    #[test]
+    fn variables_are_filled_in() {
+        for (text, expected) in [
+            ("", ""),
+            ("plain", "plain"),
+            ("$scheme://$host$request_uri", "https://shop.test/a b?c=d&e=f"),
+            ("$http_host|$uri|$args|$request_method", "Shop.test:8443|/a b|c=d&e=f|PUT"),
+            ("${remote_addr}x$remote_user", "192.0.2.7xann"),
+            ("$http_x_tenant-$cookie_session-$arg_e-$cookie_none-$http_none-$arg_none", "blue-x y-f---"),
+            ("$escaped_request_uri", "%2Fa%20b%3Fc%3Dd%26e%3Df"),
+            ("$HOST $Http_X_Tenant", "shop.test blue"),
+        ] {
+            assert_eq!(filled(text).as_deref(), Some(expected), "{text}");
+        }
+        for text in ["$", "$nothing", "${host", "a$ b", "$http_"] {
+            assert_eq!(filled(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn variables_read_the_whole_request() {
+        let fields: [(_, &[u8]); 7] = [
+            ("cookie", b"lang=en"),
+            ("cookie", b"xid=0; ID = 1; id=2"),
+            ("x-a", b""),
+            ("x-a", b"\xff"),
+            ("x_a", b"dropped"),
+            ("x-both", b"1"),
+            ("x_both", b"2"),
+        ];
+        for (text, target, expected) in [
+            ("$http_cookie", "/", &b"lang=en; xid=0; ID = 1; id=2"[..]),
+            ("$cookie_id", "/", b"1"),
+            ("$http_x_a", "/", b", \xff"),
+            ("$http_x_both", "/", b"1, 2"),
+            ("$arg_id", "/?xid=0&id&ID=%31&id=2", b"%31"),
+            ("$uri", "/%2Fa%2Fb%20%C3%A4", "/a/b \u{e4}".as_bytes()),
+            ("$uri", "/%2561%3F%23%0D%0A%5C%FF", b"/%2561%3F%23%0D%0A%5C%FF"),
+        ] {
+            assert_eq!(filled_for(text, target, &fields).unwrap(), expected, "{text} {target}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_panics(text in "([$a-z_{}]|\\$(host|args|http_x|cookie_a)|\\PC){0,20}") {
+            filled(&text);
+        }
+    }
+}

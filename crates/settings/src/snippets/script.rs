@@ -1,0 +1,234 @@
+//! Directives of nginx's rewrite phase: `set`, `if`, `return`, `rewrite` and `break`.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use portcullis_base::regex::BoundedRegex;
+use portcullis_base::work;
+
+use super::header_rules::ResponseRule;
+use super::locations::matches_path;
+use super::proxying::{ProxyPass, ServicePort};
+use super::request_text::{Assigned, RequestText, RequestValues};
+use super::variables::KEPT_BYTE_COST;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Statement {
+    Set(Box<str>, RequestText),
+    /// `set $args`.
+    SetQuery(RequestText),
+    /// `set $proxy_upstream_name`.
+    SetBackend(ServicePort),
+    If(Condition, Branch),
+    Return(Reply),
+    Rewrite(RewriteDirective),
+    Break,
+}
+
+impl Statement {
+    pub(super) fn visit_patterns<'a>(&'a self, visit: &mut impl FnMut(&'a BoundedRegex)) {
+        match self {
+            Self::If(condition, branch) => {
+                if let Condition::Matches { pattern, .. } = condition {
+                    visit(pattern);
+                }
+                branch.statements.iter().for_each(|statement| statement.visit_patterns(visit));
+            }
+            Self::Rewrite(rewrite) => visit(&rewrite.pattern),
+            Self::Set(..) | Self::SetQuery(_) | Self::SetBackend(_) | Self::Return(_) | Self::Break => {}
+        }
+    }
+}
+
+/// The block of an `if`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Branch {
+    pub statements: Box<[Statement]>,
+    pub fields: Box<[ResponseRule]>,
+    pub pass: Option<Arc<ProxyPass>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Condition {
+    /// The text is neither empty nor `0`.
+    Holds(RequestText),
+    Equals {
+        text: RequestText,
+        value: RequestText,
+        is_negated: bool,
+    },
+    Matches {
+        text: RequestText,
+        pattern: BoundedRegex,
+        is_negated: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Reply {
+    pub status: StatusCode,
+    /// The URL of a redirect, or a body.
+    pub text: Option<RequestText>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RewriteDirective {
+    pub pattern: BoundedRegex,
+    pub replacement: RequestText,
+    /// The query of the request is appended.
+    pub keeps_query: bool,
+    pub then: RewriteFlag,
+}
+
+/// The flag of a `rewrite`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RewriteFlag {
+    Next,
+    /// Selects the route again for the new path.
+    Last,
+    /// The same route with the new path.
+    Break,
+    Redirect(StatusCode),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ScriptOutcome {
+    /// The request continues. After `break` it stays with its route, even if its path has changed.
+    Continue {
+        stays: bool,
+    },
+    Reply {
+        status: StatusCode,
+        text: Option<String>,
+    },
+}
+
+/// How the statements of a block have changed the way of a request.
+#[derive(Debug, Default)]
+pub struct Course {
+    /// A `rewrite` has matched.
+    pub is_rewritten: bool,
+    /// `$proxy_upstream_name`.
+    pub backend: Option<ServicePort>,
+    /// Of the last `if` that was entered.
+    pub pass: Option<Arc<ProxyPass>>,
+}
+
+/// Work units.
+const STATEMENT_COST: usize = 100;
+
+/// One run of a script. It ends early if the [`work`] allowance is exhausted.
+pub struct Run<'a> {
+    pub request: RequestValues<'a>,
+    /// The canonical path of the request.
+    pub path: &'a str,
+    pub assigned: &'a mut Assigned,
+    /// Fields of the `if` blocks that were entered.
+    pub fields: &'a mut Vec<ResponseRule>,
+    pub course: &'a mut Course,
+}
+
+impl Run<'_> {
+    pub fn run(&mut self, statements: &[Statement]) -> ScriptOutcome {
+        self.steps(statements).unwrap_or(ScriptOutcome::Continue { stays: false })
+    }
+
+    /// `None` if execution continues after these statements.
+    fn steps(&mut self, statements: &[Statement]) -> Option<ScriptOutcome> {
+        statements.iter().take_while(|_| work::spend(STATEMENT_COST)).find_map(|statement| match statement {
+            Statement::Set(name, value) => {
+                let value =
+                    value.fill_bytes(&RequestValues { assigned: Some(self.assigned), ..self.request });
+                self.assigned.set(name, value);
+                None
+            }
+            Statement::SetQuery(query) => {
+                let query = query
+                    .fill_for_url(&RequestValues { assigned: Some(self.assigned), ..self.request }, true);
+                let path = self.current_path();
+                let target = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
+                work::spend(KEPT_BYTE_COST * target.len());
+                self.assigned.target = Some(target);
+                None
+            }
+            Statement::SetBackend(backend) => {
+                self.course.backend = Some(backend.clone());
+                None
+            }
+            Statement::If(condition, branch) => {
+                if !self.holds(condition) {
+                    return None;
+                }
+                work::spend(4 * self.fields.len() + 500 * branch.fields.len());
+                // The fields of a block replace those that `add_header` sets around it.
+                if branch.fields.iter().any(ResponseRule::is_added) {
+                    self.fields.retain(|rule| !rule.is_added());
+                }
+                self.fields.extend(branch.fields.iter().cloned());
+                self.course.pass.clone_from(&branch.pass);
+                self.steps(&branch.statements)
+            }
+            Statement::Return(reply) => {
+                let text = reply.text.as_ref().map(|text| self.fill(text));
+                Some(ScriptOutcome::Reply { status: reply.status, text })
+            }
+            Statement::Rewrite(rewrite) => self.rewrite(rewrite),
+            Statement::Break => Some(ScriptOutcome::Continue { stays: true }),
+        })
+    }
+
+    fn fill(&self, text: &RequestText) -> String {
+        text.fill(&RequestValues { assigned: Some(self.assigned), ..self.request })
+    }
+
+    fn holds(&mut self, condition: &Condition) -> bool {
+        match condition {
+            Condition::Holds(text) => !matches!(&*self.fill(text), "" | "0"),
+            Condition::Equals { text, value, is_negated } => {
+                (self.fill(text) == self.fill(value)) != *is_negated
+            }
+            Condition::Matches { text, pattern, is_negated } => {
+                let value = self.fill(text);
+                // Groups keep the escapes of the path, because they can end up in a field or a target.
+                let groups = pattern.groups(&value);
+                let is_escaped_path = text.is_path() && value.contains('%');
+                let matches = if is_escaped_path { matches_path(pattern, &value) } else { groups.is_some() };
+                if matches {
+                    self.assigned.groups = groups.unwrap_or_default();
+                }
+                matches != *is_negated
+            }
+        }
+    }
+
+    fn current_path(&self) -> &str {
+        let current = self.assigned.target.as_deref();
+        work::spend(current.map_or(0, str::len) / 8);
+        current.map_or(self.path, |target| target.split('?').next().unwrap_or_default())
+    }
+
+    fn rewrite(&mut self, rewrite: &RewriteDirective) -> Option<ScriptOutcome> {
+        self.assigned.groups = rewrite.pattern.groups(self.current_path())?;
+        self.course.is_rewritten = true;
+        let mut target = self.fill(&rewrite.replacement);
+        let sent = self.assigned.target.as_deref().unwrap_or(self.request.target);
+        let query = sent.split_once('?').map_or("", |(_, query)| query);
+        // The replacement may have the query already, by `$request_uri`.
+        if rewrite.keeps_query && !query.is_empty() && !target.ends_with(query) {
+            let separator = if target.contains('?') { '&' } else { '?' };
+            target = format!("{target}{separator}{query}");
+        }
+        work::spend(sent.len() / 8 + KEPT_BYTE_COST * target.len());
+        match rewrite.then {
+            RewriteFlag::Redirect(status) => {
+                return Some(ScriptOutcome::Reply { status, text: Some(target) });
+            }
+            RewriteFlag::Next | RewriteFlag::Last | RewriteFlag::Break => self.assigned.target = Some(target),
+        }
+        match rewrite.then {
+            RewriteFlag::Last => Some(ScriptOutcome::Continue { stays: false }),
+            RewriteFlag::Break => Some(ScriptOutcome::Continue { stays: true }),
+            RewriteFlag::Next | RewriteFlag::Redirect(_) => None,
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The syntax of nginx configuration.
+
+use std::iter::Peekable;
+use std::str::Chars;
+
+/// A directive with its arguments, without quotes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Directive {
+    pub name: String,
+    pub arguments: Vec<String>,
+    pub block: Option<Vec<Directive>>,
+}
+
+/// Limit for nested blocks.
+const MAX_DEPTH: usize = 8;
+
+#[derive(Debug, PartialEq, Eq)]
+enum Token {
+    Word(String),
+    /// `;`
+    End,
+    /// `{`
+    Open,
+    /// `}`
+    Close,
+}
+
+/// `None` if the text is malformed.
+pub fn directives(text: &str) -> Option<Vec<Directive>> {
+    let mut letters = text.chars().peekable();
+    let (mut directives, mut words) = (Vec::new(), Vec::new());
+    // The enclosing directives, each with its preceding siblings.
+    let mut outer: Vec<(Vec<Directive>, Directive)> = Vec::new();
+    while let Some(token) = next_token(&mut letters)? {
+        match token {
+            Token::Word(word) => words.push(word),
+            Token::End => directives.extend(directive(&mut words)),
+            Token::Open if words.first().is_some_and(|name| name.ends_with("_by_lua_block")) => {
+                skip_lua(&mut letters);
+                directives.extend(directive(&mut words));
+            }
+            Token::Open if outer.len() < MAX_DEPTH => {
+                outer.push((std::mem::take(&mut directives), directive(&mut words)?));
+            }
+            Token::Close if words.is_empty() => {
+                let (before, mut owner) = outer.pop()?;
+                owner.block = Some(std::mem::replace(&mut directives, before));
+                directives.push(owner);
+            }
+            Token::Open | Token::Close => return None,
+        }
+    }
+    (words.is_empty() && outer.is_empty()).then_some(directives)
+}
+
+/// Skips to the end of a block of Lua code, so that the directives after it can be named too.
+fn skip_lua(letters: &mut Peekable<Chars<'_>>) {
+    let mut depth = 1_usize;
+    while let Some(letter) = letters.next() {
+        match letter {
+            '{' => depth += 1,
+            '}' if depth == 1 => return,
+            '}' => depth -= 1,
+            '-' if letters.next_if_eq(&'-').is_some() => while letters.next_if(|it| *it != '\n').is_some() {},
+            '"' | '\'' => _ = quoted_word(letters, letter),
+            _ => {}
+        }
+    }
+}
+
+/// Splits the arguments of one directive. `None` if the text contains anything else.
+pub fn words(text: &str) -> Option<Vec<String>> {
+    let (mut letters, mut words) = (text.chars().peekable(), Vec::new());
+    while let Some(token) = next_token(&mut letters)? {
+        let Token::Word(word) = token else { return None };
+        words.push(word);
+    }
+    Some(words)
+}
+
+/// The outer `None` is an error, the inner one the end.
+#[expect(clippy::option_option, reason = "an error without details")]
+fn next_token(letters: &mut Peekable<Chars<'_>>) -> Option<Option<Token>> {
+    loop {
+        let Some(letter) = letters.next() else { return Some(None) };
+        return Some(Some(match letter {
+            ';' => Token::End,
+            '{' => Token::Open,
+            '}' => Token::Close,
+            '#' => {
+                while letters.next_if(|letter| *letter != '\n').is_some() {}
+                continue;
+            }
+            letter if letter.is_whitespace() => continue,
+            quote @ ('"' | '\'') => Token::Word(quoted_word(letters, quote)?),
+            first => Token::Word(plain_word(letters, first)?),
+        }));
+    }
+}
+
+fn quoted_word(letters: &mut Peekable<Chars<'_>>, quote: char) -> Option<String> {
+    let mut word = String::new();
+    loop {
+        match letters.next()? {
+            '\\' => unescape(&mut word, letters.next()?),
+            letter if letter == quote => break,
+            letter => word.push(letter),
+        }
+    }
+    // nginx requires a blank, the end of the directive or the bracket of `if` after a quoted word.
+    let is_over = letters.peek().is_none_or(|next| next.is_whitespace() || matches!(next, ';' | '{' | ')'));
+    is_over.then_some(word)
+}
+
+fn plain_word(letters: &mut Peekable<Chars<'_>>, first: char) -> Option<String> {
+    let mut word = String::new();
+    let mut next = Some(first);
+    while let Some(letter) = next {
+        match letter {
+            '\\' => unescape(&mut word, letters.next()?),
+            // `${name}` is a variable, not a block.
+            '$' if letters.next_if_eq(&'{').is_some() => word.push_str("${"),
+            letter => word.push(letter),
+        }
+        next = letters.next_if(|next| !next.is_whitespace() && !matches!(next, ';' | '{'));
+    }
+    Some(word)
+}
+
+/// Only quotes, backslashes and some control characters can be escaped; elsewhere a backslash belongs to the word.
+fn unescape(word: &mut String, escaped: char) {
+    match escaped {
+        '"' | '\'' | '\\' => word.push(escaped),
+        't' => word.push('\t'),
+        'r' => word.push('\r'),
+        'n' => word.push('\n'),
+        _ => word.extend(['\\', escaped]),
+    }
+}
+
+fn directive(words: &mut Vec<String>) -> Option<Directive> {
+    let mut words = std::mem::take(words).into_iter();
+    Some(Directive { name: words.next()?, arguments: words.collect(), block: None })
+}

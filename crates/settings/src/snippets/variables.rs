@@ -1,0 +1,337 @@
+//! The variables of nginx, and how they read a request.
+
+use std::borrow::Cow;
+use std::io::Write;
+use std::net::IpAddr;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, UPGRADE};
+use http::{HeaderMap, HeaderName, Method};
+use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use portcullis_base::work;
+use zeroize::Zeroizing;
+
+use super::facts::{ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, first_value};
+
+/// Characters that `$escaped_request_uri` escapes.
+const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'!')
+    .remove(b'~')
+    .remove(b'*')
+    .remove(b'\'')
+    .remove(b'(')
+    .remove(b')')
+    .remove(b',')
+    .remove(b'@');
+
+/// Variables by which a snippet controls nginx or the Lua code of ingress-nginx.
+const STEERING: [&str; 14] = [
+    "force_no_ssl_redirect",
+    "force_ssl_redirect",
+    "full_x_forwarded_for",
+    "limit_rate",
+    "pass_port",
+    "pass_server_port",
+    "preserve_trailing_slash",
+    "proxy_alternative_upstream_name",
+    "proxy_host",
+    "proxy_upstream_name",
+    "req_id",
+    "ssl_redirect",
+    "tmp_cache_key",
+    "use_port_in_redirects",
+];
+
+/// Work units for each byte of a value, which may be escaped or checked for UTF-8.
+const BYTE_COST: usize = 4;
+/// Work units for each byte that stays in memory with the request. Limits them to 500 KB.
+pub const KEPT_BYTE_COST: usize = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Variable {
+    Scheme,
+    Host,
+    /// With the port, as the client sent it.
+    HttpHost,
+    Method,
+    Target,
+    EscapedTarget,
+    Path,
+    Query,
+    ClientAddress,
+    User,
+    Field(HeaderName),
+    Cookie(Box<str>),
+    Argument(Box<str>),
+    /// `X-Forwarded-For` of the client, with its address at the end.
+    ForwardedFor,
+    /// `on` over HTTPS.
+    Https,
+    /// `?` if the request has a query.
+    QuestionMark,
+    RequestLine,
+    /// `upgrade` if the request has the field `Upgrade`.
+    Upgrade,
+    Constant(&'static str),
+    Connection(ConnectionFact),
+    Route(RouteFact),
+    Response(ResponseFact),
+    /// Assigned by a snippet.
+    Own(Box<str>),
+    /// `$1` to `$9`: groups of the last regular expression of a snippet.
+    Group(usize),
+}
+
+/// Values of the variables for one request.
+#[derive(Clone, Copy)]
+pub struct RequestValues<'a> {
+    pub https: bool,
+    pub host: &'a str,
+    /// With the port, as the client sent it.
+    pub http_host: &'a str,
+    pub method: &'a Method,
+    /// Path and query before any rewrite.
+    pub target: &'a str,
+    /// The canonical path of `target`.
+    pub path: &'a str,
+    pub client: IpAddr,
+    pub headers: &'a HeaderMap,
+    /// Fields with `_` in their names are accepted, so `$http_x_a` also reads `x_a`.
+    pub has_underscores: bool,
+    /// Values assigned by the snippets of the host and the route.
+    pub assigned: Option<&'a Assigned>,
+    pub connection: Option<&'a dyn Facts<ConnectionFact>>,
+    pub route: Option<&'a dyn Facts<RouteFact>>,
+    pub response: Option<&'a ResponseValues<'a>>,
+}
+
+/// Values that a snippet assigns for one request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Assigned {
+    pub variables: Vec<(Box<str>, Vec<u8>)>,
+    /// The first one is the whole match.
+    pub groups: Vec<String>,
+    /// Path and query after a rewrite.
+    pub target: Option<String>,
+}
+
+impl Assigned {
+    pub fn set(&mut self, name: &str, value: Vec<u8>) {
+        if work::spend(self.search_cost(name) + KEPT_BYTE_COST * (name.len() + value.len())) {
+            self.variables.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+            self.variables.push((name.into(), value));
+        }
+    }
+
+    pub fn get(&self, name: &str) -> Option<&[u8]> {
+        self.variables.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| &**value)
+    }
+
+    fn search_cost(&self, name: &str) -> usize {
+        self.variables.len() * (8 + name.len() / 2)
+    }
+}
+
+/// Whether a snippet cannot use this name for a variable of its own.
+pub(super) fn is_reserved(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    Variable::of_head(&name).is_some() || STEERING.contains(&&*name) || name.starts_with("ssl_client_")
+}
+
+impl Variable {
+    /// The variable with this name, which can be one of those that snippets assign. Names ignore case.
+    pub fn among(name: &str, own: &[Box<str>]) -> Option<Self> {
+        let name = name.to_ascii_lowercase();
+        let own = || own.iter().find(|own| own.eq_ignore_ascii_case(&name)).cloned().map(Self::Own);
+        let known = Self::of_head(&name).or_else(|| RouteFact::of(&name).map(Self::Route)).or_else(own);
+        known.or_else(|| match &*name {
+            "request" => Some(Self::RequestLine),
+            "connection_upgrade" => Some(Self::Upgrade),
+            "full_x_forwarded_for" => Some(Self::ForwardedFor),
+            "literal_dollar" => Some(Self::Constant("$")),
+            "proxy_alternative_upstream_name" | "upstream_cache_status" => Some(Self::Constant("")),
+            // Variables are read before the body of the response.
+            "bytes_sent" | "body_bytes_sent" | "upstream_response_length" | "upstream_bytes_received" => {
+                Some(Self::Constant("0"))
+            }
+            _ => (ConnectionFact::of(&name).map(Self::Connection))
+                .or_else(|| ResponseFact::of(&name).map(Self::Response)),
+        })
+    }
+
+    /// `name` is in lower case.
+    fn of_head(name: &str) -> Option<Self> {
+        Some(match name {
+            "scheme" | "pass_access_scheme" => Self::Scheme,
+            "host" | "server_name" => Self::Host,
+            "http_host" | "best_http_host" => Self::HttpHost,
+            "request_method" => Self::Method,
+            "request_uri" => Self::Target,
+            "escaped_request_uri" => Self::EscapedTarget,
+            "uri" | "document_uri" => Self::Path,
+            "args" | "query_string" => Self::Query,
+            "remote_addr" | "binary_remote_addr" | "the_real_ip" => Self::ClientAddress,
+            "remote_user" => Self::User,
+            "proxy_add_x_forwarded_for" => Self::ForwardedFor,
+            "https" => Self::Https,
+            "is_args" => Self::QuestionMark,
+            "content_type" => Self::Field(CONTENT_TYPE),
+            "content_length" => Self::Field(CONTENT_LENGTH),
+            _ => {
+                let field = |name: &str| HeaderName::try_from(name.replace('_', "-")).ok().map(Self::Field);
+                let cookie = name.strip_prefix("cookie_").map(|name| Self::Cookie(name.into()));
+                let argument = || name.strip_prefix("arg_").map(|name| Self::Argument(name.into()));
+                let field = || name.strip_prefix("http_").and_then(field);
+                return cookie.or_else(argument).or_else(field);
+            }
+        })
+    }
+
+    /// Whether the value can be a credential.
+    pub fn identifies_client(&self) -> bool {
+        use ConnectionFact::{ClientCertificate, ClientSubject};
+        matches!(self, Self::User | Self::Field(_) | Self::Cookie(_) | Self::Argument(_) | Self::Own(_))
+            || matches!(self, Self::Connection(ClientCertificate | ClientSubject))
+    }
+
+    pub fn value(&self, request: &RequestValues<'_>) -> Vec<u8> {
+        let mut value = Vec::new();
+        self.write(&mut value, request);
+        value
+    }
+
+    /// Writes nothing once the [`work`] allowance is exhausted.
+    pub fn write(&self, out: &mut Vec<u8>, request: &RequestValues<'_>) {
+        if work::spend(self.search_cost(request)) {
+            let before = out.len();
+            self.write_value(out, request);
+            work::spend(BYTE_COST * (out.len() - before));
+        }
+    }
+
+    /// Work units to find the value.
+    fn search_cost(&self, request: &RequestValues<'_>) -> usize {
+        let assigned = request.assigned;
+        let target = assigned.and_then(|it| it.target.as_deref()).unwrap_or(request.target).len();
+        let lines =
+            |name: &HeaderName| request.headers.get_all(name).iter().map(|it| 30 + it.len()).sum::<usize>();
+        let own = match self {
+            Self::Argument(_) => 5 * target,
+            Self::Cookie(_) => 5 * lines(&COOKIE),
+            Self::User => 2 * lines(&AUTHORIZATION),
+            Self::Field(name) if request.has_underscores => {
+                lines(name)
+                    + request.headers.iter().map(|(name, _)| 80 + 8 * name.as_str().len()).sum::<usize>()
+            }
+            Self::Field(name) => lines(name),
+            Self::ForwardedFor | Self::Connection(ConnectionFact::RequestLength) => {
+                50 * request.headers.len()
+            }
+            Self::Own(name) => assigned.map_or(0, |it| it.search_cost(name)),
+            Self::Route(fact) => assigned.map_or(0, |it| it.search_cost(fact.name())),
+            Self::Connection(_) | Self::Response(_) => 500,
+            _ => 0,
+        };
+        100 + target / 8 + own
+    }
+
+    fn write_value(&self, out: &mut Vec<u8>, request: &RequestValues<'_>) {
+        let rewritten = request.assigned.and_then(|assigned| assigned.target.as_deref());
+        let target = rewritten.unwrap_or(request.target);
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let mut text = |text: &str| out.extend_from_slice(text.as_bytes());
+        match self {
+            Self::Scheme => text(if request.https { "https" } else { "http" }),
+            Self::Host => text(request.host),
+            Self::HttpHost => text(request.http_host),
+            Self::Method => text(request.method.as_str()),
+            Self::Target => text(request.target),
+            Self::EscapedTarget => percent_encode(request.target.as_bytes(), COMPONENT).for_each(text),
+            Self::Path => text(&decoded_path(if rewritten.is_some() { path } else { request.path })),
+            Self::Query => text(query),
+            Self::ClientAddress => _ = write!(out, "{}", request.client),
+            Self::User => out.extend(user(request.headers).unwrap_or_default()),
+            Self::Field(name) => write_field(out, name, request),
+            Self::Cookie(name) => {
+                let fields = request.headers.get_all(COOKIE).iter();
+                let pairs = fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
+                out.extend_from_slice(first_value(pairs, name).trim_ascii_start());
+            }
+            Self::Argument(name) => {
+                out.extend_from_slice(first_value(query.split('&').map(str::as_bytes), name))
+            }
+            Self::ForwardedFor => {
+                for value in request.headers.get_all("x-forwarded-for") {
+                    out.extend([value.as_bytes(), b", "].concat());
+                }
+                _ = write!(out, "{}", request.client);
+            }
+            Self::Https => text(if request.https { "on" } else { "" }),
+            Self::QuestionMark => text(if query.is_empty() { "" } else { "?" }),
+            Self::RequestLine => {
+                _ = write!(out, "{} {} ", request.method, request.target);
+                Self::Connection(ConnectionFact::Protocol).write_value(out, request);
+            }
+            Self::Upgrade => text(if request.headers.contains_key(UPGRADE) { "upgrade" } else { "" }),
+            Self::Constant(value) => text(value),
+            Self::Connection(fact) => request.connection.into_iter().for_each(|it| it.write(*fact, out)),
+            Self::Route(fact) => match request.assigned.and_then(|it| it.get(fact.name())) {
+                Some(value) => out.extend_from_slice(value),
+                None => request.route.into_iter().for_each(|it| it.write(*fact, out)),
+            },
+            Self::Response(fact) => fact.write(out, &request.response.copied().unwrap_or_default()),
+            Self::Own(name) => {
+                out.extend_from_slice(request.assigned.and_then(|it| it.get(name)).unwrap_or_default());
+            }
+            Self::Group(group) => {
+                text(request.assigned.and_then(|it| it.groups.get(*group)).map_or("", String::as_str));
+            }
+        }
+    }
+}
+
+/// A canonical path as nginx compares it: decoded, with `%2F` as a slash. Escapes stay where the result would be
+/// another path after a rewrite, or no valid text: for `%`, `?`, `#`, `\`, control characters and invalid UTF-8.
+pub fn decoded_path(path: &str) -> Cow<'_, str> {
+    if !path.contains('%') {
+        return path.into();
+    }
+    work::spend(30 * path.len());
+    let mut decoded = String::with_capacity(path.len());
+    for chunk in percent_decode_str(path).collect::<Vec<_>>().utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            match letter {
+                '/' if decoded.ends_with('/') => {}
+                '%' | '?' | '#' | '\\' | '\0'..='\x1f' | '\x7f' => {
+                    decoded += &format!("%{:02X}", u32::from(letter))
+                }
+                _ => decoded.push(letter),
+            }
+        }
+        decoded.extend(percent_encode(chunk.invalid(), CONTROLS));
+    }
+    decoded.into()
+}
+
+/// All lines of a field, joined (RFC 9110, section 5.3; RFC 9113, section 8.2.3).
+fn write_field(out: &mut Vec<u8>, name: &HeaderName, request: &RequestValues<'_>) {
+    let mut lines: Vec<_> = request.headers.get_all(name).iter().map(|value| value.as_bytes()).collect();
+    if request.has_underscores {
+        let is_alias = |other: &str| other.contains('_') && other.replace('_', "-") == name.as_str();
+        let aliases = request.headers.iter().filter(|(other, _)| is_alias(other.as_str()));
+        lines.extend(aliases.map(|(_, value)| value.as_bytes()));
+    }
+    out.extend(lines.join(if name == COOKIE { &b"; "[..] } else { b", " }));
+}
+
+/// User name from the credentials of basic authentication (RFC 7617), whether or not the password is right.
+pub fn user(headers: &HeaderMap) -> Option<Vec<u8>> {
+    let (scheme, encoded) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked("Basic ".len())?;
+    let decoded = Zeroizing::new(STANDARD.decode(encoded.trim_ascii()).ok()?);
+    let name = decoded.get(..decoded.iter().position(|byte| *byte == b':')?)?;
+    scheme.eq_ignore_ascii_case(b"Basic ").then(|| name.to_vec())
+}

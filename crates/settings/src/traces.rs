@@ -1,0 +1,68 @@
+//! Types of the settings for traces.
+
+use serde_json::Value as Json;
+
+use super::value::{Scalar, Unit};
+use crate::snippets::request_text::{RequestText, RequestValues, UnknownVariable};
+
+/// A number from 0 to 1.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Ratio(f64);
+
+impl Ratio {
+    pub const ONE_PERCENT: Self = Self(0.01);
+
+    pub fn get(self) -> f64 {
+        self.0
+    }
+}
+
+impl Scalar for Ratio {
+    fn read(text: &str, _: Unit) -> Option<Self> {
+        text.parse().ok().filter(|number| (0.0..=1.0).contains(number)).map(Self)
+    }
+
+    /// As text, because supervisors of earlier releases reject settings with fractions.
+    fn write(&self, _: Unit) -> Json {
+        Json::from(self.0.to_string())
+    }
+
+    fn expected(_: Unit) -> String {
+        "a number from 0 to 1, such as 0.25".into()
+    }
+}
+
+/// Template for the names of spans, with the variables of a request and of its route.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SpanName {
+    written: Box<str>,
+    template: RequestText,
+}
+
+impl SpanName {
+    pub const EXPECTED: &str =
+        "text, with variables such as `$request_method`, `$uri`, `$service_name` or `$location_path`";
+
+    pub fn new(text: &str) -> Result<Self, UnknownVariable> {
+        let template = RequestText::parse_in_snippet(text, &[])?;
+        Ok(Self { written: text.into(), template })
+    }
+
+    pub fn fill(&self, request: &RequestValues<'_>) -> String {
+        self.template.fill(request)
+    }
+}
+
+impl Scalar for SpanName {
+    fn read(text: &str, _: Unit) -> Option<Self> {
+        Self::new(text).ok()
+    }
+
+    fn write(&self, _: Unit) -> Json {
+        Json::from(&*self.written)
+    }
+
+    fn expected(_: Unit) -> String {
+        Self::EXPECTED.into()
+    }
+}

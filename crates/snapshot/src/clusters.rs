@@ -1,0 +1,241 @@
+//! Backends: the endpoints of each Service port that a route forwards to.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ahash::HashMap;
+use aws_lc_rs::digest;
+use portcullis_base::counter::Counter;
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
+use portcullis_base::shared_map::SharedMap;
+
+use super::endpoint_health::{EndpointHealth, Failure, HealthCheck, Moment, SavedHealth};
+use super::endpoint_host::EndpointHost;
+
+/// Key of a backend: a Service and one of its ports, as written in the Ingress.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClusterKey {
+    pub service: ObjectName,
+    pub port: ServicePortRef,
+    /// Requests go to the ClusterIP instead of an endpoint (`service-upstream`).
+    pub by_service: bool,
+}
+
+impl ClusterKey {
+    /// The smallest key of `service`, for range queries.
+    pub fn first_of(service: &ObjectName) -> Self {
+        Self { service: service.clone(), port: ServicePortRef::Number(0), by_service: false }
+    }
+
+    /// The backend of a Service that is referred to without a port.
+    pub fn default_of(service: &ObjectName) -> Self {
+        Self { service: service.clone(), port: ServicePortRef::First, by_service: false }
+    }
+
+    #[must_use]
+    pub fn reached(&self, by_service: bool) -> Self {
+        Self { by_service, ..self.clone() }
+    }
+}
+
+impl fmt::Display for ClusterKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.port {
+            ServicePortRef::Number(port) => write!(f, "{}:{port}", self.service),
+            ServicePortRef::Name(port) => write!(f, "{}:{port}", self.service),
+            ServicePortRef::First => self.service.fmt(f),
+        }?;
+        f.write_str(if self.by_service { " (service-upstream)" } else { "" })
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct ClusterMap(pub SharedMap<Arc<ClusterKey>, Arc<Cluster>>);
+
+impl ClusterMap {
+    pub fn get(&self, key: &ClusterKey) -> Option<&Arc<Cluster>> {
+        self.0.get(key)
+    }
+
+    /// State of the unhealthy endpoints by identity, for the next generation.
+    pub fn save_state(&self) -> Vec<(u64, SavedHealth)> {
+        let now = Moment::now();
+        let all = self.0.values().flat_map(|cluster| (0..).zip(&cluster.health).map(move |it| (cluster, it)));
+        all.filter_map(|(cluster, (at, health)): (_, (usize, _))| {
+            let state = health.save_state(now)?;
+            Some((*cluster.ids().get(at)?, state))
+        })
+        .collect()
+    }
+
+    /// Restores the state that the previous generation exported `age` ago.
+    pub fn restore_state(&self, known: &[(u64, SavedHealth)], age: Duration) {
+        let (known, now): (HashMap<_, _>, _) = (known.iter().copied().collect(), Moment::now());
+        for cluster in self.0.values().filter(|_| !known.is_empty()) {
+            for (id, health) in cluster.ids().iter().zip(&cluster.health) {
+                if let Some(known) = known.get(id) {
+                    health.restore_state(*known, age, cluster.check.is_some(), now);
+                }
+            }
+        }
+    }
+}
+
+/// A backend. Unchanged backends keep their `Arc` between snapshots.
+#[derive(Debug)]
+pub struct Cluster {
+    pub key: Arc<ClusterKey>,
+    /// Ready endpoints, or else those that terminate but still serve. Sorted; without any, requests get 503.
+    pub endpoints: Box<[Arc<Endpoint>]>,
+    /// Why there is no endpoint, for error pages and logs.
+    pub unavailable: Option<&'static str>,
+    /// Identities of the endpoints for session affinity, in the same order. Most backends never need them.
+    ids: OnceLock<Box<[u64]>>,
+    /// In the order of the endpoints.
+    health: Box<[Arc<EndpointHealth>]>,
+    /// Number of transitions from healthy to unhealthy.
+    pub failures: Arc<Counter>,
+    /// `None` without active health checks.
+    pub check: Option<Arc<HealthCheck>>,
+    tag: OnceLock<u32>,
+    next: AtomicUsize,
+}
+
+impl Cluster {
+    pub fn new(
+        key: Arc<ClusterKey>,
+        endpoints: impl Into<Box<[Arc<Endpoint>]>>,
+        unavailable: Option<&'static str>,
+    ) -> Self {
+        let endpoints = endpoints.into();
+        let health = endpoints.iter().map(|_| Arc::default()).collect();
+        Self::with_health(key, endpoints, health, unavailable, Arc::default())
+    }
+
+    /// Replaces the endpoints. Those that remain keep their health.
+    #[must_use]
+    pub fn with_endpoints(&self, endpoints: Vec<Endpoint>, unavailable: Option<&'static str>) -> Self {
+        let keep = |endpoint| match self.endpoints.binary_search_by(|known| (**known).cmp(&endpoint)) {
+            Ok(at) => (self.endpoints[at].clone(), self.health[at].clone()),
+            Err(_) => (Arc::new(endpoint), Arc::default()),
+        };
+        let (endpoints, health): (Vec<_>, Vec<_>) = endpoints.into_iter().map(keep).unzip();
+        Self::with_health(
+            self.key.clone(),
+            endpoints.into(),
+            health.into(),
+            unavailable,
+            self.failures.clone(),
+        )
+    }
+
+    fn with_health(
+        key: Arc<ClusterKey>,
+        endpoints: Box<[Arc<Endpoint>]>,
+        health: Box<[Arc<EndpointHealth>]>,
+        unavailable: Option<&'static str>,
+        failures: Arc<Counter>,
+    ) -> Self {
+        Self {
+            key,
+            endpoints,
+            unavailable,
+            ids: OnceLock::new(),
+            health,
+            failures,
+            check: None,
+            tag: OnceLock::new(),
+            next: AtomicUsize::new(0),
+        }
+    }
+
+    #[must_use]
+    pub fn with_check(self, check: Option<HealthCheck>) -> Self {
+        Self { check: check.map(Arc::new), ..self }
+    }
+
+    /// Identities in the order of the endpoints, equal in all versions and replicas of the gateway.
+    pub fn ids(&self) -> &[u64] {
+        self.ids.get_or_init(|| {
+            let name = self.key.to_string();
+            self.endpoints.iter().map(|endpoint| hash(&[&name, &endpoint.to_string()])).collect()
+        })
+    }
+
+    /// Identifies the backend in all versions and replicas of the gateway.
+    pub fn tag(&self) -> u32 {
+        // Any 32 bits of the hash would do, but they must never change.
+        *self.tag.get_or_init(|| (hash(&[&self.key.to_string()]) >> 32) as u32)
+    }
+
+    /// Index of the next endpoint (round robin over all workers).
+    pub fn pick(&self) -> Option<usize> {
+        if self.endpoints.len() <= 1 {
+            return self.endpoints.first().map(|_| 0);
+        }
+        let turn = self.next.fetch_add(1, Ordering::Relaxed);
+        Some(turn % self.endpoints.len())
+    }
+
+    pub fn health(&self, at: usize) -> Option<&Arc<EndpointHealth>> {
+        self.health.get(at)
+    }
+
+    pub fn failing(&self) -> impl Iterator<Item = (&Endpoint, Failure)> {
+        let all = self.endpoints.iter().zip(&self.health);
+        all.filter_map(|(endpoint, health)| Some((&**endpoint, health.failure()?)))
+    }
+
+    /// Whether any endpoint is healthy or due for a retry.
+    pub fn is_usable(&self) -> bool {
+        self.health.iter().any(|health| health.is_healthy()) || {
+            let now = Moment::now();
+            self.health.iter().any(|health| health.is_usable(now))
+        }
+    }
+}
+
+/// One-way hash of a list of texts, equal in all workers, replicas and releases.
+pub fn hash(texts: &[&str]) -> u64 {
+    let mut context = digest::Context::new(&digest::SHA256);
+    for text in texts {
+        context.update(text.as_bytes());
+        context.update(b"\0");
+    }
+    let digest = context.finish();
+    digest.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Endpoint {
+    Address(SocketAddr),
+    /// Target of an ExternalName Service or of a URL, resolved and judged when connecting.
+    Name {
+        host: EndpointHost,
+        port: u16,
+    },
+}
+
+impl Endpoint {
+    /// Marks an endpoint from the settings, to which the address rule does not apply.
+    #[must_use]
+    pub fn of_operator(self) -> Self {
+        match self {
+            Self::Address(_) => self,
+            Self::Name { host, port } => Self::Name { host: host.of_operator(), port },
+        }
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => address.fmt(f),
+            Self::Name { host, port } if host.contains(':') => write!(f, "[{}]:{port}", &**host),
+            Self::Name { host, port } => write!(f, "{}:{port}", &**host),
+        }
+    }
+}

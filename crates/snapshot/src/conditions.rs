@@ -1,0 +1,179 @@
+//! Conditions on method, header fields and query parameters, by which a route applies to some of the requests for its
+//! path. They are charged to the [`work`] allowance.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, Method, Request};
+use percent_encoding::percent_decode_str;
+use portcullis_base::regex::BoundedRegex;
+use portcullis_base::work;
+
+/// Work units to load a route, a condition or a header line.
+const STEP_COST: usize = 60;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Conditions {
+    pub method: Option<Method>,
+    pub headers: Box<[(HeaderName, ValueMatch)]>,
+    /// By decoded name.
+    pub query: Box<[(Box<str>, ValueMatch)]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum ValueMatch {
+    Exact(Box<str>),
+    /// Anchored at both ends.
+    Pattern(BoundedRegex),
+    /// Replaces a pattern of a refused object.
+    Any,
+}
+
+/// The parts of a request that conditions read.
+#[derive(Clone, Copy)]
+pub struct Head<'a> {
+    pub method: &'a Method,
+    pub query: Option<&'a str>,
+    pub headers: &'a HeaderMap,
+}
+
+impl<'a, B> From<&'a Request<B>> for Head<'a> {
+    fn from(request: &'a Request<B>) -> Self {
+        Self { method: request.method(), query: request.uri().query(), headers: request.headers() }
+    }
+}
+
+impl Head<'_> {
+    /// Not for gRPC-Web, which gRPC servers do not understand.
+    pub fn is_grpc(&self) -> bool {
+        const GRPC: &[u8] = b"application/grpc";
+        let parts = self.headers.get(CONTENT_TYPE).and_then(|it| it.as_bytes().split_at_checked(GRPC.len()));
+        parts.is_some_and(|(start, rest)| {
+            start.eq_ignore_ascii_case(GRPC) && rest.first().is_none_or(|byte| b"+; \t".contains(byte))
+        })
+    }
+}
+
+impl Conditions {
+    pub fn is_empty(&self) -> bool {
+        self.method.is_none() && self.headers.is_empty() && self.query.is_empty()
+    }
+
+    /// Sort key: more specific conditions first.
+    pub fn order(&self) -> impl Ord + use<> {
+        Reverse((self.method.is_some(), self.headers.len(), self.query.len()))
+    }
+
+    pub fn hold<'a>(&self, request: impl Into<Head<'a>>) -> bool {
+        let request = request.into();
+        work::spend(STEP_COST)
+            && self.method.as_ref().is_none_or(|method| method == request.method)
+            && self.headers.iter().all(|(name, wanted)| has_field(request.headers, name, wanted))
+            && (self.query.is_empty() || self.holds_for_query(request.query.unwrap_or_default()))
+    }
+
+    fn holds_for_query(&self, query: &str) -> bool {
+        self.query.iter().all(|(name, wanted)| {
+            let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+            let pairs = pairs.take_while(|(name, value)| work::spend(30 + (name.len() + value.len()) / 4));
+            // The first value of a repeated parameter is used.
+            let mut values = pairs.filter(|(known, _)| decoded(known) == **name).map(|(_, value)| value);
+            values.next().is_some_and(|value| wanted.is_met(decoded(value).as_bytes()))
+        })
+    }
+}
+
+/// A repeated field also has the value of its lines joined by commas (RFC 9110, section 5.3).
+fn has_field(headers: &HeaderMap, name: &HeaderName, wanted: &ValueMatch) -> bool {
+    work::spend(STEP_COST + name.as_str().len());
+    let mut values = headers.get_all(name).iter().map(|value| value.as_bytes());
+    match (values.next(), values.next()) {
+        (None, _) => false,
+        (Some(value), None) => wanted.is_met(value),
+        (Some(_), Some(_)) => {
+            let lines: Vec<_> = headers.get_all(name).iter().map(|value| value.as_bytes()).collect();
+            let may_join = || work::spend(lines.iter().map(|line| line.len() / 4).sum());
+            lines.iter().any(|line| wanted.is_met(line))
+                || may_join() && wanted.is_met(&lines.join(&b","[..]))
+        }
+    }
+}
+
+fn decoded(text: &str) -> Cow<'_, str> {
+    if !work::spend(2 * text.len()) || !text.contains(['%', '+']) {
+        return Cow::Borrowed(text);
+    }
+    work::spend(3 * STEP_COST + 12 * text.len());
+    Cow::Owned(percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned())
+}
+
+impl ValueMatch {
+    fn is_met(&self, value: &[u8]) -> bool {
+        match self {
+            Self::Exact(wanted) => work::spend(STEP_COST + wanted.len() / 8) && wanted.as_bytes() == value,
+            Self::Pattern(pattern) => pattern.is_match(value),
+            Self::Any => work::spend(STEP_COST),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn exact(text: &str) -> ValueMatch {
+        ValueMatch::Exact(text.into())
+    }
+
+    fn holds(conditions: &Conditions, method: Method, target: &str, fields: &[(&str, &str)]) -> bool {
+        let mut request = Request::builder().method(method).uri(target);
+        for (name, value) in fields {
+            request = request.header(*name, *value);
+        }
+        conditions.hold(&request.body(()).unwrap())
+    }
+
+    #[test]
+    fn all_conditions_must_hold() {
+        let conditions = Conditions {
+            method: Some(Method::GET),
+            headers: [(HeaderName::from_static("version"), exact("two"))].into(),
+            query: [("a b".into(), exact("c&d"))].into(),
+        };
+        let (target, fields) = ("/?x=1&a%20b=c%26d&a+b=e", &[("Version", "two")][..]);
+        assert!(holds(&conditions, Method::GET, target, fields));
+        assert!(!holds(&conditions, Method::HEAD, target, fields));
+        assert!(!holds(&conditions, Method::GET, target, &[("version", "Two")]));
+        assert!(!holds(&conditions, Method::GET, "/?a+b=e&a+b=c%26d", fields));
+        assert!(!holds(&conditions, Method::GET, "/", fields));
+    }
+
+    #[test]
+    fn thousands_of_conditions_are_affordable_unless_the_request_multiplies_them() {
+        let conditions =
+            Conditions { headers: [(HeaderName::from_static("a"), exact("b"))].into(), ..Default::default() };
+        let by_query = Conditions { query: [("a".into(), exact("b"))].into(), ..Default::default() };
+        let is_affordable = |conditions: &Conditions, count, query: &str, lines| {
+            let headers = (0..lines).map(|_| (HeaderName::from_static("a"), "c".parse().unwrap())).collect();
+            let head = Head { method: &Method::GET, query: Some(query), headers: &headers };
+            work::bounded(|| (0..count).any(|_| conditions.hold(head))).is_some()
+        };
+        assert!(is_affordable(&conditions, 32_000, "", 1));
+        assert!(!is_affordable(&conditions, 8_000, "", 100));
+        assert!(is_affordable(&by_query, 32_000, "page=1&a=c", 0));
+        assert!(!is_affordable(&by_query, 100, &"%41&".repeat(8_000), 0));
+    }
+
+    #[test]
+    fn a_repeated_field_has_each_value_and_the_list_of_them() {
+        let wants = |text| Conditions {
+            headers: [(HeaderName::from_static("color"), exact(text))].into(),
+            ..Conditions::default()
+        };
+        let fields = &[("color", "blue"), ("color", "green")][..];
+        for (text, expected) in [("blue", true), ("green", true), ("blue,green", true), ("red", false)] {
+            assert_eq!(holds(&wants(text), Method::GET, "/", fields), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,388 @@
+//! CORS policy of a route (Fetch standard). The gateway answers preflight requests itself and replaces the CORS fields
+//! in responses of the backend.
+
+use http::header::{
+    ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, VARY,
+};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use portcullis_base::work;
+
+/// RFC 1035, section 2.3.4.
+const MAX_NAME_LENGTH: usize = 253;
+
+/// The defaults are those of ingress-nginx.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cors {
+    pub origins: Origins,
+    pub credentials: bool,
+    pub methods: HeaderValue,
+    pub headers: HeaderValue,
+    pub exposed: Option<HeaderValue>,
+    /// How long browsers cache a preflight response, in seconds.
+    pub max_age: u64,
+    /// Returns the origin, method and fields of the request where `*` is allowed. With credentials, browsers do not
+    /// accept `*` itself.
+    pub echoes: bool,
+}
+
+impl Default for Cors {
+    fn default() -> Self {
+        Self {
+            origins: Origins::Any,
+            credentials: true,
+            methods: HeaderValue::from_static("GET, PUT, POST, DELETE, PATCH, OPTIONS"),
+            headers: HeaderValue::from_static(
+                "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization",
+            ),
+            exposed: None,
+            max_age: 1_728_000,
+            echoes: false,
+        }
+    }
+}
+
+/// Allowed origins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origins {
+    Any,
+    These(Box<[OriginPattern]>),
+}
+
+/// One origin, or all subdomains of a host with exactly one more label.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OriginPattern {
+    /// The scheme with `://`, or `null`.
+    start: Box<str>,
+    is_wildcard: bool,
+    /// The wildcard covers any number of labels, not only one.
+    is_deep: bool,
+    /// The host, starting with a dot if it is a wildcard, and the port unless it is the default.
+    end: Box<str>,
+}
+
+impl OriginPattern {
+    /// Parses `scheme://host`, `scheme://*.host`, both with an optional port, or `null`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let text = text.to_ascii_lowercase();
+        if text == "null" {
+            return Some(Self { start: text.into(), is_wildcard: false, is_deep: false, end: "".into() });
+        }
+        let (scheme, rest) = text.split_once("://")?;
+        let letter = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
+        if !scheme.starts_with(|c: char| c.is_ascii_alphabetic()) || !scheme.bytes().all(letter) {
+            return None;
+        }
+        let (is_wildcard, rest) = match rest.strip_prefix('*') {
+            Some(rest) => (true, rest),
+            None => (false, rest),
+        };
+        // Without a port, the last colon is part of an IPv6 address.
+        let (host, port) = match rest.rsplit_once(':') {
+            Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
+            _ => (rest, None),
+        };
+        let port = match port {
+            Some(port) => Some(port.parse::<u16>().ok().filter(|_| !port.starts_with('+'))?),
+            None => None,
+        };
+        let name = if is_wildcard { host.strip_prefix('.')? } else { host };
+        if !is_host(name) || (is_wildcard && name.starts_with('[')) {
+            return None;
+        }
+        let usual = matches!((scheme, port), ("http", Some(80)) | ("https", Some(443)));
+        let port = port.filter(|_| !usual).map(|port| format!(":{port}")).unwrap_or_default();
+        let (start, end) = (format!("{scheme}://").into(), format!("{host}{port}").into());
+        Some(Self { start, is_wildcard, is_deep: false, end })
+    }
+
+    /// Like [`Self::parse`], but a wildcard covers any number of labels, and can be the whole host.
+    pub fn of_gateway_api(text: &str) -> Option<Self> {
+        const PLACEHOLDER: &str = ".any";
+        let any_host = text.split_once("://*").filter(|(_, port)| port.is_empty() || port.starts_with(':'));
+        let pattern = match any_host {
+            Some((scheme, port)) => {
+                let pattern = Self::parse(&format!("{scheme}://*{PLACEHOLDER}{port}"))?;
+                Self { end: pattern.end.strip_prefix(PLACEHOLDER)?.into(), ..pattern }
+            }
+            None => Self::parse(text)?,
+        };
+        Some(Self { is_deep: pattern.is_wildcard, ..pattern })
+    }
+
+    fn matches(&self, origin: &[u8]) -> bool {
+        let Some((start, rest)) = origin.split_at_checked(self.start.len()) else { return false };
+        let Some(at) = rest.len().checked_sub(self.end.len()) else { return false };
+        let Some((label, end)) = rest.split_at_checked(at) else { return false };
+        // Last, because many patterns can share a long origin.
+        let fits = || {
+            if self.is_wildcard {
+                let is_valid = |b: &u8| b.is_ascii_alphanumeric() || *b == b'-' || self.is_deep && *b == b'.';
+                (1..=MAX_NAME_LENGTH).contains(&label.len()) && label.iter().all(is_valid)
+            } else {
+                label.is_empty()
+            }
+        };
+        start.eq_ignore_ascii_case(self.start.as_bytes())
+            && end.eq_ignore_ascii_case(self.end.as_bytes())
+            && fits()
+    }
+}
+
+/// A host name, or an IPv6 address in brackets.
+fn is_host(text: &str) -> bool {
+    if let Some(address) = text.strip_prefix('[') {
+        return address.strip_suffix(']').is_some_and(|a| a.parse::<std::net::Ipv6Addr>().is_ok());
+    }
+    let label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
+    };
+    text.split('.').all(label)
+}
+
+impl Origins {
+    fn allows(&self, origin: &HeaderValue) -> bool {
+        match self {
+            Self::Any => true,
+            Self::These(patterns) => patterns
+                .iter()
+                .take_while(|_| work::spend(20 + origin.len().min(MAX_NAME_LENGTH)))
+                .any(|pattern| pattern.matches(origin.as_bytes())),
+        }
+    }
+}
+
+impl Cors {
+    /// Replaces the CORS fields in the response to a request from `origin`.
+    pub fn mark(&self, headers: &mut HeaderMap, origin: Option<&HeaderValue>) {
+        for name in RESPONSE_FIELDS {
+            headers.remove(name);
+        }
+        if self.allow(headers, origin)
+            && let Some(exposed) = &self.exposed
+        {
+            headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed.clone());
+        }
+    }
+
+    /// Fields of a preflight response. Without them, the browser does not send the request.
+    pub fn preflight(&self, request: &HeaderMap) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        if self.allow(&mut headers, request.get(ORIGIN)) {
+            let allowed = |value: &HeaderValue, requested| match request.get(requested) {
+                Some(requested) if self.echoes && value == "*" => requested.clone(),
+                _ => value.clone(),
+            };
+            let methods = allowed(&self.methods, ACCESS_CONTROL_REQUEST_METHOD);
+            headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
+            let fields = allowed(&self.headers, ACCESS_CONTROL_REQUEST_HEADERS);
+            if !fields.is_empty() {
+                headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, fields);
+            }
+            if let Some(exposed) = self.exposed.as_ref().filter(|_| self.echoes) {
+                headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed.clone());
+            }
+            headers.insert(ACCESS_CONTROL_MAX_AGE, self.max_age.into());
+        }
+        headers
+    }
+
+    /// Returns whether `origin` is allowed. `Vary` keeps caches from serving the response to other origins.
+    fn allow(&self, headers: &mut HeaderMap, origin: Option<&HeaderValue>) -> bool {
+        let allowed = match self.origins {
+            // Also without `Origin`: caches store one response for all origins.
+            Origins::Any => match origin.filter(|_| self.echoes) {
+                Some(origin) => {
+                    vary_by_origin(headers);
+                    Some(origin.clone())
+                }
+                None => Some(HeaderValue::from_static("*")),
+            },
+            Origins::These(_) => {
+                vary_by_origin(headers);
+                origin.filter(|origin| self.origins.allows(origin)).cloned()
+            }
+        };
+        let Some(allowed) = allowed else { return false };
+        headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
+        if self.credentials {
+            headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+        }
+        true
+    }
+}
+
+/// Fields that the gateway removes from responses of the backend.
+const RESPONSE_FIELDS: [HeaderName; 6] = [
+    ACCESS_CONTROL_ALLOW_ORIGIN,
+    ACCESS_CONTROL_ALLOW_CREDENTIALS,
+    ACCESS_CONTROL_ALLOW_METHODS,
+    ACCESS_CONTROL_ALLOW_HEADERS,
+    ACCESS_CONTROL_EXPOSE_HEADERS,
+    ACCESS_CONTROL_MAX_AGE,
+];
+
+fn vary_by_origin(headers: &mut HeaderMap) {
+    let varies_by_origin = |value: &HeaderValue| {
+        let mut names = value.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+        names.any(|name| name == b"*" || name.eq_ignore_ascii_case(b"origin"))
+    };
+    if !headers.get_all(VARY).iter().any(varies_by_origin) {
+        headers.append(VARY, HeaderValue::from_static("Origin"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn matches(pattern: &str, origin: &str) -> bool {
+        OriginPattern::parse(pattern).unwrap().matches(origin.as_bytes())
+    }
+
+    #[test]
+    fn patterns_match_whole_origins() {
+        for (pattern, yes, no) in [
+            (
+                "https://a.test",
+                &["https://a.test", "HTTPS://A.Test"][..],
+                &[
+                    "http://a.test",
+                    "https://a.test:444",
+                    "https://x.a.test",
+                    "https://a.test.evil",
+                    "https://xa.test",
+                ][..],
+            ),
+            ("https://a.test:443", &["https://a.test"], &["https://a.test:443"]),
+            ("http://a.test:8080", &["http://a.test:8080"], &["http://a.test", "http://a.test:80801"]),
+            (
+                "https://*.a.test",
+                &["https://x.a.test", "https://x-1.a.test"],
+                &[
+                    "https://a.test",
+                    "https://.a.test",
+                    "https://x.y.a.test",
+                    "https://evil/.a.test",
+                    "https://xa.test",
+                ],
+            ),
+            (
+                "https://*.a.test:8443",
+                &["https://x.a.test:8443"],
+                &["https://x.a.test", "https://x.a.test:84433"],
+            ),
+            ("http://[::1]:3000", &["http://[::1]:3000"], &["http://[::2]:3000"]),
+            ("capacitor://localhost", &["capacitor://localhost"], &["https://localhost"]),
+            ("null", &["null"], &["", "https://null"]),
+        ] {
+            for origin in yes {
+                assert!(matches(pattern, origin), "{pattern} {origin}");
+            }
+            for origin in no {
+                assert!(!matches(pattern, origin), "{pattern} {origin}");
+            }
+        }
+    }
+
+    #[test]
+    fn invalid_origins_are_rejected() {
+        for text in [
+            "",
+            "a.test",
+            "*.a.test",
+            "https://",
+            "https://*",
+            "https://*a.test",
+            "https://a.*.test",
+            "https://a.test/",
+            "https://a.test/x",
+            "https://user@a.test",
+            "https://a.test:",
+            "https://a.test:0x1",
+            "https://a.test:+80",
+            "https://a.test:99999",
+            "https://a..test",
+            "https://a.test.",
+            "1://a.test",
+            "https://a test",
+            "https://a.test\r\nx: y",
+            "https://[::1",
+            "https://*.[::1]",
+            "https://ä.test",
+            "(https://a.test)",
+        ] {
+            assert_eq!(OriginPattern::parse(text), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn cors_fields_of_the_backend_are_replaced() {
+        let pattern = OriginPattern::parse("https://a.test").unwrap();
+        let cors = Cors {
+            origins: Origins::These([pattern].into()),
+            exposed: Some(HeaderValue::from_static("X-Count")),
+            ..Cors::default()
+        };
+        let marked = |cors: &Cors, origin: &'static str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("https://backend.test"));
+            headers.append(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+            headers.insert(VARY, HeaderValue::from_static("Accept"));
+            cors.mark(&mut headers, (!origin.is_empty()).then(|| HeaderValue::from_static(origin)).as_ref());
+            let mut lines: Vec<_> =
+                headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
+            lines.sort();
+            lines
+        };
+        let allowed = [
+            "access-control-allow-credentials: true",
+            "access-control-allow-origin: https://a.test",
+            "access-control-expose-headers: X-Count",
+            "vary: Accept",
+            "vary: Origin",
+        ];
+        assert_eq!(marked(&cors, "https://a.test"), allowed);
+        assert_eq!(marked(&cors, "https://b.test"), ["vary: Accept", "vary: Origin"]);
+        assert_eq!(marked(&cors, ""), ["vary: Accept", "vary: Origin"]);
+        let any = Cors { credentials: false, ..Cors::default() };
+        assert_eq!(marked(&any, ""), ["access-control-allow-origin: *", "vary: Accept"]);
+        let preflight = |cors: &Cors, origin| {
+            let request = [(ORIGIN, origin), (ACCESS_CONTROL_REQUEST_METHOD, "PUT")];
+            let request = request.map(|(name, value)| (name, HeaderValue::from_static(value)));
+            cors.preflight(&request.into_iter().collect())
+        };
+        assert_eq!(preflight(&cors, "https://b.test").len(), 1);
+        assert_eq!(preflight(&cors, "https://a.test").len(), 6);
+        let echoing = Cors { methods: HeaderValue::from_static("*"), echoes: true, ..Cors::default() };
+        let allowed = preflight(&echoing, "https://b.test");
+        assert_eq!(allowed[ACCESS_CONTROL_ALLOW_ORIGIN], "https://b.test");
+        assert_eq!(allowed[ACCESS_CONTROL_ALLOW_METHODS], "PUT");
+    }
+
+    #[test]
+    fn vary_is_only_added_if_it_is_missing() {
+        for (before, after) in [("accept, ORIGIN", 1), ("*", 1), ("X-Origin", 2)] {
+            let mut headers = HeaderMap::new();
+            headers.insert(VARY, HeaderValue::from_static(before));
+            vary_by_origin(&mut headers);
+            assert_eq!(headers.get_all(VARY).iter().count(), after, "{before}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_pattern_never_panics_and_matches_itself(text in "(https?|[a-z]{0,3})://[a-z*.:\\[\\]0-9]{0,12}|\\PC{0,20}", origin: Vec<u8>) {
+            if let Some(pattern) = OriginPattern::parse(&text) {
+                pattern.matches(&origin);
+                let usual = text.ends_with(":80") || text.ends_with(":443");
+                if !pattern.is_wildcard && !usual && !text.contains(":0") {
+                    prop_assert!(pattern.matches(text.as_bytes()), "{}", text);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Selection of certificate, staple and TLS policy: a pure function of the snapshot and the ClientHello.
+
+use std::sync::Arc;
+
+use portcullis_base::names::HostName;
+use portcullis_certs::map::{self, Certificate};
+use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
+use portcullis_tls::policy::TlsPolicy;
+
+use super::Snapshot;
+use super::gateways::{Listener, ListenerMode, SiteKey};
+use super::hosts::PassedHost;
+
+impl Snapshot {
+    /// The passthrough backend for a ClientHello, or `None` if the gateway terminates TLS.
+    ///
+    /// # Errors
+    ///
+    /// A TLS listener of a Gateway has no route for the name.
+    pub fn passthrough(
+        &self,
+        site: SiteKey,
+        hello: &Hello<'_>,
+    ) -> Result<Option<PassedHost>, HandshakeError> {
+        let sni = hello.server_name();
+        let listener = self.listener(site, sni.as_deref());
+        if listener.is_none() && matches!(site, SiteKey::Own(_)) {
+            return Err(HandshakeError::NoRoute);
+        }
+        if let Some(listener) = listener.filter(|listener| listener.mode == ListenerMode::TlsPassthrough) {
+            return listener.backend(sni.as_deref()).map(Some).ok_or(HandshakeError::NoRoute);
+        }
+        Ok(if listener.is_some() { None } else { self.ingress_passthrough(hello) })
+    }
+
+    fn ingress_passthrough(&self, hello: &Hello<'_>) -> Option<PassedHost> {
+        if !self.hosts.has_passthrough() {
+            return None;
+        }
+        let sni = hello.server_name()?;
+        let passthrough = self.hosts.find_named(&sni)?.passthrough.clone()?;
+        Some(PassedHost { name: Some(HostName::new(&sni).ok()?), passthrough })
+    }
+
+    /// Answers a ClientHello at `now`, in seconds since the Unix epoch.
+    ///
+    /// # Errors
+    /// The settings reject unknown names, or the mesh has no root certificates yet.
+    pub fn answer(
+        &self,
+        port: TlsPort,
+        site: SiteKey,
+        hello: &Hello<'_>,
+        now: u64,
+    ) -> Result<HandshakeParameters, HandshakeError> {
+        let sni = hello.server_name();
+        if port == TlsPort::Https && !self.gateways.0.is_empty() {
+            let listener = self.listener(site, sni.as_deref());
+            if listener.is_some() || matches!(site, SiteKey::Own(_)) {
+                return self.answer_for(listener, hello, now);
+            }
+        }
+        let bound = sni.as_deref().and_then(|name| self.certificates.find(name));
+        let known =
+            bound.is_some() || sni.as_deref().is_some_and(|name| self.hosts.find_named(name).is_some());
+        if self.settings.ssl_reject_handshake && !known {
+            return Err(HandshakeError::UnrecognizedName);
+        }
+        let certificates = bound.unwrap_or(&self.certificates.default);
+        let host = self.hosts.for_handshake(sni.as_deref());
+        let policy = self.tls_policy(port, host).ok_or(HandshakeError::NoTrust)?.clone();
+        let certificate = certificates.select(hello.keys(&policy)).clone();
+        let (default, listener) = (bound.is_none(), None);
+        Ok(self.decision(hello, Choice { certificate, default, known, policy, port, listener }, now))
+    }
+
+    /// The handshake with a listener of a Gateway.
+    fn answer_for(
+        &self,
+        listener: Option<&Arc<Listener>>,
+        hello: &Hello<'_>,
+        now: u64,
+    ) -> Result<HandshakeParameters, HandshakeError> {
+        let listener = listener.ok_or(HandshakeError::UnrecognizedName)?;
+        if listener.mode == ListenerMode::TlsTerminate
+            && listener.backend(hello.server_name().as_deref()).is_none()
+        {
+            return Err(HandshakeError::NoRoute);
+        }
+        let host = listener.for_handshake(hello.server_name().as_deref());
+        let policy = listener.tls.as_ref().or(self.tls_policy(TlsPort::Https, host));
+        let policy = policy.ok_or(HandshakeError::NoTrust)?.clone();
+        let certificate = if listener.uses_default_certificate {
+            Some(self.certificates.default.select(hello.keys(&policy)))
+        } else {
+            listener.certificate_for(hello.server_name().as_deref(), hello.keys(&policy))
+        };
+        let choice = Choice {
+            certificate: certificate.ok_or(HandshakeError::UnrecognizedName)?.clone(),
+            default: listener.uses_default_certificate,
+            known: true,
+            policy,
+            port: TlsPort::Https,
+            listener: Some(listener.id.clone()),
+        };
+        Ok(self.decision(hello, choice, now))
+    }
+
+    fn decision(&self, hello: &Hello<'_>, choice: Choice, now: u64) -> HandshakeParameters {
+        let Choice { certificate, default, known, policy, port, listener } = choice;
+        let sni = hello.server_name().and_then(|name| HostName::new(&name).ok());
+        let with_staple = map::stapled(&self.certificates.staples, &certificate.pair, now);
+        HandshakeParameters {
+            certified: with_staple.unwrap_or(&certificate.pair.certified).clone(),
+            stapled: with_staple.is_some(),
+            identity: ServedIdentity {
+                sni,
+                certificate,
+                default,
+                known,
+                policy,
+                port,
+                version: "",
+                listener,
+                client: None,
+                client_certificate: None,
+            },
+        }
+    }
+}
+
+/// The certificate and policy selected for a handshake.
+struct Choice {
+    certificate: Arc<Certificate>,
+    default: bool,
+    known: bool,
+    policy: Arc<TlsPolicy>,
+    port: TlsPort,
+    listener: Option<Arc<str>>,
+}

@@ -1,0 +1,152 @@
+//! Configuration of the data plane: built by `compile`, read by `proxy`.
+//!
+//! A snapshot is replaced as a whole by one pointer swap, so routes and certificates are always consistent. Its maps
+//! share structure with those of the previous snapshot, which makes small changes cheap. It contains no Kubernetes
+//! types except names.
+//!
+//! Its configuration never changes. The health and load of endpoints, counters and ACME challenges do, without locks.
+
+pub mod access;
+pub mod address_rule;
+pub mod affinity;
+pub mod canary;
+pub mod challenges;
+pub mod client_auth;
+pub mod clusters;
+pub mod conditions;
+pub mod cors;
+pub mod endpoint_health;
+pub mod endpoint_host;
+pub mod endpoint_load;
+pub mod error_pages;
+pub mod external_auth;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
+pub mod gateways;
+mod handshake;
+pub mod host_tree;
+pub mod hosts;
+pub mod limits;
+pub mod mesh_services;
+pub mod mirror;
+mod moment;
+pub mod passwords;
+pub mod path_change;
+pub mod paths;
+pub mod policies;
+pub mod redirects;
+pub mod retries;
+pub mod rewrites;
+mod route_facts;
+pub mod route_policy;
+mod served;
+pub mod shared;
+pub mod split;
+pub mod streams;
+pub mod subrequests;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod traces;
+pub mod workloads;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::{CertificateMap, HostCertificates};
+use portcullis_settings::Settings;
+use portcullis_tls::accept::TlsPort;
+use portcullis_tls::hbone::HboneTls;
+use portcullis_tls::hbone_client::HboneClient;
+use portcullis_tls::mesh::MeshTrust;
+use portcullis_tls::policy::TlsPolicy;
+
+use challenges::Challenges;
+use clusters::ClusterMap;
+use gateways::{Gateways, UdpListeners};
+use hosts::{Host, HostMap};
+use mesh_services::MeshServices;
+pub use portcullis_base::shared_map::SharedMap;
+use streams::Streams;
+use traces::TraceOptions;
+use workloads::Workloads;
+
+#[derive(Clone)]
+pub struct Snapshot {
+    /// Incremented for each published snapshot.
+    pub revision: u64,
+    pub settings: Arc<Settings>,
+    pub certificates: CertificateMap,
+    /// `None` without ACME.
+    pub challenges: Option<Arc<Challenges>>,
+    pub hosts: HostMap,
+    /// Listeners and routes of the Gateway API.
+    pub gateways: Arc<Gateways>,
+    pub udp_listeners: Arc<UdpListeners>,
+    pub clusters: ClusterMap,
+    pub streams: Arc<Streams>,
+    /// The addresses at which clients reach the gateway through a Service or a load balancer.
+    pub published: Arc<[IpAddr]>,
+    /// Only Ingresses with tracing annotations.
+    pub traces: SharedMap<ObjectName, TraceOptions>,
+    /// TLS policy of the HTTPS port for hosts without client certificate authentication.
+    pub tls: Arc<TlsPolicy>,
+    /// TLS policy of the mesh port; `None` without root certificates.
+    pub mesh: Option<Arc<TlsPolicy>>,
+    /// Root certificates for clients of the mesh. Open connections are verified again when it changes.
+    pub trust: Option<Arc<MeshTrust>>,
+    /// TLS configuration of the HBONE port; `None` without root certificates or an own certificate.
+    pub hbone: Option<Arc<HboneTls>>,
+    /// For HBONE tunnels to workloads; `None` without an own identity.
+    pub hbone_client: Option<Arc<HboneClient>>,
+    pub workloads: Workloads,
+    pub mesh_services: MeshServices,
+}
+
+impl Snapshot {
+    /// Revision 0: no hosts, only the default certificate.
+    pub fn empty(settings: Arc<Settings>, tls: Arc<TlsPolicy>, default: Arc<HostCertificates>) -> Self {
+        Self {
+            revision: 0,
+            settings,
+            certificates: CertificateMap {
+                exact: Default::default(),
+                wildcard: Default::default(),
+                default,
+                staples: Default::default(),
+            },
+            challenges: None,
+            hosts: HostMap::default(),
+            gateways: Arc::default(),
+            udp_listeners: Arc::default(),
+            clusters: ClusterMap::default(),
+            streams: Arc::default(),
+            published: Arc::default(),
+            traces: SharedMap::default(),
+            tls,
+            mesh: None,
+            trust: None,
+            hbone: None,
+            hbone_client: None,
+            workloads: Workloads::default(),
+            mesh_services: MeshServices::default(),
+        }
+    }
+
+    /// The TLS policy for a host on one of the ports, used by the handshake and again for each request. `None` if the
+    /// port has no TLS policy yet.
+    pub fn tls_policy<'a>(
+        &'a self,
+        port: TlsPort,
+        host: Option<&'a Arc<Host>>,
+    ) -> Option<&'a Arc<TlsPolicy>> {
+        match port {
+            TlsPort::Https => {
+                let check = host.and_then(|host| host.client_auth.as_ref()?.check());
+                let own = check.and_then(|check| check.policy.as_ref()).or_else(|| host?.tls.as_ref());
+                Some(own.unwrap_or(&self.tls))
+            }
+            TlsPort::Mesh => self.mesh.as_ref(),
+        }
+    }
+}

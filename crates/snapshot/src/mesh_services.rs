@@ -1,0 +1,77 @@
+//! Services as destinations of HBONE tunnels. Empty without an HBONE port.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::shared_map::SharedMap;
+
+use super::clusters::Cluster;
+use super::hosts::Route;
+use super::policies::WorkloadPolicies;
+
+#[derive(Clone, Default)]
+pub struct MeshServices {
+    pub by_name: SharedMap<ObjectName, Arc<MeshService>>,
+    /// By ClusterIP.
+    pub by_address: SharedMap<IpAddr, ObjectName>,
+    /// The routes of all requests at a waypoint.
+    pub routes: Option<WaypointRoutes>,
+}
+
+/// By the protocol to the backend.
+#[derive(Clone)]
+pub struct WaypointRoutes {
+    pub http1: Arc<Route>,
+    pub http2: Arc<Route>,
+}
+
+pub struct MeshService {
+    /// The first ClusterIP; `None` if the Service is headless.
+    pub address: Option<IpAddr>,
+    pub ports: Box<[MeshPort]>,
+}
+
+pub struct MeshPort {
+    pub number: u16,
+    pub protocol: AppProtocol,
+    pub cluster: Arc<Cluster>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppProtocol {
+    /// The backend gets the HTTP version of the client.
+    Http,
+    Http2,
+    Tcp,
+    /// HTTP or TCP, by the first bytes of the client.
+    Detect,
+}
+
+/// The waypoint that a Service names with `istio.io/use-waypoint`.
+#[derive(Debug)]
+pub enum Waypoint {
+    /// This gateway, with the policies for HTTP requests and for other connections.
+    Own { http: Box<WorkloadPolicies>, tcp: Box<WorkloadPolicies> },
+    /// Tunnels are denied, because they would bypass its policies.
+    Other,
+}
+
+impl MeshServices {
+    pub fn port(&self, service: &ObjectName, number: u16) -> Option<&MeshPort> {
+        self.by_name.get(service)?.ports.iter().find(|port| port.number == number)
+    }
+}
+
+impl Waypoint {
+    /// Whether both make the same decisions.
+    pub fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Own { http, tcp }, Self::Own { http: other_http, tcp: other_tcp }) => {
+                http.is_same(other_http) && tcp.is_same(other_tcp)
+            }
+            (Self::Other, Self::Other) => true,
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! Paths: their canonical form, and the map from paths to routes.
+//!
+//! [`canonical_path`] is applied to the path of every request and of every Ingress. Matching and access control use
+//! only its result, so no alternative spelling bypasses a rule. Backends get the path as the client sent it, unless
+//! they could interpret it differently: see [`forwarded_path`].
+//!
+//! Lookups in a [`PathMap`] do not allocate, and their time is limited by the longest configured path, whatever the
+//! client sends. Regular expressions are tried one after the other, and charged to the [`work`] allowance; most hosts
+//! have none.
+
+mod canonical;
+mod covering;
+pub mod patterns;
+#[cfg(test)]
+mod tests;
+mod texts;
+
+use std::cmp::{Ordering, Reverse};
+use std::iter::successors;
+use std::sync::Arc;
+
+use ahash::{HashMap, HashSet};
+pub use canonical::{PathError, assembled_path, canonical_path, configured_path, forwarded_path};
+pub use covering::covering_path;
+use patterns::PathPattern;
+use portcullis_base::regex::Trigrams;
+use portcullis_base::work;
+use texts::Texts;
+
+/// How the path of a rule is compared with the path of a request (`pathType`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum PathMatch {
+    Exact,
+    /// By segments: `/foo` matches `/foo`, `/foo/` and `/foo/bar`, but not `/foobar`.
+    ///
+    /// `/foo/` matches the same requests including `/foo`, as Kubernetes defines it; nginx would redirect that one. If
+    /// both are configured, `/foo` wins for exactly `/foo`.
+    Prefix,
+    /// Regular expression for the start of the path: see [`patterns`].
+    Pattern,
+    /// By characters: `/foo` also matches `/foobar`. Only for the controller class of ingress-nginx.
+    Text,
+}
+
+/// Routes of one host by path. Precedence: exact paths, then regular expressions, then prefixes; longer paths before
+/// shorter ones. Expressions of equal length are tried in descending lexical order, as in ingress-nginx.
+#[derive(Clone, Debug)]
+pub struct PathMap<T> {
+    /// Longest path first, as displayed.
+    routes: Box<[Entry<T>]>,
+    /// Sorted; with the index of the route.
+    exact: Box<[(Box<str>, usize)]>,
+    /// Sorted by [`compare`]: a prefix is directly followed by the paths that it covers.
+    prefixes: Box<[Prefix]>,
+    /// In order of precedence.
+    patterns: Box<[Expression]>,
+    texts: Texts,
+    /// By the index of the route; empty for most hosts.
+    reserved: Box<[Option<Arc<PathMap<()>>>]>,
+}
+
+/// By the text of a regular expression, the paths that it does not match.
+pub type Reservations = HashMap<Box<str>, Arc<PathMap<()>>>;
+
+#[derive(Clone, Debug)]
+struct Entry<T> {
+    kind: PathMatch,
+    path: Box<str>,
+    route: T,
+}
+
+#[derive(Clone, Debug)]
+struct Expression {
+    /// A copy, so that a lookup skips most patterns without loading them.
+    trigrams: Trigrams,
+    pattern: Arc<PathPattern>,
+    route: usize,
+}
+
+/// Work units to skip a regular expression.
+const SKIP_COST: usize = 4;
+/// Work units for a lookup, without its regular expressions.
+const LOOKUP_COST: usize = 200;
+
+#[derive(Clone, Debug)]
+struct Prefix {
+    path: Box<str>,
+    /// Index of the longest other prefix that covers this one.
+    parent: Option<usize>,
+    route: usize,
+}
+
+impl<T> Default for PathMap<T> {
+    fn default() -> Self {
+        Self {
+            routes: Box::default(),
+            exact: Box::default(),
+            prefixes: Box::default(),
+            patterns: Box::default(),
+            texts: Texts::default(),
+            reserved: Box::default(),
+        }
+    }
+}
+
+impl<T> PathMap<T> {
+    /// Paths must be canonical. Of two routes with the same kind and path, the first one is kept.
+    pub fn new(routes: impl IntoIterator<Item = (PathMatch, Box<str>, T)>) -> Self {
+        Self::with_patterns(routes, |_| None)
+    }
+
+    /// Like [`new`](Self::new), with a lookup for compiled expressions. If it returns `None`, the route never matches.
+    pub fn with_patterns(
+        routes: impl IntoIterator<Item = (PathMatch, Box<str>, T)>,
+        pattern: impl Fn(&str) -> Option<Arc<PathPattern>>,
+    ) -> Self {
+        let mut seen = HashSet::default();
+        let mut routes: Vec<_> = routes
+            .into_iter()
+            .filter(|(kind, path, _)| seen.insert((*kind, path.clone())))
+            .map(|(kind, path, route)| Entry { kind, path, route })
+            .collect();
+        routes.sort_by(|a, b| a.display_order().cmp(&b.display_order()));
+
+        let paths_of = |kind| {
+            let entries = routes.iter().enumerate().filter(move |(_, entry)| entry.kind == kind);
+            entries.map(|(index, entry)| (entry.path.clone(), index))
+        };
+        let mut exact: Vec<_> = paths_of(PathMatch::Exact).collect();
+        exact.sort();
+        let prefixes = link(with_bare_forms(paths_of(PathMatch::Prefix).collect()));
+        let mut texts: Vec<_> = paths_of(PathMatch::Pattern).collect();
+        texts.sort_by_cached_key(|(text, _)| Reverse((text.len(), text.clone())));
+        let patterns = texts.into_iter().filter_map(|(text, route)| {
+            pattern(&text).map(|pattern| Expression { trigrams: pattern.trigrams(), pattern, route })
+        });
+        Self {
+            exact: exact.into(),
+            prefixes: prefixes.into(),
+            patterns: patterns.collect(),
+            texts: Texts::new(paths_of(PathMatch::Text)),
+            routes: routes.into(),
+            reserved: Box::default(),
+        }
+    }
+
+    #[must_use]
+    pub fn reserving(mut self, reservations: &Reservations) -> Self {
+        if !reservations.is_empty() {
+            self.reserved = self.routes.iter().map(|entry| reservations.get(&entry.path).cloned()).collect();
+        }
+        self
+    }
+
+    /// Whether both maps reserve the same paths for the routes at the same positions.
+    pub fn reserves_like(&self, other: &Self) -> bool {
+        let mut compared = HashSet::default();
+        let mut pairs = self.reserved.iter().zip(&other.reserved);
+        self.reserved.len() == other.reserved.len()
+            && pairs.all(|pair| match pair {
+                (Some(own), Some(other)) => {
+                    !compared.insert((Arc::as_ptr(own), Arc::as_ptr(other)))
+                        || own.entries().eq(other.entries())
+                }
+                (own, other) => own.is_none() && other.is_none(),
+            })
+    }
+
+    /// `path` must be canonical.
+    pub fn find(&self, path: &str) -> Option<&T> {
+        let found = self.find_exact(path);
+        found.or_else(|| self.matching_patterns(path).next()).or_else(|| self.find_start(path))
+    }
+
+    /// The first result of `pick` for the routes that match `path`, in order of precedence. Routes of the kind
+    /// [`PathMatch::Text`] are left out: the Gateway API has none.
+    pub fn find_map<'a, R>(&'a self, path: &str, mut pick: impl FnMut(&'a T) -> Option<R>) -> Option<R> {
+        if let Some(picked) = self.find_exact(path).and_then(&mut pick) {
+            return Some(picked);
+        }
+        if let Some(picked) = self.matching_patterns(path).find_map(&mut pick) {
+            return Some(picked);
+        }
+        self.covering_prefixes(path).filter_map(|prefix| self.route(prefix.route)).find_map(pick)
+    }
+
+    /// All routes that match `path`, in order of precedence.
+    pub fn find_all<'a>(&'a self, path: &str) -> impl Iterator<Item = &'a T> + use<'a, T> {
+        let mut starts: Vec<_> =
+            self.covering_prefixes(path).map(Prefix::rank).chain(self.texts.covering(path)).collect();
+        starts.sort_by_key(|(length, _)| Reverse(*length));
+        let starts = starts.into_iter().filter_map(|(_, index)| self.route(index));
+        self.find_exact(path)
+            .into_iter()
+            .chain(self.matching_patterns(path))
+            .chain(starts)
+            .collect::<Vec<_>>()
+            .into_iter()
+    }
+
+    /// Longest path first.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        self.routes.iter().map(|entry| &entry.route)
+    }
+
+    /// Routes with their configured paths, longest path first.
+    pub fn entries(&self) -> impl Iterator<Item = (PathMatch, &str, &T)> {
+        self.routes.iter().map(|entry| (entry.kind, &*entry.path, &entry.route))
+    }
+
+    /// All regular expressions with their source text.
+    pub fn patterns(&self) -> impl Iterator<Item = (&str, &Arc<PathPattern>)> {
+        let text = |index: usize| self.routes.get(index).map(|entry| &*entry.path);
+        self.patterns.iter().filter_map(move |it| Some((text(it.route)?, &it.pattern)))
+    }
+
+    /// Whether the route with this configured path has a regular expression.
+    pub fn is_pattern(&self, path: &str) -> bool {
+        let order = (Reverse(path.len()), path, PathMatch::Pattern);
+        self.routes.binary_search_by(|entry| entry.display_order().cmp(&order)).is_ok()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.routes.is_empty()
+    }
+
+    fn find_exact(&self, path: &str) -> Option<&T> {
+        let found = self.exact.binary_search_by(|(exact, _)| (**exact).cmp(path)).ok()?;
+        self.route(self.exact.get(found)?.1)
+    }
+
+    fn matching_patterns<'a>(&'a self, path: &str) -> impl Iterator<Item = &'a T> {
+        let mut trigrams = Trigrams::default();
+        if !self.patterns.is_empty() {
+            work::spend(SKIP_COST * self.patterns.len() + 2 * path.len());
+            trigrams = Trigrams::of([path.as_bytes()]);
+        }
+        let candidates = self.patterns.iter().filter(move |it| trigrams.includes(&it.trigrams));
+        // Reservations first, so that the expressions of a guest cost nothing on the paths of the owner.
+        let mut known = Vec::new();
+        let candidates = candidates.take_while(|_| !work::is_exhausted());
+        let matching =
+            candidates.filter(move |it| !self.is_reserved(it, path, &mut known) && it.pattern.matches(path));
+        matching.filter_map(|it| self.route(it.route))
+    }
+
+    /// `known` has the earlier results for this path: many expressions share their reservations.
+    fn is_reserved(&self, expression: &Expression, path: &str, known: &mut Vec<(usize, bool)>) -> bool {
+        let Some(Some(reserved)) = self.reserved.get(expression.route) else { return false };
+        let address = Arc::as_ptr(reserved).addr();
+        work::spend(SKIP_COST + known.len());
+        if let Some((_, is_reserved)) = known.iter().find(|(other, _)| *other == address) {
+            return *is_reserved;
+        }
+        work::spend(LOOKUP_COST);
+        let is_reserved = reserved.find_start(path).is_some() || reserved.find(path).is_some();
+        known.push((address, is_reserved));
+        is_reserved
+    }
+
+    /// The longest prefix first. The last one that is not greater than `path` is the longest one that covers it, or is
+    /// covered by that one; the parents lead to the others.
+    fn covering_prefixes(&self, path: &str) -> impl Iterator<Item = &Prefix> {
+        let after = self.prefixes.partition_point(|prefix| compare(&prefix.path, path) != Ordering::Greater);
+        let last = after.checked_sub(1).and_then(|last| self.prefixes.get(last));
+        let parents = successors(last, |prefix| self.prefixes.get(prefix.parent?));
+        parents.skip_while(move |prefix| !covers(&prefix.path, path))
+    }
+
+    /// The longer match of segment prefix and string prefix.
+    fn find_start(&self, path: &str) -> Option<&T> {
+        let prefix = self.covering_prefixes(path).next();
+        if self.texts.is_empty() {
+            return self.route(prefix?.route);
+        }
+        let (_, route) = self.texts.covering(path).next().max(prefix.map(Prefix::rank))?;
+        self.route(route)
+    }
+
+    fn route(&self, index: usize) -> Option<&T> {
+        self.routes.get(index).map(|entry| &entry.route)
+    }
+}
+
+impl Prefix {
+    /// Its length and the index of its route. As in nginx, it counts with a trailing slash.
+    fn rank(&self) -> (usize, usize) {
+        (self.path.trim_end_matches('/').len() + 1, self.route)
+    }
+}
+
+impl<T> Entry<T> {
+    fn display_order(&self) -> (Reverse<usize>, &str, PathMatch) {
+        (Reverse(self.path.len()), &self.path, self.kind)
+    }
+}
+
+/// Adds `/foo` for each `/foo/`, unless it is configured itself.
+fn with_bare_forms(mut prefixes: Vec<(Box<str>, usize)>) -> Vec<(Box<str>, usize)> {
+    let configured: HashSet<Box<str>> = prefixes.iter().map(|(path, _)| path.clone()).collect();
+    let bare: Vec<_> = prefixes
+        .iter()
+        .filter_map(|(path, route)| Some((path.strip_suffix('/')?, *route)))
+        .filter(|(path, _)| !path.is_empty() && !configured.contains(*path))
+        .map(|(path, route)| (path.into(), route))
+        .collect();
+    prefixes.extend(bare);
+    prefixes
+}
+
+/// Sorts prefixes and sets their parents.
+fn link(mut prefixes: Vec<(Box<str>, usize)>) -> Vec<Prefix> {
+    prefixes.sort_by(|(a, _), (b, _)| compare(a, b));
+    let mut linked: Vec<Prefix> = Vec::with_capacity(prefixes.len());
+    let mut open: Vec<usize> = Vec::new();
+    for (path, route) in prefixes {
+        while open.last().is_some_and(|&index| !covers(&linked[index].path, &path)) {
+            open.pop();
+        }
+        let parent = open.last().copied();
+        open.push(linked.len());
+        linked.push(Prefix { path, parent, route });
+    }
+    linked
+}
+
+/// Whether `prefix` matches `path` by segments.
+fn covers(prefix: &str, path: &str) -> bool {
+    match path.strip_prefix(prefix) {
+        Some(rest) => rest.is_empty() || rest.starts_with('/') || prefix.ends_with('/'),
+        None => false,
+    }
+}
+
+/// Sorts `/` before all other bytes, so that `/foo` is directly followed by all paths below it.
+fn compare(a: &str, b: &str) -> Ordering {
+    let rank = |byte: u8| if byte == b'/' { 0 } else { byte };
+    let differing = a.bytes().zip(b.bytes()).find(|(a, b)| a != b);
+    match differing {
+        Some((a, b)) => rank(a).cmp(&rank(b)),
+        None => a.len().cmp(&b.len()),
+    }
+}

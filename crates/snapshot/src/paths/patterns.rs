@@ -1,0 +1,204 @@
+//! Regular expressions as paths (`use-regex` and `rewrite-target`).
+//!
+//! A pattern matches case-insensitively at the start of a path. Look-around and backreferences are not supported.
+//! Canonical paths are ASCII, so classes such as `\w` are ASCII-only.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::OnceLock;
+
+pub use portcullis_base::regex::MAX_GROUPS;
+use portcullis_base::regex::{self, BoundedRegex, Bounds, Extent, Options, RegexError, Spans, Trigrams};
+use portcullis_base::work;
+
+use super::canonical::{PathError, canonical_path};
+use super::covering::{covering_prefix, is_operator};
+
+/// Escapes make the text longer than the path.
+const BOUNDS: Bounds = Bounds { text: 32 << 10, ..Bounds::USUAL };
+const OF_INGRESS: Options = Options { ignores_case: true, extent: Extent::Start };
+const OF_GATEWAY_API: Options = Options { ignores_case: false, extent: Extent::Whole };
+
+pub struct PathPattern {
+    form: Form,
+    stem: OnceLock<Box<str>>,
+}
+
+enum Form {
+    Literal(Box<str>),
+    /// The only operator is `.`, as in the plain path `/index.html`.
+    Dotted(Box<str>),
+    /// Replaces a pattern that is not used: see [`PathPattern::covering`].
+    Covering(Box<str>),
+    Regex(BoundedRegex),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error(transparent)]
+    Path(#[from] PathError),
+    #[error(transparent)]
+    Regex(#[from] RegexError),
+}
+
+impl PathPattern {
+    /// Parses the path of an Ingress. A path without operators is converted to its canonical form.
+    pub fn new(text: &str) -> Result<Self, PatternError> {
+        if !text.starts_with('/') {
+            return Err(PathError::NotAbsolute.into());
+        }
+        Ok(Self::of(if Self::needs_automaton(text) {
+            Form::Regex(BoundedRegex::with(&escape_foreign(text), OF_INGRESS, BOUNDS)?)
+        } else if text.contains('.') {
+            Form::Dotted(text.replace(' ', "%20").into())
+        } else {
+            Form::Literal(canonical_path(text)?.into())
+        }))
+    }
+
+    /// Parses an expression of the Gateway API, which is case-sensitive and must match the whole path.
+    pub fn whole(text: &str) -> Result<Self, PatternError> {
+        Ok(Self::of(Form::Regex(BoundedRegex::with(&escape_foreign(text), OF_GATEWAY_API, BOUNDS)?)))
+    }
+
+    /// Matches at least the paths that the pattern `text` was meant to match, even if it is invalid.
+    pub fn covering(text: &str) -> Self {
+        Self::of(Form::Covering(covering_prefix(text)))
+    }
+
+    /// Like [`covering`](Self::covering), for a pattern that is parsed.
+    #[must_use]
+    pub fn widened(&self) -> Self {
+        Self::of(Form::Covering(self.prefix().into()))
+    }
+
+    fn of(form: Form) -> Self {
+        Self { form, stem: OnceLock::new() }
+    }
+
+    /// Whether [`new`](Self::new) costs more than a copy of `text`.
+    pub fn needs_automaton(text: &str) -> bool {
+        text.contains(|char| char != '.' && is_operator(char))
+            || text.contains('.') && text.contains(|char| char != ' ' && is_foreign(char))
+    }
+
+    /// Bytes that the parser reads for `text`.
+    pub fn parsed_length(text: &str) -> usize {
+        escape_foreign(text).len()
+    }
+
+    pub fn is_covering(&self) -> bool {
+        matches!(self.form, Form::Covering(_))
+    }
+
+    pub fn regex(&self) -> Option<&BoundedRegex> {
+        if let Form::Regex(regex) = &self.form { Some(regex) } else { None }
+    }
+
+    /// Literal text with which every match starts, in some case.
+    pub fn prefix(&self) -> &str {
+        match &self.form {
+            Form::Literal(text) | Form::Covering(text) => text,
+            Form::Dotted(text) => text.split('.').next().unwrap_or_default(),
+            Form::Regex(regex) => regex.prefix(),
+        }
+    }
+
+    /// Like [`prefix`](Self::prefix), but the dot of `/.well-known/` counts as text: ACME solvers do not escape it.
+    pub fn stem(&self) -> &str {
+        let text = match &self.form {
+            Form::Literal(text) | Form::Covering(text) => return text,
+            Form::Dotted(text) => text,
+            Form::Regex(regex) => regex.as_str(),
+        };
+        let Some(rest) = text.strip_prefix("/.well-known/") else { return self.prefix() };
+        self.stem.get_or_init(|| {
+            let escaped = Self::new(&format!(r"/\.well-known/{rest}"));
+            escaped.as_ref().unwrap_or(self).prefix().into()
+        })
+    }
+
+    /// Those that every matching path has.
+    pub(super) fn trigrams(&self) -> Trigrams {
+        match &self.form {
+            Form::Literal(text) | Form::Covering(text) => Trigrams::of([text.as_bytes()]),
+            Form::Dotted(text) => Trigrams::of(text.split('.').map(str::as_bytes)),
+            Form::Regex(regex) => regex.trigrams(),
+        }
+    }
+
+    /// `path` must be canonical.
+    pub fn matches(&self, path: &str) -> bool {
+        let path = path.as_bytes();
+        match &self.form {
+            Form::Literal(text) | Form::Covering(text) => regex::starts_with(path, text),
+            Form::Dotted(text) => {
+                let fits = |(own, other): (u8, &u8)| own == b'.' || own.eq_ignore_ascii_case(other);
+                work::spend(100 + text.len()) && path.len() >= text.len() && text.bytes().zip(path).all(fits)
+            }
+            Form::Regex(regex) => regex.is_match(path),
+        }
+    }
+
+    /// Number of capture groups.
+    pub fn groups(&self) -> usize {
+        self.regex().map_or(0, BoundedRegex::group_count)
+    }
+
+    /// Empty if the pattern does not match `path`.
+    pub fn captures<'p>(&self, path: &'p str) -> Captures<'p> {
+        let spans = self.regex().and_then(|regex| regex.find(path.as_bytes()));
+        Captures { path, spans: spans.unwrap_or(Spans::NONE) }
+    }
+}
+
+impl fmt::Debug for PathPattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PathPattern").field("prefix", &self.prefix()).finish_non_exhaustive()
+    }
+}
+
+/// Capture groups of a match.
+pub struct Captures<'p> {
+    path: &'p str,
+    spans: Spans,
+}
+
+impl<'p> Captures<'p> {
+    /// For routes without a pattern.
+    pub fn none() -> Self {
+        Self { path: "", spans: Spans::NONE }
+    }
+
+    /// Empty if the group does not exist or did not participate in the match.
+    pub fn get(&self, group: usize) -> &'p str {
+        self.spans.get(group).and_then(|span| self.path.get(span)).unwrap_or_default()
+    }
+}
+
+fn is_foreign(char: char) -> bool {
+    !char.is_ascii_graphic() || matches!(char, '"' | '<' | '>' | '`')
+}
+
+/// Escapes characters that canonical paths never contain, such as a space or `ü`. Patterns with a class are left
+/// unchanged: the parser rejects them, or they never match.
+fn escape_foreign(text: &str) -> Cow<'_, str> {
+    if text.contains('[') || !text.contains(is_foreign) {
+        return text.into();
+    }
+    let mut out = String::with_capacity(text.len());
+    for char in text.chars() {
+        if !is_foreign(char) {
+            out.push(char);
+            continue;
+        }
+        // A group, so that a following operator applies to the whole character.
+        out.push_str("(?:");
+        out.extend(char.encode_utf8(&mut [0; 4]).bytes().map(|byte| format!("%{byte:02X}")));
+        out.push(')');
+    }
+    out.into()
+}
+
+#[cfg(test)]
+mod tests;

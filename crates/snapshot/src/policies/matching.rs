@@ -1,0 +1,279 @@
+//! Evaluation of authorization policies for a connection. Groups are ORed, rules ANDed, matches ORed, conditions
+//! ANDed, values ORed; negated values must all differ.
+//!
+//! Nested policies cost a cache miss at each level. Therefore the policies of a workload are flattened into a
+//! [`PolicyGraph`], whose branches test one value each and skip what can no longer match.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ahash::HashMap;
+use ipnet::IpNet;
+use portcullis_base::work;
+use portcullis_tls::spiffe::SpiffeId;
+
+use super::{
+    Authorization, Condition, Group, Match, RequestAttributes, RequestMatch, Rule, ServiceAccount,
+    StringMatch, Values,
+};
+
+/// Attributes of a connection. IPv4-mapped addresses count as IPv4.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectionAttributes<'a> {
+    /// From the verified client certificate of this connection.
+    pub principal: Option<&'a SpiffeId>,
+    pub source: IpAddr,
+    pub destination: IpAddr,
+    /// The port of the application, not of a tunnel.
+    pub port: u16,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct PolicyGraph {
+    policies: Vec<Arc<Authorization>>,
+    /// In reverse order: a branch refers to later ones, which must exist first.
+    branches: Vec<Branch>,
+    first: Next,
+}
+
+#[derive(Clone, Debug)]
+struct Branch {
+    test: Test,
+    yes: Next,
+    no: Next,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Next {
+    Branch(u32),
+    /// This policy matches.
+    Policy(u32),
+    /// No policy matches.
+    #[default]
+    Nothing,
+}
+
+/// Comparison of an attribute with one value.
+#[derive(Clone, Debug)]
+enum Test {
+    SourceIp(IpNet),
+    DestinationIp(IpNet),
+    DestinationPort(u16),
+    Namespace(StringMatch),
+    Principal(StringMatch),
+    TrustDomain(StringMatch),
+    ServiceAccount(Box<ServiceAccount>),
+    Request(Box<RequestMatch>),
+    /// A whole policy, whose branches are shared.
+    Policy(Arc<PolicyGraph>),
+}
+
+/// The graphs of large policies, which workloads share. Smaller policies are copied into the graph of each workload.
+#[derive(Clone, Debug, Default)]
+pub struct SharedGraphs(HashMap<usize, Arc<PolicyGraph>>);
+
+impl SharedGraphs {
+    const MAX_COPIED_BRANCHES: usize = 32;
+
+    pub fn add(&mut self, policy: &Arc<Authorization>) {
+        let graph = PolicyGraph::new(vec![policy.clone()], self);
+        if graph.branches.len() > Self::MAX_COPIED_BRANCHES {
+            // The graph keeps the address in use.
+            self.0.insert(Arc::as_ptr(policy).addr(), graph.into());
+        }
+    }
+}
+
+/// In [`work`] units.
+const BRANCH_COST: usize = 12;
+
+impl PolicyGraph {
+    pub fn new(policies: Vec<Arc<Authorization>>, shared: &SharedGraphs) -> Self {
+        let mut branches = Self::default();
+        let mut next = Next::Nothing;
+        for (at, policy) in policies.iter().enumerate().rev() {
+            let found = Next::Policy(u32::try_from(at).unwrap_or(u32::MAX));
+            next = match shared.0.get(&Arc::as_ptr(policy).addr()) {
+                Some(graph) => {
+                    branches.branch(Branch { test: Test::Policy(graph.clone()), yes: found, no: next })
+                }
+                None => branches.any(&policy.groups, found, next, Self::group),
+            };
+        }
+        Self { first: next, policies, ..branches }
+    }
+
+    pub fn first_match(&self, attributes: &Attributes<'_>) -> Option<&Authorization> {
+        let mut next = self.first;
+        let mut steps = 0_usize;
+        while let Next::Branch(at) = next {
+            // Not at each branch, which takes less time than that.
+            steps += 1;
+            if steps.is_multiple_of(16) && !work::spend(16 * BRANCH_COST) {
+                return None;
+            }
+            let branch = self.branches.get(at as usize)?;
+            next = if branch.test.holds(attributes) { branch.yes } else { branch.no };
+        }
+        match next {
+            Next::Policy(at) => self.policies.get(at as usize).map(|policy| &**policy),
+            Next::Branch(_) | Next::Nothing => None,
+        }
+    }
+
+    pub fn branches(&self) -> usize {
+        self.branches.len()
+    }
+
+    pub fn policies(&self) -> &[Arc<Authorization>] {
+        &self.policies
+    }
+
+    /// Adds branches that lead to `yes` if any part matches. Returns the first branch.
+    fn any<T>(
+        &mut self,
+        parts: &[T],
+        yes: Next,
+        no: Next,
+        part: fn(&mut Self, &T, Next, Next) -> Next,
+    ) -> Next {
+        parts.iter().rev().fold(no, |no, one| part(self, one, yes, no))
+    }
+
+    /// Like [`any`](Self::any), but all parts must match.
+    fn all<T>(
+        &mut self,
+        parts: &[T],
+        yes: Next,
+        no: Next,
+        part: fn(&mut Self, &T, Next, Next) -> Next,
+    ) -> Next {
+        parts.iter().rev().fold(yes, |yes, one| part(self, one, yes, no))
+    }
+
+    fn group(&mut self, group: &Group, yes: Next, no: Next) -> Next {
+        let mut rules: Vec<&Rule> = group.rules.iter().collect();
+        rules.sort_by_key(|rule| {
+            rule.matches.iter().flat_map(|one| &one.conditions).map(evaluation_order).max()
+        });
+        self.all(&rules, yes, no, Self::rule)
+    }
+
+    fn rule(&mut self, rule: &&Rule, yes: Next, no: Next) -> Next {
+        if rule.matches.is_empty() { yes } else { self.any(&rule.matches, yes, no, Self::match_) }
+    }
+
+    fn match_(&mut self, one: &Match, yes: Next, no: Next) -> Next {
+        if one.conditions.is_empty() {
+            no
+        } else {
+            let mut conditions: Vec<&Condition> = one.conditions.iter().collect();
+            conditions.sort_by_key(|condition| evaluation_order(condition));
+            self.all(&conditions, yes, no, Self::condition)
+        }
+    }
+
+    fn condition(&mut self, condition: &&Condition, yes: Next, no: Next) -> Next {
+        let (yes, no) = if condition.negated { (no, yes) } else { (yes, no) };
+        match &condition.values {
+            Values::SourceIps(networks) => self.values(networks, yes, no, Test::SourceIp),
+            Values::DestinationIps(networks) => self.values(networks, yes, no, Test::DestinationIp),
+            Values::DestinationPorts(ports) => self.values(ports, yes, no, Test::DestinationPort),
+            Values::Namespaces(texts) => self.values(texts, yes, no, Test::Namespace),
+            Values::Principals(texts) => self.values(texts, yes, no, Test::Principal),
+            Values::TrustDomains(texts) => self.values(texts, yes, no, Test::TrustDomain),
+            Values::Request(matches) => self.values(matches, yes, no, |one| Test::Request(Box::new(one))),
+            Values::ServiceAccounts(accounts) => {
+                self.values(accounts, yes, no, |account| Test::ServiceAccount(Box::new(account)))
+            }
+        }
+    }
+
+    fn values<T: Clone>(&mut self, values: &[T], yes: Next, no: Next, test: fn(T) -> Test) -> Next {
+        values.iter().rev().fold(no, |no, value| self.branch(Branch { test: test(value.clone()), yes, no }))
+    }
+
+    fn branch(&mut self, branch: Branch) -> Next {
+        self.branches.push(branch);
+        Next::Branch(u32::try_from(self.branches.len() - 1).unwrap_or(u32::MAX))
+    }
+}
+
+/// Evaluation order of conditions that must all match: the most selective attributes first.
+fn evaluation_order(condition: &Condition) -> u8 {
+    match condition.values {
+        Values::Principals(_)
+        | Values::ServiceAccounts(_)
+        | Values::Namespaces(_)
+        | Values::TrustDomains(_) => 0,
+        Values::SourceIps(_) => 1,
+        Values::DestinationIps(_) => 2,
+        Values::DestinationPorts(_) => 3,
+        Values::Request(_) => 4,
+    }
+}
+
+/// Attributes of a connection, parsed once before the evaluation.
+#[derive(Clone, Copy)]
+pub(super) struct Attributes<'a> {
+    source: IpAddr,
+    destination: IpAddr,
+    port: u16,
+    peer: Option<Peer<'a>>,
+    request: Option<&'a RequestAttributes>,
+}
+
+#[derive(Clone, Copy)]
+struct Peer<'a> {
+    principal: &'a str,
+    trust_domain: &'a str,
+    namespace: &'a str,
+    service_account: &'a str,
+}
+
+impl<'a> Attributes<'a> {
+    pub fn new(connection: &ConnectionAttributes<'a>, request: Option<&'a RequestAttributes>) -> Self {
+        Self {
+            request,
+            source: connection.source.to_canonical(),
+            destination: connection.destination.to_canonical(),
+            port: connection.port,
+            peer: connection.principal.map(|id| Peer {
+                principal: id.principal(),
+                trust_domain: id.trust_domain(),
+                namespace: id.namespace(),
+                service_account: id.service_account(),
+            }),
+        }
+    }
+}
+
+impl Test {
+    fn holds(&self, attributes: &Attributes<'_>) -> bool {
+        match self {
+            Self::SourceIp(network) => network.contains(&attributes.source),
+            Self::DestinationIp(network) => network.contains(&attributes.destination),
+            Self::DestinationPort(port) => *port == attributes.port,
+            Self::Namespace(text) => text.matches(attributes.peer.map_or("", |peer| peer.namespace)),
+            Self::Principal(text) => attributes.peer.is_some_and(|peer| text.matches(peer.principal)),
+            Self::TrustDomain(text) => attributes.peer.is_some_and(|peer| text.matches(peer.trust_domain)),
+            Self::Policy(graph) => work::spend(16 * BRANCH_COST) && graph.first_match(attributes).is_some(),
+            Self::Request(one) => attributes.request.is_some_and(|request| one.matches(request)),
+            Self::ServiceAccount(account) => attributes.peer.is_some_and(|peer| {
+                *account.name == *peer.service_account && *account.namespace == *peer.namespace
+            }),
+        }
+    }
+}
+
+impl StringMatch {
+    pub(super) fn matches(&self, text: impl AsRef<[u8]>) -> bool {
+        let text = text.as_ref();
+        match self {
+            Self::Exact(value) => value.as_bytes() == text,
+            Self::Prefix(value) => text.starts_with(value.as_bytes()),
+            Self::Suffix(value) => text.ends_with(value.as_bytes()),
+            Self::Presence => !text.is_empty(),
+        }
+    }
+}

@@ -1,0 +1,332 @@
+//! Policies of one workload, and the decision for a connection.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::work::{self, Allowance};
+use serde::ser::{Serialize, SerializeStruct, Serializer};
+
+use super::matching::{Attributes, ConnectionAttributes, PolicyGraph, SharedGraphs};
+use super::{Action, Authorization, CONVERTED_PREFIX, RequestAttributes, STATIC_STRICT, Scope};
+
+/// A workload whose groups have up to this many policies and branches gets one graph, which is faster to evaluate.
+const MAX_COPIED_SIZE: usize = 128;
+
+/// Policies that apply to the same workloads.
+pub type PolicyGroup = Arc<WorkloadPolicies>;
+
+/// All policies by scope.
+#[derive(Clone, Debug, Default)]
+pub struct PolicySet {
+    global: PolicyGroup,
+    by_namespace: BTreeMap<Arc<str>, PolicyGroup>,
+    listed: BTreeMap<ObjectName, Arc<Authorization>>,
+    /// Of the global policies and those of namespaces.
+    scopes: BTreeMap<ObjectName, Scope>,
+    graphs: SharedGraphs,
+}
+
+impl PolicySet {
+    pub fn new(policies: impl IntoIterator<Item = Arc<Authorization>>) -> Self {
+        let mut set = Self::default();
+        let (mut global, mut by_namespace) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for policy in policies {
+            set.graphs.add(&policy);
+            let (name, scope) = (policy.name.clone(), policy.scope);
+            match scope {
+                Scope::Global => global.push(policy),
+                Scope::Namespace => by_namespace.entry(name.namespace.clone()).or_default().push(policy),
+                Scope::WorkloadSelector => {
+                    set.listed.insert(name, policy);
+                    continue;
+                }
+            }
+            set.scopes.insert(name, scope);
+        }
+        set.global = set.group(global);
+        set.by_namespace = by_namespace.into_iter().map(|(name, own)| (name, set.group(own))).collect();
+        set
+    }
+
+    pub fn group(&self, policies: impl IntoIterator<Item = Arc<Authorization>>) -> PolicyGroup {
+        WorkloadPolicies::sharing(policies, &self.graphs).into()
+    }
+
+    /// Resolves the policies of a workload: the global ones, those of its namespace, and those that `keys` refers to.
+    /// Keys without a matching policy are dangling.
+    pub fn workload(&self, namespace: &str, keys: &[ObjectName]) -> WorkloadPolicies {
+        self.selected_workload(namespace, &[], keys)
+    }
+
+    /// Like [`workload`](Self::workload), with further groups.
+    pub fn selected_workload(
+        &self,
+        namespace: &str,
+        selecting: &[&PolicyGroup],
+        keys: &[ObjectName],
+    ) -> WorkloadPolicies {
+        let wide = [&self.global].into_iter().chain(self.by_namespace.get(namespace));
+        let groups = wide.clone().chain(selecting.iter().copied());
+        let listed = keys.iter().filter_map(|key| self.listed.get(key));
+        let workload = if groups.clone().map(|group| group.size).sum::<usize>() > MAX_COPIED_SIZE {
+            let own = WorkloadPolicies::sharing(listed.cloned(), &self.graphs);
+            WorkloadPolicies { groups: groups.cloned().collect(), ..own }
+        } else {
+            let mut selected: Vec<_> = selecting.iter().flat_map(|group| group.policies()).collect();
+            // Like istiod, which sorts the keys of a workload as text.
+            selected.sort_by_cached_key(|policy| policy.name.to_string());
+            let all = wide.flat_map(|group| group.policies()).chain(selected).chain(listed);
+            WorkloadPolicies::sharing(all.cloned(), &self.graphs)
+        };
+        let applies = |key: &ObjectName| match self.scopes.get(key) {
+            Some(Scope::Global) => true,
+            Some(_) if *key.namespace == *namespace => true,
+            _ => self.listed.contains_key(key),
+        };
+        WorkloadPolicies { dangling: keys.iter().filter(|key| !applies(key)).cloned().collect(), ..workload }
+    }
+}
+
+/// The policies that apply to a workload. Shared by workloads with the same policies.
+#[derive(Clone, Debug, Default)]
+pub struct WorkloadPolicies {
+    /// Further policies, which are too many to be copied for each workload. They have no groups themselves.
+    groups: Vec<PolicyGroup>,
+    deny: PolicyGraph,
+    allow: PolicyGraph,
+    /// One graph for each policy, because each has its own metric.
+    dry_run: Vec<PolicyGraph>,
+    /// References to missing policies.
+    dangling: Vec<ObjectName>,
+    /// Number of policies and branches, without those of `groups`.
+    size: usize,
+}
+
+impl WorkloadPolicies {
+    pub fn new(policies: impl IntoIterator<Item = Arc<Authorization>>) -> Self {
+        Self::sharing(policies, &SharedGraphs::default())
+    }
+
+    pub fn sharing(policies: impl IntoIterator<Item = Arc<Authorization>>, graphs: &SharedGraphs) -> Self {
+        let (dry_run, enforced): (Vec<_>, Vec<_>) = policies.into_iter().partition(|policy| policy.dry_run);
+        let (deny, allow) = enforced.into_iter().partition(|policy| policy.action == Action::Deny);
+        let (deny, allow) = (PolicyGraph::new(deny, graphs), PolicyGraph::new(allow, graphs));
+        let dry_run: Vec<_> =
+            dry_run.into_iter().map(|policy| PolicyGraph::new(vec![policy], graphs)).collect();
+        let size =
+            [&deny, &allow].into_iter().chain(&dry_run).map(|it| it.policies().len() + it.branches()).sum();
+        Self { groups: Vec::new(), deny, allow, dry_run, dangling: Vec::new(), size }
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &Self> {
+        self.groups.iter().map(Arc::as_ref).chain([self])
+    }
+
+    /// DENY policies are evaluated first, then ALLOW policies. Without ALLOW policies, all other connections are
+    /// allowed.
+    pub fn decide(&self, connection: &ConnectionAttributes<'_>) -> Decision<'_> {
+        self.decide_request(connection, None)
+    }
+
+    /// Denies if the evaluation takes more than a [`work`] allowance.
+    pub fn decide_request(
+        &self,
+        connection: &ConnectionAttributes<'_>,
+        request: Option<&RequestAttributes>,
+    ) -> Decision<'_> {
+        work::bounded(|| self.evaluate(connection, request))
+            .unwrap_or(Decision::refused(Reason::Undecidable, None))
+    }
+
+    fn evaluate(
+        &self,
+        connection: &ConnectionAttributes<'_>,
+        request: Option<&RequestAttributes>,
+    ) -> Decision<'_> {
+        let attributes = Attributes::new(connection, request);
+        if let Some(key) = self.dangling.iter().find(|key| !is_peer_authentication(key)) {
+            return Decision::refused(Reason::DanglingPolicy, Some(key));
+        }
+        if let Some(policy) = self.parts().find_map(|part| part.deny.first_match(&attributes)) {
+            return Decision::refused(Reason::Denied, Some(&policy.name));
+        }
+        if let (None, Some(key)) = (connection.principal, self.dangling.first()) {
+            return Decision::refused(Reason::DanglingStrict, Some(key));
+        }
+        if self.parts().all(|part| part.allow.policies().is_empty()) {
+            return Decision { allowed: true, policy: None, reason: Reason::NoAllowPolicy };
+        }
+        match self.parts().find_map(|part| part.allow.first_match(&attributes)) {
+            Some(policy) => Decision { allowed: true, policy: Some(&policy.name), reason: Reason::Allowed },
+            None => Decision::refused(Reason::NoneAllowed, None),
+        }
+    }
+
+    /// The dry-run policies, and whether each matches.
+    pub fn dry_run(
+        &self,
+        connection: &ConnectionAttributes<'_>,
+    ) -> impl Iterator<Item = (&Authorization, bool)> {
+        self.dry_run_request(connection, None)
+    }
+
+    pub fn dry_run_request<'a>(
+        &self,
+        connection: &ConnectionAttributes<'a>,
+        request: Option<&'a RequestAttributes>,
+    ) -> impl Iterator<Item = (&Authorization, bool)> {
+        let attributes = Attributes::new(connection, request);
+        let mut allowance = Allowance::fraction(4);
+        let each = self.parts().flat_map(|part| &part.dry_run).map_while(move |graph| {
+            let matches = allowance.meter(|| work::spend(200) && graph.first_match(&attributes).is_some());
+            (!allowance.is_exhausted()).then_some((graph.policies(), matches))
+        });
+        each.flat_map(|(policies, matches)| policies.iter().map(move |policy| (&**policy, matches)))
+    }
+
+    /// All policies, dry-run ones last.
+    pub fn policies(&self) -> impl Iterator<Item = &Arc<Authorization>> {
+        let (deny, allow) = (self.parts().map(|part| &part.deny), self.parts().map(|part| &part.allow));
+        deny.chain(allow).chain(self.parts().flat_map(|part| &part.dry_run)).flat_map(PolicyGraph::policies)
+    }
+
+    pub fn any(&self) -> bool {
+        !self.dangling.is_empty() || self.policies().next().is_some()
+    }
+
+    #[cfg(test)]
+    pub(super) fn branches(&self) -> usize {
+        self.deny.branches() + self.allow.branches()
+    }
+
+    /// Whether both make the same decisions.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.dangling == other.dangling && self.policies().eq(other.policies())
+    }
+
+    /// References to missing policies. Should be empty; reported as a metric.
+    pub fn dangling(&self) -> &[ObjectName] {
+        &self.dangling
+    }
+}
+
+/// Whether `key` is the name of a policy that was converted from a PeerAuthentication.
+pub fn is_peer_authentication(key: &ObjectName) -> bool {
+    *key.name == *STATIC_STRICT || key.name.starts_with(CONVERTED_PREFIX)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Decision<'a> {
+    pub allowed: bool,
+    /// `None` if no single policy decided.
+    pub policy: Option<&'a ObjectName>,
+    pub reason: Reason,
+}
+
+impl<'a> Decision<'a> {
+    fn refused(reason: Reason, policy: Option<&'a ObjectName>) -> Self {
+        Self { allowed: false, policy, reason }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Reason {
+    /// No DENY policy matches and there is no ALLOW policy.
+    NoAllowPolicy,
+    Allowed,
+    Denied,
+    /// There are ALLOW policies and none of them matches.
+    NoneAllowed,
+    /// A policy that was converted from a PeerAuthentication is missing. Clients without an identity are denied, as
+    /// STRICT requires.
+    DanglingStrict,
+    /// Another policy is missing. It could be a DENY policy.
+    DanglingPolicy,
+    /// The client certificate was revoked after the handshake.
+    Revoked,
+    /// The client certificate expired, or its chain leads to no trusted root.
+    Untrusted,
+    /// Policies may apply to the destination, but the workload is not known, or they take too much work.
+    Undecidable,
+    /// The port belongs to the proxy of the workload.
+    NodeProxy,
+    /// The Service requires a waypoint that this gateway does not serve for it.
+    OtherWaypoint,
+}
+
+impl Reason {
+    /// Metric label.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::NoAllowPolicy => "no_allow_policy",
+            Self::Allowed => "allowed",
+            Self::Denied => "denied",
+            Self::NoneAllowed => "none_allowed",
+            Self::DanglingStrict => "dangling_strict",
+            Self::DanglingPolicy => "dangling_policy",
+            Self::Revoked => "revoked",
+            Self::Untrusted => "untrusted",
+            Self::Undecidable => "undecidable",
+            Self::NodeProxy => "node_proxy",
+            Self::OtherWaypoint => "other_waypoint",
+        }
+    }
+}
+
+impl Reason {
+    /// Response for the client. Must not contain the names of policies.
+    pub fn to_client(self) -> &'static str {
+        match self {
+            Self::NoAllowPolicy | Self::Allowed => "access allowed",
+            Self::Denied => "access denied by a policy",
+            Self::NoneAllowed => "access denied: no policy allows this client",
+            Self::DanglingStrict => "client certificate of the mesh required",
+            Self::DanglingPolicy => "access denied: a policy of the workload is missing",
+            Self::Revoked => "client certificate revoked",
+            Self::Untrusted => "client certificate expired or no longer trusted",
+            Self::Undecidable => "access denied: the policies for the backend cannot be determined",
+            Self::NodeProxy => "access denied: the port of the backend belongs to a proxy of the mesh",
+            Self::OtherWaypoint => "access denied: this gateway is not the waypoint of the Service",
+        }
+    }
+}
+
+/// Can be followed by the name of a policy.
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NoAllowPolicy => "no DENY policy matches and there are no ALLOW policies",
+            Self::Allowed => "explicitly allowed by",
+            Self::Denied => "explicitly denied by",
+            Self::NoneAllowed => "allow policies exist, but none allowed",
+            Self::DanglingStrict => "no verified identity, and the workload's STRICT policy is missing",
+            Self::DanglingPolicy => "a policy that the workload lists is missing",
+            Self::Revoked => "the client certificate was revoked",
+            Self::Untrusted => "the client certificate expired or is no longer trusted",
+            Self::Undecidable => {
+                "the address belongs to a Service, so the policies of the workload cannot be determined"
+            }
+            Self::NodeProxy => "the port belongs to the proxy of the workload, which accepts only tunnels",
+            Self::OtherWaypoint => "this gateway is not the waypoint of the Service",
+        })
+    }
+}
+
+impl fmt::Display for Decision<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.reason)?;
+        self.policy.map_or(Ok(()), |policy| write!(f, ": {policy}"))
+    }
+}
+
+impl Serialize for Decision<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct("Decision", 3)?;
+        fields.serialize_field("allowed", &self.allowed)?;
+        fields.serialize_field("policy", &self.policy.map(ToString::to_string))?;
+        fields.serialize_field("reason", &self.to_string())?;
+        fields.end()
+    }
+}

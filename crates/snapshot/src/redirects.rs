@@ -1,0 +1,425 @@
+//! Redirects of a route: a status, and a location with variables.
+
+use http::{StatusCode, Uri};
+use portcullis_settings::snippets::request_text::{RequestText, RequestValues, split_name};
+
+use super::path_change::PathChange;
+use super::paths::assembled_path;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Redirect {
+    pub status: StatusCode,
+    pub location: Location,
+}
+
+impl Redirect {
+    /// Converts a status from the settings; 308 if it is invalid.
+    pub fn status(code: u16) -> StatusCode {
+        StatusCode::from_u16(code).unwrap_or(StatusCode::PERMANENT_REDIRECT)
+    }
+}
+
+/// Template for the value of `Location`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Location(Box<[Piece]>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Piece {
+    Text(Box<str>),
+    Variable(Variable),
+    /// The changed path.
+    Path(PathChange),
+    /// A variable that is no part of the URL of the request. Only after the authority, so it cannot choose the server.
+    Other(RequestText),
+    Port(RedirectPort),
+}
+
+/// The port of a location, by its scheme. `None` is the port of the request. The default of the scheme is omitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RedirectPort {
+    pub http: Option<u16>,
+    pub https: Option<u16>,
+}
+
+impl RedirectPort {
+    fn fill(self, request: &RequestedUrl<'_>) -> Option<String> {
+        let (port, default) = if request.https { (self.https, 443) } else { (self.http, 80) };
+        port.or(request.port).filter(|port| *port != default).map(|port| format!(":{port}"))
+    }
+}
+
+/// Part of the request URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Variable {
+    Scheme,
+    Host,
+    /// With a leading colon; empty if the client sent no port.
+    Port,
+    Path,
+    /// `?` if the request has a query.
+    QuestionMark,
+    Query,
+}
+
+/// How much of the request URL a redirect can change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RedirectScope {
+    /// Only path and query.
+    Host,
+    /// Also the host, but not the scheme.
+    Scheme,
+    /// Everything.
+    Anywhere,
+}
+
+/// By nginx variable.
+const VARIABLES: [(&str, &[Variable]); 11] = [
+    ("pass_access_scheme", &[Variable::Scheme]),
+    ("best_http_host", &[Variable::Host, Variable::Port]),
+    ("server_name", &[Variable::Host]),
+    ("scheme", &[Variable::Scheme]),
+    ("http_host", &[Variable::Host, Variable::Port]),
+    ("host", &[Variable::Host]),
+    ("request_uri", &[Variable::Path, Variable::QuestionMark, Variable::Query]),
+    ("uri", &[Variable::Path]),
+    ("is_args", &[Variable::QuestionMark]),
+    ("args", &[Variable::Query]),
+    ("query_string", &[Variable::Query]),
+];
+
+/// URL of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestedUrl<'a> {
+    pub https: bool,
+    /// Canonical; `None` for some HTTP/1.0 requests.
+    pub host: Option<&'a str>,
+    pub port: Option<u16>,
+    /// In the form for the backend, starting with one slash.
+    pub path: &'a str,
+    /// The canonical path.
+    pub canonical: &'a str,
+    pub query: Option<&'a str>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LocationError {
+    /// Neither an `http` or `https` URL nor a path.
+    Malformed,
+    UnknownVariable,
+}
+
+/// In bytes, four times the longest request target. Variables can repeat a target any number of times.
+const MAX_LENGTH: usize = 128 << 10;
+
+impl Location {
+    /// Parses a URL or path with nginx variables. Paths are sent without scheme and host.
+    pub fn parse(text: &str) -> Result<Self, LocationError> {
+        Self::parse_with_own(text, &[])
+    }
+
+    /// Like `parse`, but also accepts the variables that snippets assign.
+    pub fn parse_with_own(text: &str, own: &[Box<str>]) -> Result<Self, LocationError> {
+        let allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"<>\\^`{|}".contains(&byte);
+        let mut parts = text.split('$');
+        if !parts
+            .next()
+            .into_iter()
+            .chain(parts.map(|part| split_name(part).1))
+            .flat_map(str::bytes)
+            .all(allowed)
+        {
+            return Err(LocationError::Malformed);
+        }
+        let is_path = text.starts_with('/');
+        // `//host` would redirect to another host, also if a variable adds the second slash.
+        if is_path && text[1..].starts_with(['/', '$']) {
+            return Err(LocationError::Malformed);
+        }
+        let location = Self(pieces_of(text, own)?.into());
+        if is_path || location.is_url() { Ok(location) } else { Err(LocationError::Malformed) }
+    }
+
+    /// Same path and query on another host.
+    pub fn of_host(host: &str) -> Self {
+        let variables =
+            [Variable::Port, Variable::Path, Variable::QuestionMark, Variable::Query].map(Piece::Variable);
+        let start = [Piece::Variable(Variable::Scheme), Piece::Text("://".into()), Piece::Text(host.into())];
+        Self(start.into_iter().chain(variables).collect())
+    }
+
+    /// Location with this scheme and port, and the query of the request. Parts that are `None` are those of the request.
+    pub fn with_scheme(
+        is_https: bool,
+        host: Option<&str>,
+        port: Option<u16>,
+        path: Option<PathChange>,
+    ) -> Self {
+        let (scheme, default) = if is_https { ("https", 443) } else { ("http", 80) };
+        let port = port.filter(|port| *port != default).map(|port| format!(":{port}")).unwrap_or_default();
+        Self::of_parts(Piece::Text(scheme.into()), host, Piece::Text(port.into()), path)
+    }
+
+    /// Like [`Self::with_scheme`], with the scheme of the request.
+    pub fn keeping_scheme(host: Option<&str>, port: RedirectPort, path: Option<PathChange>) -> Self {
+        Self::of_parts(Piece::Variable(Variable::Scheme), host, Piece::Port(port), path)
+    }
+
+    fn of_parts(scheme: Piece, host: Option<&str>, port: Piece, path: Option<PathChange>) -> Self {
+        Self(
+            [
+                scheme,
+                Piece::Text("://".into()),
+                host.map_or(Piece::Variable(Variable::Host), |host| Piece::Text(host.into())),
+                port,
+                path.map_or(Piece::Variable(Variable::Path), Piece::Path),
+                Piece::Variable(Variable::QuestionMark),
+                Piece::Variable(Variable::Query),
+            ]
+            .into(),
+        )
+    }
+
+    /// Like `fill_with`, with empty values for the variables that are no part of the URL.
+    pub fn fill(&self, request: &RequestedUrl<'_>) -> Option<String> {
+        self.fill_with(request, None)
+    }
+
+    /// `None` if the location needs a host and the request has none, if it gets too long, or if a variable would leave
+    /// its place in the path.
+    pub fn fill_with(
+        &self,
+        request: &RequestedUrl<'_>,
+        values: Option<&RequestValues<'_>>,
+    ) -> Option<String> {
+        let mut filled = String::new();
+        for piece in &self.0 {
+            match piece {
+                Piece::Text(text) => filled.push_str(text),
+                Piece::Path(change) => filled.push_str(&change.apply(request.path)),
+                Piece::Port(port) => filled.extend(port.fill(request)),
+                Piece::Other(text) => {
+                    let is_query = filled.contains(['?', '#']);
+                    let value = values.map(|values| text.fill_for_url(values, is_query)).unwrap_or_default();
+                    if !is_query {
+                        let segment = filled.rsplit('/').next().unwrap_or_default();
+                        assembled_path(&format!("/{segment}{value}")).ok()?;
+                    }
+                    filled.push_str(&value);
+                }
+                Piece::Variable(Variable::Scheme) => {
+                    filled.push_str(if request.https { "https" } else { "http" })
+                }
+                Piece::Variable(Variable::Host) => filled.push_str(request.host?),
+                Piece::Variable(Variable::Port) => filled.extend(request.port.map(|port| format!(":{port}"))),
+                Piece::Variable(Variable::Path) => filled.push_str(request.path),
+                Piece::Variable(Variable::QuestionMark) => filled.extend(request.query.map(|_| '?')),
+                Piece::Variable(Variable::Query) => filled.push_str(request.query.unwrap_or_default()),
+            }
+            if filled.len() > MAX_LENGTH {
+                return None;
+            }
+        }
+        Some(filled)
+    }
+
+    /// Adds the query of the request if the location has neither a query nor variables, as `proxy_pass` does.
+    #[must_use]
+    pub fn with_query(self) -> Self {
+        if !self.0.iter().all(|piece| matches!(piece, Piece::Text(text) if !text.contains('?'))) {
+            return self;
+        }
+        let query = [Variable::QuestionMark, Variable::Query].map(Piece::Variable);
+        Self(self.0.into_iter().chain(query).collect())
+    }
+
+    /// Adds scheme and host of the request if the location is a path.
+    #[must_use]
+    pub fn absolute(self) -> Self {
+        let is_path = matches!(self.0.first(), Some(Piece::Text(text)) if text.starts_with('/'));
+        if !is_path {
+            return self;
+        }
+        let scheme = [Piece::Variable(Variable::Scheme), Piece::Text("://".into())];
+        let host = [Piece::Variable(Variable::Host), Piece::Variable(Variable::Port)];
+        Self(scheme.into_iter().chain(host).chain(self.0).collect())
+    }
+
+    pub fn scope(&self) -> RedirectScope {
+        match &*self.0 {
+            [Piece::Text(text), ..] if text.starts_with('/') => RedirectScope::Host,
+            [_, _, _, Piece::Port(_), ..] => RedirectScope::Anywhere,
+            [
+                Piece::Variable(Variable::Scheme),
+                Piece::Text(text),
+                Piece::Variable(Variable::Host),
+                rest @ ..,
+            ] if &**text == "://" && ends_authority(rest) => RedirectScope::Host,
+            [Piece::Variable(Variable::Scheme), ..] => RedirectScope::Scheme,
+            _ => RedirectScope::Anywhere,
+        }
+    }
+
+    /// Whether the result is an `http` or `https` URL.
+    fn is_url(&self) -> bool {
+        let request = RequestedUrl {
+            https: true,
+            host: Some("a.test"),
+            port: None,
+            path: "/",
+            canonical: "/",
+            query: Some("a"),
+        };
+        let uri = self.fill(&request).and_then(|filled| filled.parse::<Uri>().ok());
+        uri.is_some_and(|uri| {
+            matches!(uri.scheme_str(), Some("http" | "https"))
+                && uri.host().is_some_and(|host| !host.is_empty())
+        })
+    }
+}
+
+/// Whether `rest`, which follows a host, extends neither its name nor its port.
+fn ends_authority(rest: &[Piece]) -> bool {
+    !matches!(rest.first(), Some(Piece::Text(text)) if !text.starts_with(['/', '?', '#']))
+}
+
+fn pieces_of(text: &str, own: &[Box<str>]) -> Result<Vec<Piece>, LocationError> {
+    let mut parts = text.split('$');
+    let mut pieces: Vec<_> = parts.next().into_iter().map(|text| Piece::Text(text.into())).collect();
+    let ends_origin = |piece: &Piece| match piece {
+        Piece::Text(text) => text.split_once("://").map_or(&**text, |(_, rest)| rest).contains(['/', '?']),
+        piece => *piece == Piece::Variable(Variable::Path),
+    };
+    for (name, rest) in parts.map(split_name) {
+        match VARIABLES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
+            Some((_, variables)) => pieces.extend(variables.iter().copied().map(Piece::Variable)),
+            None => {
+                let other = RequestText::parse_with_own(&format!("${{{name}}}"), own).ok();
+                let other = other.filter(|_| pieces.iter().any(ends_origin));
+                pieces.push(Piece::Other(other.ok_or(LocationError::UnknownVariable)?));
+            }
+        }
+        pieces.push(Piece::Text(rest.into()));
+    }
+    pieces.retain(|piece| !matches!(piece, Piece::Text(text) if text.is_empty()));
+    Ok(pieces)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const REQUEST: RequestedUrl<'static> = RequestedUrl {
+        https: true,
+        host: Some("shop.test"),
+        port: Some(8443),
+        path: "/a/b",
+        canonical: "/a/b",
+        query: Some("c=d"),
+    };
+
+    fn filled(text: &str, relative: bool) -> String {
+        let location = Location::parse(text).unwrap();
+        let location = if relative { location } else { location.absolute() };
+        location.fill(&REQUEST).unwrap()
+    }
+
+    #[test]
+    fn repeated_variables_have_a_limit() {
+        let request = RequestedUrl { path: &"/a".repeat(16_000), ..REQUEST };
+        let fill = |count| {
+            Location::parse(&format!("https://a.test{}", "$request_uri".repeat(count)))
+                .unwrap()
+                .fill(&request)
+        };
+        assert!(fill(4).is_some() && fill(5).is_none());
+    }
+
+    #[test]
+    fn urls_and_paths_are_filled_in() {
+        for (text, relative, expected) in [
+            ("https://new.test", false, "https://new.test"),
+            ("https://new.test$request_uri", false, "https://new.test/a/b?c=d"),
+            ("http://new.test:81/x$uri$is_args$args", true, "http://new.test:81/x/a/b?c=d"),
+            ("$scheme://www.$host$uri?$query_string", false, "https://www.shop.test/a/b?c=d"),
+            ("https://$http_host/", false, "https://shop.test:8443/"),
+            ("/new?x=1#y", false, "https://shop.test:8443/new?x=1#y"),
+            ("/new", true, "/new"),
+            ("/old$uri", true, "/old/a/b"),
+        ] {
+            assert_eq!(filled(text, relative), expected, "{text}");
+        }
+        let plain = RequestedUrl { https: false, port: None, query: None, ..REQUEST };
+        let location = Location::of_host("www.shop.test");
+        assert_eq!(location.fill(&REQUEST).unwrap(), "https://www.shop.test:8443/a/b?c=d");
+        assert_eq!(location.fill(&plain).unwrap(), "http://www.shop.test/a/b");
+        let location = Location::parse("/x").unwrap().absolute();
+        assert_eq!(location.fill(&RequestedUrl { host: None, ..REQUEST }), None);
+    }
+
+    #[test]
+    fn locations_report_which_parts_of_the_url_they_change() {
+        for (text, scope) in [
+            ("/start", RedirectScope::Host),
+            ("$scheme://$host/start", RedirectScope::Host),
+            ("$scheme://$http_host/start", RedirectScope::Host),
+            ("$scheme://www.$host$request_uri", RedirectScope::Scheme),
+            ("$scheme://$host.example/", RedirectScope::Scheme),
+            ("$scheme://$host:8443/", RedirectScope::Scheme),
+            ("$scheme://$host", RedirectScope::Host),
+            ("https://$host$request_uri", RedirectScope::Anywhere),
+            ("http://new.test/", RedirectScope::Anywhere),
+        ] {
+            assert_eq!(Location::parse(text).unwrap().scope(), scope, "{text}");
+        }
+        assert_eq!(Location::parse("/start").unwrap().absolute().scope(), RedirectScope::Host);
+        assert_eq!(Location::of_host("www.shop.test").scope(), RedirectScope::Scheme);
+    }
+
+    #[test]
+    fn invalid_locations_are_rejected() {
+        for text in [
+            "",
+            "new.test",
+            "ftp://new.test",
+            "https://",
+            "https:///x",
+            "//new.test",
+            "/$uri",
+            "/a b",
+            "/a\r\nb",
+            "javascript:alert(1)",
+            "https://a.test/{x}",
+            "https://ä.test",
+            "$request_uri",
+        ] {
+            assert_eq!(Location::parse(text), Err(LocationError::Malformed), "{text:?}");
+        }
+        for text in [
+            "https://$http_x/",
+            "https://a.test$arg_x",
+            "https://a.test/$hostname",
+            "https://a.test/$",
+            "/x$1",
+        ] {
+            assert_eq!(Location::parse(text), Err(LocationError::UnknownVariable), "{text:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn locations_are_urls_or_paths_on_the_same_host(
+            text in "(https?://|/|\\$scheme://)?([a-z./?#]|\\$(host|uri|args|request_uri)|\\PC){0,12}",
+            relative: bool,
+        ) {
+            if let Ok(location) = Location::parse(&text) {
+                let location = if relative { location } else { location.absolute() };
+                let filled = location.fill(&REQUEST).unwrap();
+                prop_assert!(http::HeaderValue::from_str(&filled).is_ok());
+                let is_path = filled.starts_with('/') && !filled.starts_with("//");
+                prop_assert!(is_path || filled.starts_with("http"), "{}", filled);
+            }
+        }
+    }
+}

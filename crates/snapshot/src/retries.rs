@@ -1,0 +1,31 @@
+//! Retry rules of a route, which override the settings.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+use portcullis_settings::choices::NextUpstream;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RetryRules {
+    pub causes: Option<Box<[NextUpstream]>>,
+    /// 0 means one for every endpoint.
+    pub tries: Option<u32>,
+    /// Zero means no limit.
+    pub timeout: Option<Duration>,
+    pub attempts: Option<Arc<AttemptRules>>,
+}
+
+/// `retry` and `timeouts` of a rule of an HTTPRoute. The timeouts end with the response head.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AttemptRules {
+    /// Attempts after the first.
+    pub retries: u32,
+    pub statuses: Vec<StatusCode>,
+    /// Minimum delay before a retry.
+    pub backoff: Duration,
+    /// For all attempts together.
+    pub request_timeout: Option<Duration>,
+    /// For each attempt.
+    pub backend_timeout: Option<Duration>,
+}

@@ -1,0 +1,281 @@
+//! Rewrites of requests for the backend: path, `Host` and `X-Forwarded-Prefix`.
+//!
+//! The result is always a canonical path. Text that a client contributes through capture groups cannot add `..`
+//! segments, start a query or fragment, or add query parameters.
+
+mod url;
+
+use std::borrow::Cow;
+use std::fmt::Write;
+use std::sync::Arc;
+
+use http::HeaderValue;
+use portcullis_settings::snippets::request_text::{RequestText, RequestValues, split_name};
+
+pub use self::url::UrlTarget;
+use super::path_change::PathChange;
+use super::paths::patterns::{Captures, MAX_GROUPS, PathPattern};
+use super::paths::{PathError, assembled_path, canonical_path};
+
+/// In bytes: the longest URI that `http::Uri` supports.
+const MAX_URI_LENGTH: usize = u16::MAX as usize - 1;
+
+#[derive(Clone, Debug, Default)]
+pub struct Rewrite {
+    /// Provides the capture groups for the templates.
+    pub pattern: Option<Arc<PathPattern>>,
+    /// Replaces the whole path.
+    pub target: Option<Arc<PathTarget>>,
+    /// Redirects the client instead of forwarding the request.
+    pub redirect: Option<Arc<UrlTarget>>,
+    /// Replaces the path or its prefix, as in the Gateway API.
+    pub path: Option<PathChange>,
+    /// Replaces `Host`.
+    pub host: Option<HeaderValue>,
+    /// `X-Forwarded-Prefix`.
+    pub prefix: Option<Arc<Template>>,
+}
+
+impl Rewrite {
+    pub fn is_empty(&self) -> bool {
+        matches!(
+            self,
+            Self { pattern: _, target: None, redirect: None, path: None, host: None, prefix: None }
+        )
+    }
+
+    pub fn captures<'p>(&self, path: &'p str) -> Captures<'p> {
+        self.pattern.as_ref().map_or_else(Captures::none, |pattern| pattern.captures(path))
+    }
+}
+
+/// Compares patterns by pointer: they are shared as long as their text does not change.
+impl PartialEq for Rewrite {
+    fn eq(&self, other: &Self) -> bool {
+        let same_pattern = match (&self.pattern, &other.pattern) {
+            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
+            (one, other) => one.is_none() && other.is_none(),
+        };
+        same_pattern
+            && (&self.target, &self.redirect, &self.path) == (&other.target, &other.redirect, &other.path)
+            && (&self.host, &self.prefix) == (&other.host, &other.prefix)
+    }
+}
+
+/// Text with references to capture groups, such as `/a/$1`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Template {
+    pieces: Box<[Piece]>,
+    groups: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Piece {
+    Text(Box<str>),
+    /// `$1` to `$9`.
+    Group(usize),
+    /// Empty until `for_request` replaces it.
+    Variable(RequestText),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TemplateError {
+    Malformed,
+    UnknownVariable,
+}
+
+impl Template {
+    pub fn parse(text: &str) -> Result<Self, TemplateError> {
+        Self::parse_with_own(text, &[])
+    }
+
+    /// Like `parse`, but also accepts the variables that snippets assign.
+    pub fn parse_with_own(text: &str, own: &[Box<str>]) -> Result<Self, TemplateError> {
+        // The path may start with a group.
+        if !text.starts_with(['/', '$']) || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(TemplateError::Malformed);
+        }
+        let mut parts = text.split('$');
+        let mut pieces: Vec<_> = parts.next().into_iter().map(|text| Piece::Text(text.into())).collect();
+        for (name, rest) in parts.map(split_name) {
+            let variable =
+                || RequestText::parse_with_own(&format!("${{{name}}}"), own).ok().map(Piece::Variable);
+            let group = name.parse().ok().filter(|group| (1..=MAX_GROUPS).contains(group)).map(Piece::Group);
+            pieces.push(group.or_else(variable).ok_or(TemplateError::UnknownVariable)?);
+            pieces.push(Piece::Text(rest.into()));
+        }
+        pieces.retain(|piece| !matches!(piece, Piece::Text(text) if text.is_empty()));
+        let group = |piece: &Piece| if let Piece::Group(group) = piece { *group } else { 0 };
+        Ok(Self { groups: pieces.iter().map(group).max().unwrap_or(0), pieces: pieces.into() })
+    }
+
+    /// Replaces the variables.
+    pub fn for_request<'a>(&self, values: impl FnOnce() -> RequestValues<'a>) -> Cow<'_, Self> {
+        if self.has_variables() { Cow::Owned(self.resolved(&values(), false)) } else { Cow::Borrowed(self) }
+    }
+
+    fn has_variables(&self) -> bool {
+        self.pieces.iter().any(|piece| matches!(piece, Piece::Variable(_)))
+    }
+
+    fn resolved(&self, values: &RequestValues<'_>, is_query: bool) -> Self {
+        let resolve = |piece: &Piece| match piece {
+            Piece::Variable(variable) => Piece::Text(variable.fill_for_url(values, is_query).into()),
+            piece => piece.clone(),
+        };
+        Self { pieces: self.pieces.iter().map(resolve).collect(), groups: self.groups }
+    }
+
+    /// The highest group number; 0 without groups.
+    pub fn groups(&self) -> usize {
+        self.groups
+    }
+
+    /// `write` appends a group. `None` if the result is too long for a request target.
+    fn fill_with(&self, captures: &Captures<'_>, write: impl Fn(&mut String, &str)) -> Option<String> {
+        let mut out = String::new();
+        for piece in &self.pieces {
+            match piece {
+                Piece::Text(text) => out.push_str(text),
+                Piece::Group(group) => write(&mut out, captures.get(*group)),
+                Piece::Variable(_) => {}
+            }
+            if out.len() > MAX_URI_LENGTH {
+                return None;
+            }
+        }
+        Some(out)
+    }
+
+    /// `None` if the result is too long for a request target.
+    pub fn fill(&self, captures: &Captures<'_>) -> Option<String> {
+        self.fill_with(captures, |out, group| out.push_str(group))
+    }
+
+    /// Whether all literal parts are valid in a path, whatever the groups contain.
+    fn is_path(&self) -> bool {
+        let is_fit = |piece: &Piece| match piece {
+            // Parts in the middle need a leading slash for this check.
+            Piece::Text(text) => canonical_path(&format!("/{text}")).is_ok(),
+            Piece::Group(_) | Piece::Variable(_) => true,
+        };
+        let filled = self.fill_with(&Captures::none(), |out, _| out.push('x')).unwrap_or_default();
+        self.pieces.iter().all(is_fit) && assembled_path(&format!("/{filled}")).is_ok()
+    }
+}
+
+/// Value of `rewrite-target`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PathTarget {
+    text: Box<str>,
+    path: Template,
+    /// Precedes the query of the request. If it is empty, that query is removed, as in nginx.
+    query: Option<Template>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RewriteError {
+    #[error(transparent)]
+    Path(#[from] PathError),
+    #[error("the rewritten path is too long")]
+    TooLong,
+}
+
+impl PathTarget {
+    /// Parses a path with an optional query.
+    pub fn parse(text: &str) -> Result<Self, TemplateError> {
+        Self::parse_with_own(text, &[])
+    }
+
+    /// Like `parse`, but also accepts the variables that snippets assign.
+    pub fn parse_with_own(text: &str, own: &[Box<str>]) -> Result<Self, TemplateError> {
+        let (path, query) = match text.split_once('?') {
+            // The slash satisfies `Template::parse`, which requires a path.
+            Some((path, query)) => {
+                (path, Some(Template::parse_with_own(&format!("/{query}"), own)?.without_slash()))
+            }
+            None => (text, None),
+        };
+        let is_query = |byte: u8| byte.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&byte);
+        let path = Template::parse_with_own(path, own)?;
+        let is_fit = |piece: &Piece| !matches!(piece, Piece::Text(text) if !text.bytes().all(is_query));
+        if !path.is_path()
+            || !path.pieces.iter().chain(query.iter().flat_map(|query| &query.pieces)).all(is_fit)
+        {
+            return Err(TemplateError::Malformed);
+        }
+        Ok(Self { text: text.into(), path, query })
+    }
+
+    /// Replaces the variables.
+    pub fn for_request<'a>(&self, values: impl FnOnce() -> RequestValues<'a>) -> Cow<'_, Self> {
+        if !self.path.has_variables() && !self.query.as_ref().is_some_and(Template::has_variables) {
+            return Cow::Borrowed(self);
+        }
+        let values = values();
+        let query = self.query.as_ref().map(|query| query.resolved(&values, true));
+        Cow::Owned(Self { text: Box::default(), path: self.path.resolved(&values, false), query })
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// The highest group number; 0 without groups.
+    pub fn groups(&self) -> usize {
+        self.path.groups().max(self.query.as_ref().map_or(0, Template::groups))
+    }
+
+    /// Path and query for the backend. `query` is that of the request.
+    pub fn fill(&self, captures: &Captures<'_>, query: Option<&str>) -> Result<String, RewriteError> {
+        let mut path = self.path.fill(captures).ok_or(RewriteError::TooLong)?;
+        if !path.starts_with('/') {
+            path.insert(0, '/');
+        }
+        let canonical = match assembled_path(&path)? {
+            Cow::Borrowed(_) => None,
+            Cow::Owned(canonical) => Some(canonical),
+        };
+        let mut target = canonical.unwrap_or(path);
+        let mut separator = '?';
+        if let Some(ours) = &self.query {
+            if ours.pieces.iter().all(|piece| matches!(piece, Piece::Text(text) if text.is_empty())) {
+                return Ok(target);
+            }
+            target.push(separator);
+            target.push_str(&ours.fill_with(captures, write_parameter).ok_or(RewriteError::TooLong)?);
+            separator = '&';
+        }
+        if let Some(query) = query {
+            target.push(separator);
+            target.push_str(query);
+        }
+        if target.len() > MAX_URI_LENGTH { Err(RewriteError::TooLong) } else { Ok(target) }
+    }
+}
+
+impl Template {
+    /// Removes the leading slash that [`parse`](Self::parse) requires.
+    fn without_slash(mut self) -> Self {
+        if let Some(Piece::Text(text)) = self.pieces.first_mut() {
+            *text = text.strip_prefix('/').unwrap_or(text).into();
+        }
+        self
+    }
+}
+
+/// Escapes separators, so that the group stays within one query parameter.
+fn write_parameter(out: &mut String, group: &str) {
+    for char in group.chars() {
+        match char {
+            '&' | '=' | '+' | ';' => _ = write!(out, "%{:02X}", u32::from(char)),
+            _ => out.push(char),
+        }
+    }
+}
+
+// A template has one digit for the group.
+const _: () = assert!(MAX_GROUPS == 9);
+
+#[cfg(test)]
+mod tests;

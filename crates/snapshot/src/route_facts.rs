@@ -1,0 +1,24 @@
+//! The values of the variables that describe a route, such as `$service_name`.
+
+use std::io::Write;
+
+use portcullis_settings::snippets::facts::{Facts, RouteFact};
+
+use super::hosts::{Route, RouteAction};
+
+impl Facts<RouteFact> for Route {
+    fn write(&self, fact: RouteFact, out: &mut Vec<u8>) {
+        let backend = if let RouteAction::Forward(backend) = &self.action { Some(backend) } else { None };
+        _ = match (fact, backend) {
+            (RouteFact::Namespace, _) => write!(out, "{}", self.ingress.namespace),
+            (RouteFact::Ingress, _) => write!(out, "{}", self.ingress.name),
+            (RouteFact::Path, _) => write!(out, "{}", self.path),
+            (RouteFact::Service, Some(backend)) => write!(out, "{}", backend.service.name),
+            (RouteFact::ServicePort, Some(backend)) => write!(out, "{}", backend.port),
+            (RouteFact::Backend | RouteFact::ProxyHost, Some(backend)) => {
+                write!(out, "{}-{}-{}", backend.service.namespace, backend.service.name, backend.port)
+            }
+            (_, None) => Ok(()),
+        };
+    }
+}

@@ -1,0 +1,173 @@
+//! Options of a route, one line each: annotations set them, and the stages of a request read them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::LoadBalance;
+use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::header_rules::HeaderRules;
+use portcullis_tls::client::ClientTls;
+
+use super::access::SourceRanges;
+use super::affinity::{Affinity, Hashing};
+use super::cors::Cors;
+use super::error_pages::ErrorPages;
+use super::external_auth::ExternalAuth;
+use super::limits::{DownloadRate, Limits};
+use super::mirror::Mirrors;
+use super::passwords::PasswordAuth;
+use super::retries::RetryRules;
+
+/// Declares [`RoutePolicy`] and [`StatedPolicy`] from lines of the form `name: Type = default`.
+macro_rules! options {
+    (
+        plain($settings:ident) { $($(#[$plain_doc:meta])* $plain:ident: $plain_type:ty = $default:expr,)+ }
+        references { $($(#[$reference_doc:meta])* $reference:ident,)+ }
+        derived { $($(#[$derived_doc:meta])* $derived:ident: $derived_type:ty = $disabled:expr,)+ }
+    ) => {
+        /// Options from annotations and settings, shared by the routes of an object.
+        #[derive(Clone, Debug, PartialEq)]
+        pub struct RoutePolicy {
+            $($(#[$plain_doc])* pub $plain: $plain_type,)+
+            $($(#[$derived_doc])* pub $derived: $derived_type,)+
+        }
+
+        /// The plain options and references that an object sets.
+        #[derive(Clone, Debug, Default, PartialEq)]
+        pub struct StatedPolicy {
+            $($(#[$plain_doc])* pub $plain: Option<$plain_type>,)+
+            $($(#[$reference_doc])* pub $reference: Option<ObjectName>,)+
+        }
+
+        impl RoutePolicy {
+            /// Plain options have their defaults, and derived ones are disabled.
+            pub fn new($settings: &Settings) -> Self {
+                Self { $($plain: $default,)+ $($derived: $disabled,)+ }
+            }
+        }
+
+        impl StatedPolicy {
+            pub fn over(&self, defaults: &RoutePolicy) -> RoutePolicy {
+                let mut policy = defaults.clone();
+                $(if let Some(value) = &self.$plain {
+                    policy.$plain.clone_from(value);
+                })+
+                policy
+            }
+        }
+    };
+}
+
+options! {
+    // The value of one annotation, or else the default.
+    plain(settings) {
+        /// The redirect to HTTPS of `/` ends with the slash.
+        preserve_trailing_slash: bool = false,
+        /// The redirect to HTTPS names the port.
+        port_in_redirects: bool = settings.use_port_in_redirects,
+        /// An allowed address or authentication is enough; otherwise both are required.
+        either_suffices: bool = false,
+        /// Bytes of request body; `None` is unlimited.
+        max_body: Option<u64> = settings.proxy_body_size,
+        /// A request body of unknown length is read completely before it is forwarded.
+        buffers_body: bool = false,
+        /// Field names keep their case over HTTP/1.
+        keeps_case: bool = settings.preserve_header_case,
+        connect_timeout: Duration = settings.proxy_connect_timeout,
+        /// Longest wait for the response, and between two reads of its body.
+        read_timeout: Duration = settings.proxy_read_timeout,
+        /// Longest wait between two writes of the request.
+        send_timeout: Duration = settings.proxy_send_timeout,
+        /// Applies without affinity and hashing.
+        balance: LoadBalance = settings.load_balance,
+        /// Requests are in the access log.
+        is_logged: bool = true,
+    }
+    // Objects that `compile::contents` reads into derived options.
+    references {
+        /// ConfigMap with response headers.
+        response_fields,
+    }
+    // Combined from several values by `Effects::over`, or read from other objects.
+    derived {
+        redirect: HttpsRedirect = HttpsRedirect::Never,
+        protocol: BackendProtocol = BackendProtocol::Http1,
+        persistence: Persistence = Persistence::KeepAlive,
+        /// `X-Accel-Redirect` in a response is followed, and no `X-Accel-*` field reaches the client.
+        follows_accel: bool = false,
+        /// TLS backends are mesh workloads and use mutual TLS.
+        backend_mtls: bool = false,
+        /// TLS options for other backends. `None` accepts any certificate and presents none.
+        backend_tls: Option<Arc<BackendTls>> = None,
+        /// Header fields that the route sets or removes.
+        headers: Option<Arc<HeaderRules>> = None,
+        /// Snippet directives other than header rules.
+        snippet: Option<Arc<Snippet>> = None,
+        /// `None` leaves CORS to the backend.
+        cors: Option<Arc<Cors>> = None,
+        /// Allowed and denied client addresses. `None` allows all.
+        sources: Option<Arc<SourceRanges>> = None,
+        /// Basic or digest authentication.
+        auth: Option<Arc<PasswordAuth>> = None,
+        /// The service that authenticates requests, if any.
+        external_auth: Option<Arc<ExternalAuth>> = None,
+        /// Rate and concurrency limits per client address.
+        limits: Option<Arc<Limits>> = None,
+        /// Bandwidth limit for responses.
+        download_rate: Option<DownloadRate> = None,
+        /// Session affinity.
+        affinity: Option<Arc<Affinity>> = None,
+        /// Consistent hashing. Session affinity takes precedence.
+        hash_by: Option<Arc<Hashing>> = None,
+        /// Overrides the retry settings.
+        retries: Option<Box<RetryRules>> = None,
+        /// Gets a copy of each request.
+        mirror: Option<Arc<Mirrors<Self>>> = None,
+        /// Errors that are replaced with responses of the default backend.
+        error_pages: Option<Arc<ErrorPages>> = None,
+    }
+}
+
+/// When plain HTTP is answered with a redirect to HTTPS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HttpsRedirect {
+    Never,
+    /// Like `Never`, and plain HTTP is allowed even if the host requires client certificates. For ACME challenges.
+    Exempt,
+    /// `ssl-redirect`: if the host has TLS.
+    IfTls,
+    /// `force-ssl-redirect`.
+    Always,
+}
+
+/// TLS to the backends of a route.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackendTls {
+    pub tls: ClientTls,
+    /// For SNI and verification; `None` is the host of the request.
+    pub name: Option<Box<str>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum BackendProtocol {
+    Http1,
+    /// HTTP/2 with prior knowledge, which gRPC uses.
+    H2c,
+    Https,
+    /// `Https` if the client uses HTTPS, otherwise `Http1`.
+    ClientScheme,
+    /// gRPC over TLS: HTTP/2 by ALPN.
+    Grpcs,
+}
+
+/// Reuse of HTTP/1 connections to a backend.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Persistence {
+    #[default]
+    KeepAlive,
+    Close,
+    /// Like `Close`, with HTTP/1.0 for requests that do not need HTTP/1.1.
+    Http10,
+}

@@ -1,0 +1,80 @@
+//! Backends that share the requests of a route by weight.
+
+use std::fmt;
+use std::sync::Arc;
+
+pub struct Split<T> {
+    /// Each with the sum of the weights up to it.
+    legs: Box<[(u64, Arc<T>)]>,
+    /// The filters of a backend respond before access control, so it is selected with the route.
+    pub is_early: bool,
+}
+
+impl<T> Split<T> {
+    /// `None` if no backend has a weight. One without a weight is never drawn.
+    pub fn new(legs: impl IntoIterator<Item = (u32, Arc<T>)>, is_early: bool) -> Option<Self> {
+        let mut total = 0;
+        let legs = legs.into_iter().map(|(weight, route)| {
+            total += u64::from(weight);
+            (total, route)
+        });
+        let legs = legs.collect();
+        (total > 0).then_some(Self { legs, is_early })
+    }
+
+    /// Selects a route at random, by weight.
+    pub fn choose(&self) -> Option<&Arc<T>> {
+        let (total, _) = self.legs.last()?;
+        self.at(fastrand::u64(0..*total))
+    }
+
+    /// Selects a route by weight, always the same one for a key.
+    pub fn for_key(&self, key: u64) -> Option<&Arc<T>> {
+        let (total, _) = self.legs.last()?;
+        self.at(key.checked_rem(*total)?)
+    }
+
+    fn at(&self, position: u64) -> Option<&Arc<T>> {
+        self.legs.iter().find(|(until, _)| position < *until).map(|(_, route)| route)
+    }
+
+    pub fn routes(&self) -> impl Iterator<Item = &Arc<T>> {
+        self.legs.iter().map(|(_, route)| route)
+    }
+}
+
+/// The place of one backend in a [`Split`], for its sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct WeightedShare {
+    /// The sum of the weights before it.
+    pub start: u64,
+    pub weight: u32,
+    pub total: u64,
+    /// The number of earlier backends with the same Service and port, which differ in their filters.
+    pub repetition: u32,
+}
+
+impl WeightedShare {
+    /// A random key for which [`Split::for_key`] selects this backend.
+    pub fn draw_key(&self) -> u64 {
+        let total = self.total.max(1);
+        let position = self.start + u64::from(fastrand::u32(..self.weight.max(1)));
+        (fastrand::u64(..u64::MAX / total) * total).saturating_add(position)
+    }
+}
+
+/// Compares routes by pointer.
+impl<T> PartialEq for Split<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.legs.len() == other.legs.len()
+            && self.legs.iter().zip(&other.legs).all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
+    }
+}
+
+impl<T> Eq for Split<T> {}
+
+impl<T> fmt::Debug for Split<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.legs.iter().map(|(until, _)| until)).finish()
+    }
+}

@@ -1,0 +1,114 @@
+//! Workloads and their authorization policies by IP address.
+//!
+//! A workload is a pod. If several pods share an address, the one of their node, the policies of all of them apply.
+//! For an address without a pod, the policies of the Service's namespace apply. Always use the newest snapshot here,
+//! even if the request started under an older one.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::shared_map::SharedMap;
+use portcullis_tls::spiffe::SpiffeId;
+
+use super::mesh_services::Waypoint;
+use super::policies::{ConnectionAttributes, Decision, Reason, WorkloadPolicies};
+
+/// Ports of sidecars and node proxies, which exist in every pod of the mesh. Requests to them could loop, or be
+/// mistaken for traffic of the mesh.
+pub const NODE_PROXY_PORTS: [u16; 3] = [15001, 15006, 15008];
+
+#[derive(Clone, Debug)]
+pub struct Workload {
+    /// `None` if no pod has the address.
+    pub pod: Option<ObjectName>,
+    /// Identity from its ServiceAccount.
+    pub principal: Option<SpiffeId>,
+    /// It shares the address of its node.
+    pub host_network: bool,
+    /// Accepts HBONE tunnels on port 15008.
+    pub hbone: bool,
+    /// Shared by workloads with the same policies, and kept while they do not change.
+    pub policies: Arc<WorkloadPolicies>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Workloads {
+    pub by_address: SharedMap<IpAddr, Arc<[Workload]>>,
+    /// For addresses without a pod, in namespaces with their own policies.
+    pub by_namespace: SharedMap<Arc<str>, Arc<[Workload]>>,
+    /// For addresses without a pod in all other namespaces: the global policies, if there are any.
+    pub elsewhere: Option<Arc<[Workload]>>,
+    /// ClusterIPs with the namespaces of their workloads.
+    pub services: SharedMap<IpAddr, Arc<[Arc<str>]>>,
+    /// By Service.
+    pub waypoints: SharedMap<ObjectName, Arc<Waypoint>>,
+    /// Increases with each change to the parts of the snapshot that authorization depends on.
+    pub change_count: u64,
+}
+
+impl Workloads {
+    /// Whether there are neither pods nor policies. Usual without a mesh; all connections are allowed.
+    pub fn is_empty(&self) -> bool {
+        self.by_address.is_empty() && self.by_namespace.is_empty() && self.elsewhere.is_none()
+    }
+
+    /// `namespace` is that of the Service, for addresses without a pod.
+    pub fn at(&self, address: IpAddr, namespace: &str) -> &[Workload] {
+        let found = self.by_address.get(&address.to_canonical());
+        let found = found.or_else(|| self.by_namespace.get(namespace)).or(self.elsewhere.as_ref());
+        found.map_or(&[], |found| found)
+    }
+
+    /// The identity at `address`, if exactly one workload has it and does not share it with its node.
+    pub fn only_at(&self, address: IpAddr) -> Option<&SpiffeId> {
+        match &**self.by_address.get(&address.to_canonical())? {
+            [only] if !only.host_network => only.principal.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Like [`only_at`](Self::only_at), for workloads that accept HBONE tunnels.
+    pub fn tunnel_to(&self, address: IpAddr) -> Option<&SpiffeId> {
+        match &**self.by_address.get(&address.to_canonical())? {
+            [only] if only.hbone && !only.host_network => only.principal.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Whether policies may apply at `address`. `root` is the namespace of the global policies.
+    pub fn may_guard(&self, address: IpAddr, root: &str) -> bool {
+        let pods = self.by_address.get(&address.to_canonical());
+        pods.is_some_and(|pods| has_policies(pods)) || self.is_undecidable(address, root)
+    }
+
+    /// Whether `address` is a ClusterIP whose workloads may have policies: the gateway cannot know which one gets the
+    /// connection.
+    pub fn is_undecidable(&self, address: IpAddr, root: &str) -> bool {
+        let Some(namespaces) = self.services.get(&address.to_canonical()) else { return false };
+        self.by_namespace.contains_key(root)
+            || self.elsewhere.is_some()
+            || namespaces.iter().any(|namespace| self.by_namespace.contains_key(namespace))
+    }
+
+    /// If several workloads share the address, all of them must allow the connection. Ports of node proxies are always
+    /// denied.
+    pub fn decide(&self, namespace: &str, connection: &ConnectionAttributes<'_>) -> Decision<'_> {
+        let mut last = Decision { allowed: true, policy: None, reason: Reason::NoAllowPolicy };
+        let proxy = NODE_PROXY_PORTS.contains(&connection.port);
+        for workload in self.at(connection.destination, namespace) {
+            if proxy && workload.pod.is_some() {
+                return Decision { allowed: false, policy: None, reason: Reason::NodeProxy };
+            }
+            last = workload.policies.decide(connection);
+            if !last.allowed {
+                return last;
+            }
+        }
+        last
+    }
+}
+
+fn has_policies(workloads: &[Workload]) -> bool {
+    workloads.iter().any(|workload| workload.policies.any())
+}

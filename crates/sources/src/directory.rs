@@ -1,0 +1,197 @@
+//! The directory source: watches folders with Kubernetes manifests and certificate files.
+//!
+//! A task on the control runtime. It checks the path of an event immediately, and collects the events that follow, so
+//! that a burst causes few batches. Every 30 seconds it checks the metadata of all files, because events can be lost.
+//! Invalid files, unreadable folders and missing roots keep their last good objects.
+
+mod claims;
+pub mod content;
+mod diagnostics;
+mod endpoints;
+mod folders;
+mod halves;
+mod read;
+mod roots;
+mod schedule;
+#[cfg(test)]
+mod tests;
+mod tree;
+pub(super) mod unit;
+mod watch;
+
+use std::future::pending;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use portcullis_base::document::Element;
+use portcullis_store::manifest::documents;
+use tokio::sync::mpsc::Sender;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, sleep_until};
+
+use super::{Batch, LastGood};
+use tree::Tree;
+use unit::Unit;
+use watch::{Inbox, Touch, Touched, Watcher};
+
+/// Interval of checking all files.
+const RESCAN: Duration = Duration::from_secs(30);
+/// Initial and maximum pause after a batch, in which further changes are collected.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(50));
+
+/// Folders of manifests and PEM pairs. A root may also be one file.
+pub struct Directory {
+    pub roots: Vec<PathBuf>,
+    /// The namespace of the Secrets that PEM pairs stand for.
+    pub pem_namespace: String,
+}
+
+impl Directory {
+    /// Reads everything once, without watching.
+    pub fn read(self) -> Batch {
+        let mut tree = Tree::new(self.roots, &self.pem_namespace);
+        tree.scan(Instant::now());
+        tree.take_batch().unwrap_or_default()
+    }
+
+    /// Passes the objects of all manifests to `visit`, also those of unknown kinds. Skips what [`read`](Self::read)
+    /// reports as invalid.
+    pub fn visit(roots: Vec<PathBuf>, visit: &mut dyn FnMut(&Element<'_>)) {
+        let mut places = Tree::new(roots, "").list();
+        places.sort();
+        for place in places.iter().filter(|place| place.unit.key.is_none()) {
+            let Ok((content, _)) = read::read_file(&place.unit.path) else { continue };
+            let Ok(text) = str::from_utf8(&content) else { continue };
+            for mut document in documents(text).filter_map(|document| document.content.ok()) {
+                document.items_at(["items"]).iter().chain([&document]).for_each(&mut *visit);
+                document.wipe();
+            }
+        }
+    }
+
+    /// Sends all objects, then their changes, until the receiver is dropped. The objects of `outdated` files stay in
+    /// use until these files are valid again.
+    pub async fn run(self, outdated: Vec<LastGood>, batches: Sender<Batch>) {
+        // Events carry absolute paths.
+        let roots = self.roots.iter().map(|root| absolute(root)).collect();
+        let mut tree = Tree::new(roots, &self.pem_namespace);
+        let outlet = batches.clone();
+        tree = blocking(tree, move |tree| {
+            tree.restore(&outdated, Instant::now());
+            tree.scan_in_pieces(Instant::now(), |tree| {
+                if let Some(batch) = tree.take_batch() {
+                    // A dropped receiver is detected below.
+                    let _ = outlet.blocking_send(batch);
+                }
+            });
+        })
+        .await;
+        if let Some(batch) = tree.take_batch()
+            && batches.send(batch).await.is_err()
+        {
+            return;
+        }
+        // Watches start after the first scan, because each opened file would cause an event. The second scan reads
+        // only the files that changed meanwhile.
+        let inbox = Arc::new(Inbox::new(tree.roots()));
+        let watcher = Watcher::new(inbox.clone());
+        tree = blocking(tree, |tree| {
+            tree.watch(watcher);
+            tree.scan(Instant::now());
+        })
+        .await;
+        let mut rescan = Instant::now() + RESCAN;
+        let mut pause = PAUSE.0;
+        let mut gather_until = Instant::now();
+        loop {
+            if let Some(batch) = tree.take_batch() {
+                if batches.send(batch).await.is_err() {
+                    return;
+                }
+                gather_until = Instant::now() + pause;
+            }
+            tokio::select! {
+                () = inbox.changed() => {}
+                () = due(tree.next_due()) => {}
+                () = due(Some(rescan)) => {}
+                () = batches.closed() => return,
+            }
+            // Only now, so that a single change costs no timer.
+            sleep_until(gather_until.into()).await;
+            let touched = inbox.take();
+            // More than one change in a pause is a burst. Temporary files do not count.
+            pause = match touched.paths.keys().filter(|path| Unit::of(path).is_some()).count() {
+                0 | 1 => PAUSE.0,
+                _ => (pause * 2).min(PAUSE.1),
+            };
+            if touched.lost {
+                // Limits the rate of full scans while events overflow.
+                sleep(PAUSE.1).await;
+            }
+            let all = touched.lost || Instant::now() >= rescan;
+            if all && !tree.has_watcher() {
+                tree.watch(Watcher::new(inbox.clone()));
+            }
+            tree = if all || tree.is_expensive(&touched, Instant::now()) {
+                if let Some(batch) = tree.last_good_before(touched.paths.keys()) {
+                    // A dropped receiver is detected above.
+                    let _ = batches.send(batch).await;
+                }
+                blocking(tree, move |tree| follow(tree, touched, all)).await
+            } else {
+                follow(&mut tree, touched, false);
+                tree
+            };
+            if all {
+                rescan = Instant::now() + RESCAN;
+            }
+        }
+    }
+}
+
+/// Checks the touched paths and the scheduled ones; with `all`, every file.
+fn follow(tree: &mut Tree, touched: Touched, all: bool) {
+    let now = Instant::now();
+    for (path, touch) in touched.paths {
+        match touch {
+            Touch::Done => tree.touch(&path, now),
+            Touch::Gone => tree.remove(&path, now),
+            Touch::Writing => tree.write_started(path, now),
+        }
+    }
+    tree.tick(now);
+    if all {
+        tree.scan(now);
+    }
+}
+
+/// Does not resolve symbolic links, because their targets can change.
+fn absolute(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    // Without a slash at the end.
+    path.components().collect()
+}
+
+async fn due(when: Option<Instant>) {
+    match when {
+        Some(when) => sleep_until(when.into()).await,
+        None => pending().await,
+    }
+}
+
+/// Runs `work` on a blocking thread.
+async fn blocking(mut tree: Tree, work: impl FnOnce(&mut Tree) + Send + 'static) -> Tree {
+    let task = spawn_blocking(move || {
+        work(&mut tree);
+        tree
+    });
+    match task.await {
+        Ok(tree) => tree,
+        Err(error) => match error.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            // The runtime is shutting down.
+            Err(_) => pending().await,
+        },
+    }
+}

@@ -1,0 +1,345 @@
+//! Decoding of the files of a unit into objects and diagnostics, without I/O.
+
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::hash::{BuildHasher, Hash};
+use std::sync::Arc;
+
+use portcullis_base::crash_marks::{self, Refusal};
+use portcullis_base::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
+use portcullis_base::text::SecretText;
+use portcullis_certs::keys::Part;
+use portcullis_store::manifest::documents_if;
+use portcullis_store::objects::{
+    Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields, ReadyPolicy, Secret,
+    Unknown,
+};
+use serde::Deserialize;
+
+use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
+use super::endpoints;
+use super::read::{Contents, ReadError};
+use super::unit::Unit;
+use crate::{foreign_policies, refusals};
+
+/// The decoded files of one unit.
+#[derive(Default)]
+pub struct Content {
+    pub objects: Vec<Defined>,
+    /// Unsupported kinds, without duplicates and limited in number.
+    pub unknown: Vec<Unknown>,
+    pub diagnostics: Vec<Diagnostic>,
+    /// A part is invalid. It may contain any of the previous objects, so none of them is deleted.
+    pub broken: bool,
+    /// Parts that an earlier generation died of. They count as invalid.
+    pub refusals: Vec<Refusal>,
+    /// Replacements for refused objects that have no last good version.
+    pub stand_ins: Vec<Defined>,
+    /// Size of a manifest.
+    pub bytes: usize,
+    /// The file has only white space, as after a writer truncated it.
+    pub empty: bool,
+    /// Text of a valid manifest, for the next generation. `None` if it has only Secrets: certificates in use are
+    /// passed on separately.
+    pub text: Option<Arc<SecretText>>,
+}
+
+/// Names of the settings file that a folder of manifests may hold, where `diff` reads it.
+pub const SETTINGS_FILES: [&str; 3] = ["settings.yaml", "settings.yml", "settings.json"];
+
+impl Content {
+    /// Reports a settings file as such instead of as an invalid manifest.
+    pub fn admit_settings(&mut self) {
+        for diagnostic in self.diagnostics.iter_mut().filter(|diagnostic| diagnostic.reason == NOT_AN_OBJECT)
+        {
+            diagnostic.severity = Severity::Info;
+            diagnostic.reason = "SettingsFile";
+            diagnostic.message =
+                "settings are not read from here; serve takes their file as --settings".into();
+        }
+    }
+}
+
+/// An object with the digest of its document.
+pub struct Defined {
+    pub object: Object,
+    pub digest: u64,
+}
+
+impl Defined {
+    pub fn id(&self) -> (Kind, ObjectName) {
+        (self.object.kind(), self.object.metadata().name.clone())
+    }
+}
+
+/// Decodes a manifest or a PEM pair.
+pub fn decode(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &impl BuildHasher) -> Content {
+    match unit.key {
+        Some(_) => decode_pair(unit, contents, namespace, hasher),
+        None => {
+            let mut content = decode_manifest(&contents[0], hasher);
+            let defines_more = content.objects.iter().any(|it| it.object.kind() != Kind::Secret);
+            if defines_more && !content.broken {
+                let text = std::str::from_utf8(&contents[0]).ok();
+                content.text = text.map(|text| Arc::new(text.to_owned().into()));
+            }
+            content
+        }
+    }
+}
+
+pub fn digest([first, second]: &Contents, hasher: &impl BuildHasher) -> u64 {
+    hasher.hash_one((first.as_slice(), second.as_slice()))
+}
+
+fn decode_pair(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &impl BuildHasher) -> Content {
+    let name = ObjectName::new(namespace.clone(), unit.secret_name());
+    let [certificates, key] = contents;
+    let content = crash_marks::Content::of((Kind::Secret, &name), |digest| certificates.hash(digest));
+    let _mark = match crash_marks::admit(content) {
+        Ok(mark) => mark,
+        Err(refusal) => {
+            let object = Some(ObjectRef::new(Kind::Secret, &name));
+            let diagnostics = vec![Diagnostic { object, ..refusals::diagnostic(&refusal) }];
+            return Content { broken: true, diagnostics, refusals: vec![refusal], ..Content::default() };
+        }
+    };
+    let secret = Secret::from_pem(Metadata::named(name), certificates, key);
+    let digest = digest(contents, hasher);
+    Content {
+        broken: matches!(secret.pair, Some(Err(_))),
+        diagnostics: secret.diagnostics(),
+        objects: vec![Defined { object: Object::Secret(secret), digest }],
+        ..Content::default()
+    }
+}
+
+/// Diagnostic for unreadable files. For a pair, it refers to the Secret.
+pub fn unread(unit: &Unit, error: &ReadError, namespace: &Arc<str>) -> Diagnostic {
+    let (severity, reason) = (error.problem.severity(), error.problem.reason());
+    let diagnostic = Diagnostic { severity, ..file_error(reason, error.problem.to_string()) };
+    if unit.key.is_none() {
+        return diagnostic;
+    }
+    let name = ObjectName::new(namespace.clone(), unit.secret_name());
+    let part = if unit.key.as_ref() == Some(&error.file) { Part::Key } else { Part::Certificate };
+    Diagnostic {
+        object: Some(ObjectRef::new(Kind::Secret, &name)),
+        field: PairFields::default().of(part).into(),
+        ..diagnostic
+    }
+}
+
+pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
+    let text = match std::str::from_utf8(bytes) {
+        Ok(text) => text,
+        Err(error) => {
+            let valid = bytes.get(..error.valid_up_to()).unwrap_or_default();
+            let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
+            let message = format!("line {line}: the text is not UTF-8");
+            let diagnostics = vec![file_error("NotUtf8", message)];
+            return Content { diagnostics, broken: true, ..Content::default() };
+        }
+    };
+    let mut manifest = Manifest::new(hasher);
+    manifest.content.bytes = bytes.len();
+    manifest.content.empty = text.trim_start_matches('\u{feff}').trim().is_empty();
+    let mut refused = Vec::new();
+    let current = Cell::new("");
+    let guard = |line, text| {
+        current.set(text);
+        admit(text).map_err(|refusal| refused.push((line, text, refusal))).ok()
+    };
+    for document in documents_if(text, guard) {
+        match document.content {
+            Ok(mut element) => {
+                manifest.decode(document.line, &element, None, 0);
+                element.wipe();
+            }
+            Err(fault) if fault.reason == "TooComplex" => {
+                manifest.refuse_outline(current.get(), None, file_error(fault.reason, fault.to_string()));
+            }
+            Err(fault) => {
+                manifest.content.broken = true;
+                manifest.diagnostics.push(file_error(fault.reason, fault.to_string()));
+            }
+        }
+    }
+    refused.into_iter().for_each(|(line, text, refusal)| manifest.refuse_text(line, text, refusal));
+    manifest.into_content()
+}
+
+/// Marks the text of a document while it is parsed.
+fn admit(text: &str) -> Result<Option<crash_marks::Mark>, Refusal> {
+    // Compiled policies have no `apiVersion`, and no outline that could deny.
+    let may_refuse = text.len() >= MIN_REFUSED_TEXT && text.contains("apiVersion");
+    may_refuse.then(|| crash_marks::admit_text(refusals::content_of_text(text))).transpose()
+}
+
+const NOT_AN_OBJECT: &str = "NotAnObject";
+/// Shorter documents are always parsed. A refusal is more precise afterwards, when the object is known.
+pub const MIN_REFUSED_TEXT: usize = 16 << 10;
+
+struct Manifest<'a, H> {
+    /// Without diagnostics.
+    content: Content,
+    diagnostics: Capped,
+    /// Index of `content.unknown`.
+    unknown: HashSet<Unknown>,
+    /// Number of objects of unsupported kinds beyond the limit.
+    more_unknown: usize,
+    seen: HashSet<(Kind, ObjectName)>,
+    hasher: &'a H,
+}
+
+impl<'a, H: BuildHasher> Manifest<'a, H> {
+    fn new(hasher: &'a H) -> Self {
+        let (content, diagnostics) = (Content::default(), Capped::default());
+        Self { content, diagnostics, unknown: HashSet::new(), more_unknown: 0, seen: HashSet::new(), hasher }
+    }
+
+    fn into_content(mut self) -> Content {
+        if self.more_unknown > 0 {
+            let message = format!("and {} objects of other kinds that are not read", self.more_unknown);
+            self.diagnostics
+                .push(Diagnostic { severity: Severity::Info, ..file_error("UnknownKind", message) });
+        }
+        Content { diagnostics: self.diagnostics.into_list(), ..self.content }
+    }
+
+    fn refuse_text(&mut self, line: u64, text: &str, refusal: Refusal) {
+        let mut diagnostic = refusals::diagnostic(&refusal);
+        diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
+        self.refuse_outline(text, Some(refusal), diagnostic);
+    }
+
+    fn refuse_outline(&mut self, text: &str, refusal: Option<Refusal>, mut diagnostic: Diagnostic) {
+        let stand_in = |(kind, outline)| refusals::stand_in(kind, &Element::deserialize(&outline).ok()?);
+        let stand_ins: Vec<_> = refusals::outline(text).into_iter().filter_map(stand_in).collect();
+        if let [object] = &stand_ins[..] {
+            diagnostic.object = Some(ObjectRef::new(object.kind(), &object.metadata().name));
+        }
+        self.refuse(refusal, diagnostic, stand_ins, self.hasher.hash_one(text));
+    }
+
+    fn refuse(
+        &mut self,
+        refusal: Option<Refusal>,
+        diagnostic: Diagnostic,
+        stand_ins: impl IntoIterator<Item = Object>,
+        digest: u64,
+    ) {
+        self.diagnostics.push(diagnostic);
+        self.content.broken = true;
+        self.content.refusals.extend(refusal);
+        self.content.stand_ins.extend(stand_ins.into_iter().map(|object| Defined { object, digest }));
+    }
+
+    /// Decodes a document or a list item. `list` is the type of items without their own.
+    fn decode(&mut self, line: u64, element: &Element<'_>, list: Option<(&str, &str)>, depth: usize) {
+        if list.is_none() && ReadyPolicy::is_meant(element) {
+            return self.decode_ready_policy(line, element);
+        }
+        let api_version = element.get_str("apiVersion").or(list.map(|(api_version, _)| api_version));
+        let kind = element.get_str("kind").or(list.map(|(_, kind)| kind).filter(|kind| !kind.is_empty()));
+        let (Some(api_version), Some(kind)) = (api_version, kind) else {
+            let message = match element {
+                Element::Map(_) => format!("line {line}: the document has no apiVersion and kind"),
+                other => format!("line {line}: an object is expected here, not {}", other.shape()),
+            };
+            return self.reject("NotAnObject", message);
+        };
+        match (kind.strip_suffix("List"), element.get("items")) {
+            (Some(item), Some(Element::List(items))) if depth < MAX_LIST_DEPTH => {
+                for element in items {
+                    self.decode(line, element, Some((api_version, item)), depth + 1);
+                }
+            }
+            (Some(""), _) => {
+                let message = format!(
+                    "line {line}: a List with its items is expected here, at most {MAX_LIST_DEPTH} deep"
+                );
+                self.reject("NotAnObject", message);
+            }
+            _ if (api_version, kind) == ("v1", "Endpoints") => {
+                for slice in endpoints::slices(element) {
+                    self.decode_object(line, "discovery.k8s.io/v1", "EndpointSlice", &slice);
+                }
+            }
+            _ => self.decode_object(line, api_version, kind, element),
+        }
+    }
+
+    /// Reports a document that cannot be identified, for example because it is truncated.
+    fn reject(&mut self, reason: &'static str, message: String) {
+        self.diagnostics.push(file_error(reason, message));
+        self.content.broken = true;
+    }
+
+    fn decode_object(&mut self, line: u64, api_version: &str, kind: &str, element: &Element<'_>) {
+        let mut diagnostics = Diagnostics::new();
+        let decoded = match refusals::decode(api_version, kind, element, &mut diagnostics) {
+            Ok(decoded) => decoded,
+            Err(refused) => {
+                // Differs from that of the object, which replaces its stand-in when the refusal ends.
+                let digest = self.hasher.hash_one(("refused", element));
+                return self.refuse(refused.refusal, refused.diagnostic, refused.stand_in, digest);
+            }
+        };
+        if let Decoded::Unknown(_) = decoded
+            && let Some(warning) = foreign_policies::unenforced(api_version, kind, element)
+        {
+            return self.diagnostics.push(warning);
+        }
+        match decoded {
+            Decoded::Object(mut object) => {
+                if let Object::Pod(pod) = &mut object {
+                    pod.read_listed(element, &mut diagnostics);
+                }
+                let defined = Defined { object, digest: self.hasher.hash_one(element) };
+                self.define(line, defined);
+            }
+            Decoded::Unusable(..) => self.content.broken = true,
+            Decoded::Unknown(unknown) if self.unknown.contains(&unknown) => {}
+            Decoded::Unknown(_) if self.unknown.len() >= MAX_PER_FILE => self.more_unknown += 1,
+            Decoded::Unknown(unknown) => {
+                self.unknown.insert(unknown.clone());
+                self.content.unknown.push(unknown);
+            }
+        }
+        self.report(line, diagnostics);
+    }
+
+    fn decode_ready_policy(&mut self, line: u64, element: &Element<'_>) {
+        let mut diagnostics = Diagnostics::new();
+        match ReadyPolicy::decode(element, &mut diagnostics) {
+            Some(object) => self.define(line, Defined { object, digest: self.hasher.hash_one(element) }),
+            // It may be any previous policy of the file, so all of them stay.
+            None => self.content.broken = true,
+        }
+        self.report(line, diagnostics);
+    }
+
+    fn report(&mut self, line: u64, diagnostics: Diagnostics) {
+        self.diagnostics.extend(diagnostics.into_list().into_iter().map(|mut diagnostic| {
+            if diagnostic.object.is_none() {
+                diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
+            }
+            diagnostic
+        }));
+    }
+
+    fn define(&mut self, line: u64, defined: Defined) {
+        let id = defined.id();
+        if !self.seen.insert(id.clone()) {
+            let message = format!("the document at line {line} defines it again and is ignored");
+            let object = ObjectRef::new(id.0, &id.1);
+            self.diagnostics.push(Diagnostic::new(Severity::Error, object, "", DUPLICATE, message));
+            return;
+        }
+        self.content.objects.push(defined);
+    }
+}
+
+/// Maximum depth of nested lists.
+const MAX_LIST_DEPTH: usize = 4;

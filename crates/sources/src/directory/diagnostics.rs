@@ -1,0 +1,74 @@
+//! Diagnostics of files: limited in number, and reported only when they change.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+
+use crate::FileDiagnostics;
+
+/// Limit for the diagnostics of one file, because a malicious file could cause millions.
+pub const MAX_PER_FILE: usize = 200;
+
+/// A diagnostic about a file and no object.
+pub fn file_error(reason: &'static str, message: String) -> Diagnostic {
+    Diagnostic { severity: Severity::Error, file: None, object: None, field: String::new(), reason, message }
+}
+
+/// Collects diagnostics up to the limit and counts the rest.
+#[derive(Default)]
+pub struct Capped {
+    list: Vec<Diagnostic>,
+    more: usize,
+    /// Highest severity of the diagnostics beyond the limit.
+    worst: Option<Severity>,
+}
+
+impl Capped {
+    pub fn push(&mut self, diagnostic: Diagnostic) {
+        if self.list.len() < MAX_PER_FILE {
+            return self.list.push(diagnostic);
+        }
+        self.more += 1;
+        self.worst = self.worst.max(Some(diagnostic.severity));
+    }
+
+    pub fn into_list(mut self) -> Vec<Diagnostic> {
+        if let Some(severity) = self.worst {
+            let message = format!("{} more problems in this file are not shown", self.more);
+            self.list.push(Diagnostic { severity, ..file_error("MoreFindings", message) });
+        }
+        self.list
+    }
+}
+
+impl Extend<Diagnostic> for Capped {
+    fn extend<T: IntoIterator<Item = Diagnostic>>(&mut self, diagnostics: T) {
+        diagnostics.into_iter().for_each(|diagnostic| self.push(diagnostic));
+    }
+}
+
+/// The last reported diagnostics of each file.
+#[derive(Default)]
+pub struct Reported(HashMap<PathBuf, Vec<Diagnostic>>);
+
+impl Reported {
+    pub fn contains(&self, path: &Path) -> bool {
+        self.0.contains_key(path)
+    }
+
+    /// Returns the diagnostics of a file if they changed.
+    pub fn update(&mut self, path: PathBuf, mut diagnostics: Vec<Diagnostic>) -> Option<FileDiagnostics> {
+        let file = Arc::new(path);
+        for diagnostic in &mut diagnostics {
+            diagnostic.file = Some(file.clone());
+        }
+        let before = if diagnostics.is_empty() {
+            self.0.remove(&*file)
+        } else {
+            self.0.insert(file.to_path_buf(), diagnostics.clone())
+        };
+        (before.unwrap_or_default() != diagnostics).then_some(FileDiagnostics { file, diagnostics })
+    }
+}

@@ -1,0 +1,70 @@
+//! Conversion of `v1` Endpoints, which older manifests use, to EndpointSlices.
+
+use std::borrow::Cow;
+
+use portcullis_store::objects::Element;
+
+type Entries<'n> = Vec<(Cow<'n, str>, Element<'n>)>;
+
+/// One EndpointSlice for each subset, for the Service with the same name.
+pub fn slices<'n>(endpoints: &'n Element<'n>) -> impl Iterator<Item = Element<'n>> {
+    let metadata = endpoints.get("metadata");
+    let text = move |key| metadata.and_then(|metadata| metadata.get_str(key));
+    let subsets = match endpoints.get("subsets") {
+        Some(Element::List(subsets)) => subsets.as_slice(),
+        _ => &[],
+    };
+    subsets.iter().enumerate().map(move |(index, subset)| {
+        let service = text("name").unwrap_or_default();
+        let labels = map([("kubernetes.io/service-name", string(service))]);
+        // Unique among the slices of the Service.
+        let name = Element::String(Cow::Owned(format!("{service}.endpoints-{index}")));
+        let mut metadata = vec![("name".into(), name), ("labels".into(), labels)];
+        metadata.extend(text("namespace").map(|namespace| ("namespace".into(), string(namespace))));
+        let ready = addresses(subset, "addresses", true).chain(addresses(subset, "notReadyAddresses", false));
+        map([
+            ("metadata", Element::Map(metadata)),
+            ("ports", ports(subset)),
+            ("endpoints", Element::List(ready.collect())),
+        ])
+    })
+}
+
+fn ports<'n>(subset: &'n Element<'n>) -> Element<'n> {
+    let Some(Element::List(ports)) = subset.get("ports") else { return Element::List(Vec::new()) };
+    let port = |port: &'n Element<'n>| {
+        let mut entries = Entries::new();
+        for key in ["name", "protocol", "appProtocol"] {
+            entries.extend(port.get_str(key).map(|text| (key.into(), string(text))));
+        }
+        if let Some(Element::Integer(number)) = port.get("port") {
+            entries.push(("port".into(), Element::Integer(*number)));
+        }
+        Element::Map(entries)
+    };
+    Element::List(ports.iter().map(port).collect())
+}
+
+fn addresses<'n>(
+    subset: &'n Element<'n>,
+    key: &str,
+    ready: bool,
+) -> impl Iterator<Item = Element<'n>> + use<'n> {
+    let addresses = match subset.get(key) {
+        Some(Element::List(addresses)) => addresses.as_slice(),
+        _ => &[],
+    };
+    addresses.iter().filter_map(move |address| {
+        let ip = string(address.get_str("ip")?);
+        let conditions = map([("ready", Element::Bool(ready))]);
+        Some(map([("addresses", Element::List(vec![ip])), ("conditions", conditions)]))
+    })
+}
+
+fn string(text: &str) -> Element<'_> {
+    Element::String(Cow::Borrowed(text))
+}
+
+fn map<'n, const N: usize>(entries: [(&'static str, Element<'n>); N]) -> Element<'n> {
+    Element::Map(entries.into_iter().map(|(key, value)| (Cow::Borrowed(key), value)).collect())
+}

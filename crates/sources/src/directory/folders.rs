@@ -1,0 +1,413 @@
+//! Folders below the roots, with their watches and files. Reads names and metadata, never file contents. A folder is
+//! watched before it is listed, so that no change is missed.
+//!
+//! A folder that several paths lead to is read through one of them, independent of the order of discovery: a path
+//! without symbolic links if there is one, otherwise the first in the sort order. The other paths are kept as
+//! alternatives.
+//!
+//! Only missing folders are dropped. An unreadable folder is reported and keeps its files.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs;
+use std::io;
+use std::ops::Bound;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+
+use super::diagnostics::file_error;
+use super::read::{UNREADABLE, found};
+use super::roots::holders;
+use super::unit::{Place, Unit, is_hidden};
+use super::watch::{WatchError, Watcher};
+
+/// Maximum depth of folders below a root.
+const MAX_DEPTH: usize = 16;
+/// Limit for warnings about folders without a watch: if the system limit is reached, thousands can be affected.
+const MAX_REPORTED: usize = 20;
+
+/// Device and inode.
+type Identity = (u64, u64);
+
+struct Folder {
+    identity: Identity,
+    root: usize,
+    /// The path contains a symbolic link below the root.
+    linked: bool,
+    units: BTreeSet<Arc<Place>>,
+}
+
+/// Reason for a missing watch.
+struct Unwatched {
+    why: String,
+    /// The problem is among the reported diagnostics.
+    reported: bool,
+}
+
+/// Why a folder is not read.
+enum Refusal {
+    /// It does not exist or is not a folder.
+    NotHere,
+    /// It is read through another path.
+    Elsewhere(Identity),
+    Problem(Diagnostic),
+}
+
+#[derive(Default)]
+pub struct Folders {
+    watcher: Option<Watcher>,
+    known: BTreeMap<PathBuf, Folder>,
+    paths: HashMap<Identity, PathBuf>,
+    /// Alternative paths to folders that are read.
+    alternatives: BTreeMap<PathBuf, Identity>,
+    /// Alternative paths to folders that are no longer read.
+    freed: BTreeSet<PathBuf>,
+    /// Folders that are watched because they contain the name of a root, or of a symbolic link in its path.
+    holders: BTreeMap<PathBuf, Identity>,
+    unwatched: BTreeMap<PathBuf, Unwatched>,
+    problems: BTreeMap<PathBuf, Diagnostic>,
+    /// Paths whose diagnostics may have changed.
+    dirty: BTreeSet<PathBuf>,
+}
+
+impl Folders {
+    /// Watches all current and future folders with `watcher`.
+    pub fn watch_all(&mut self, watcher: Watcher) {
+        self.watcher = Some(watcher);
+        self.dirty.extend(std::mem::take(&mut self.unwatched).into_keys());
+        for folder in self.known.keys().cloned().collect::<Vec<_>>() {
+            self.watch(&folder);
+        }
+    }
+
+    pub fn has_watcher(&self) -> bool {
+        self.watcher.is_some()
+    }
+
+    /// Retries watches that failed before.
+    pub fn retry_watches(&mut self) {
+        for folder in self.unwatched.keys().cloned().collect::<Vec<_>>() {
+            self.watch(&folder);
+        }
+    }
+
+    /// Watches the folders that contain the name of a root. `touched` replaces existing watches.
+    pub fn hold(&mut self, root: &Path, touched: bool) {
+        if self.watcher.is_none() {
+            return;
+        }
+        for holder in holders(root) {
+            // A missing folder means that the root is missing too, which is checked elsewhere.
+            let Ok(metadata) = fs::metadata(&holder) else {
+                self.holders.remove(&holder);
+                continue;
+            };
+            let identity = identity(&metadata);
+            if self.holders.insert(holder.clone(), identity) != Some(identity) || touched {
+                self.watch(&holder);
+            }
+        }
+    }
+
+    pub fn contains(&self, path: &Path) -> bool {
+        self.known.contains_key(path)
+    }
+
+    /// Lists `folder` and its subfolders. Returns the current units and those that were removed. `touched` replaces
+    /// the watches, because a path can lead to a new folder with the same inode.
+    pub fn scan(&mut self, root: usize, top: &Path, folder: &Path, touched: bool) -> Vec<Arc<Place>> {
+        let mut units = Vec::new();
+        let mut pending = vec![folder.to_owned()];
+        while let Some(folder) = pending.pop() {
+            let (identity, linked) = match self.admit(root, top, &folder) {
+                Ok(admitted) => admitted,
+                Err(Refusal::NotHere) => {
+                    units.extend(self.drop(&folder));
+                    continue;
+                }
+                Err(Refusal::Elsewhere(identity)) => {
+                    units.extend(self.drop(&folder));
+                    self.alternatives.insert(folder, identity);
+                    continue;
+                }
+                Err(Refusal::Problem(problem)) => {
+                    self.problem(&folder, problem);
+                    continue;
+                }
+            };
+            // It was renamed, or this path takes precedence. The old watch must be removed first, because both have
+            // the same inode.
+            if let Some(old) = self.paths.get(&identity).filter(|path| **path != folder).cloned() {
+                units.extend(self.drop(&old));
+                if is_still(&old, identity) {
+                    self.alternatives.insert(old, identity);
+                }
+            }
+            self.enter(&folder, Folder { identity, root, linked, units: BTreeSet::new() }, touched);
+            match found(self.list(&folder)) {
+                Ok(Some(listing)) => {
+                    self.solved(&folder);
+                    units.extend(self.update(root, &folder, listing.units));
+                    for gone in self.children_besides(&folder, &listing.folders) {
+                        units.extend(self.drop(&gone));
+                    }
+                    pending.extend(listing.folders.into_iter().rev());
+                }
+                Ok(None) => units.extend(self.drop(&folder)),
+                Err(error) => self.unreadable(&folder, &error),
+            }
+        }
+        units
+    }
+
+    /// Removes `folder` and its subfolders with their problems. Returns the units that were in them.
+    pub fn drop(&mut self, folder: &Path) -> Vec<Arc<Place>> {
+        for path in below(&self.problems, folder).cloned().collect::<Vec<_>>() {
+            self.solved(&path);
+        }
+        for path in below(&self.unwatched, folder).cloned().collect::<Vec<_>>() {
+            self.watched(&path);
+        }
+        for path in below(&self.alternatives, folder).cloned().collect::<Vec<_>>() {
+            self.alternatives.remove(&path);
+        }
+        let mut units = Vec::new();
+        for path in below(&self.known, folder).cloned().collect::<Vec<_>>() {
+            if let Some(watcher) = &mut self.watcher {
+                watcher.remove(&path);
+            }
+            if let Some(folder) = self.known.remove(&path) {
+                self.leave(folder.identity);
+                units.extend(folder.units);
+            }
+        }
+        units
+    }
+
+    /// The folder is no longer read through its current path.
+    fn leave(&mut self, identity: Identity) {
+        self.paths.remove(&identity);
+        let freed = self.alternatives.iter().filter(|(_, other)| **other == identity);
+        self.freed.extend(freed.map(|(path, _)| path.clone()));
+    }
+
+    /// An alternative path that may have to be read, because the previous one is gone.
+    pub fn next_freed(&mut self) -> Option<PathBuf> {
+        loop {
+            let path = self.freed.pop_first()?;
+            if self.alternatives.contains_key(&path) {
+                return Some(path);
+            }
+        }
+    }
+
+    /// Whether `place` is in the current list of its folder.
+    pub fn has(&self, place: &Arc<Place>) -> bool {
+        let folder = place.unit.path.parent().and_then(|folder| self.known.get(folder));
+        folder.is_some_and(|folder| folder.units.contains(place))
+    }
+
+    pub fn add(&mut self, place: &Arc<Place>) {
+        if let Some(folder) = place.unit.path.parent().and_then(|folder| self.known.get_mut(folder)) {
+            folder.units.insert(place.clone());
+        }
+    }
+
+    pub fn remove(&mut self, place: &Arc<Place>) {
+        if let Some(folder) = place.unit.path.parent().and_then(|folder| self.known.get_mut(folder)) {
+            folder.units.remove(place);
+        }
+    }
+
+    /// Problems of the path itself, not of file contents.
+    pub fn diagnostics_about(&self, path: &Path) -> Vec<Diagnostic> {
+        if let Some(problem) = self.problems.get(path) {
+            return vec![problem.clone()];
+        }
+        let unwatched = self.unwatched.get(path).filter(|unwatched| unwatched.reported);
+        let diagnostic = unwatched.map(|Unwatched { why, .. }| {
+            let message = format!("the folder cannot be watched, so changes take up to 30 s: {why}");
+            Diagnostic { severity: Severity::Warning, ..file_error("NotWatched", message) }
+        });
+        diagnostic.into_iter().collect()
+    }
+
+    /// Returns and resets the paths whose diagnostics may have changed.
+    pub fn take_dirty(&mut self) -> BTreeSet<PathBuf> {
+        std::mem::take(&mut self.dirty)
+    }
+
+    pub fn problem(&mut self, path: &Path, diagnostic: Diagnostic) {
+        self.dirty.insert(path.to_owned());
+        self.problems.insert(path.to_owned(), diagnostic);
+    }
+
+    pub fn solved(&mut self, path: &Path) {
+        if self.problems.remove(path).is_some() {
+            self.dirty.insert(path.to_owned());
+        }
+    }
+
+    /// Reports an unreadable folder or root. Its files are kept.
+    pub fn unreadable(&mut self, path: &Path, error: &io::Error) {
+        self.problem(path, unreadable(error));
+    }
+
+    pub fn all_unreadable(&self) -> impl Iterator<Item = &PathBuf> {
+        self.problems.iter().filter(|(_, problem)| problem.reason == UNREADABLE).map(|(path, _)| path)
+    }
+
+    /// The error of an unreadable folder.
+    pub fn why_unreadable(&self, path: &Path) -> Option<&str> {
+        let problem = self.problems.get(path).filter(|problem| problem.reason == UNREADABLE)?;
+        Some(&problem.message)
+    }
+
+    pub fn has_problem(&self, path: &Path) -> bool {
+        self.problems.contains_key(path)
+    }
+
+    /// Reports that changes in `folder` cause no events.
+    pub fn not_watched(&mut self, folder: &Path, error: &WatchError) {
+        let reported = self.unwatched.values().filter(|unwatched| unwatched.reported).count() < MAX_REPORTED;
+        let why = error.to_string();
+        match self.unwatched.get_mut(folder) {
+            Some(unwatched) => {
+                unwatched.reported |= reported;
+                unwatched.why = why;
+            }
+            None => {
+                if reported {
+                    tracing::warn!(folder = %folder.display(), %error, "the folder cannot be watched, so changes take up to 30 s");
+                }
+                self.unwatched.insert(folder.to_owned(), Unwatched { why, reported });
+            }
+        }
+        self.dirty.insert(folder.to_owned());
+    }
+
+    fn watched(&mut self, folder: &Path) {
+        if self.unwatched.remove(folder).is_some() {
+            self.dirty.insert(folder.to_owned());
+        }
+    }
+
+    /// Checks whether `folder` must be read. Returns its identity, and whether its path contains a symbolic link.
+    fn admit(&self, root: usize, top: &Path, folder: &Path) -> Result<(Identity, bool), Refusal> {
+        let identity = match found(fs::metadata(folder)) {
+            Ok(Some(metadata)) if metadata.is_dir() => identity(&metadata),
+            Ok(_) => return Err(Refusal::NotHere),
+            Err(error) => return Err(Refusal::Problem(unreadable(&error))),
+        };
+        if folder.strip_prefix(top).is_ok_and(|rest| rest.components().count() > MAX_DEPTH) {
+            let message = format!("the folder is ignored: it is more than {MAX_DEPTH} levels below the root");
+            return Err(Refusal::Problem(file_error("TooDeep", message)));
+        }
+        let around = folder.parent().and_then(|parent| self.known.get(parent));
+        let linked = folder != top && (folder.is_symlink() || around.is_some_and(|around| around.linked));
+        // The folder is already read through another path. This also ends loops.
+        let other = self.paths.get(&identity).filter(|path| *path != folder && is_still(path, identity));
+        let other = other.and_then(|path| self.known.get_key_value(path));
+        match other {
+            Some((path, other)) if (other.linked, other.root, &**path) < (linked, root, folder) => {
+                Err(Refusal::Elsewhere(identity))
+            }
+            _ => Ok((identity, linked)),
+        }
+    }
+
+    /// Adds the folder and its watch.
+    fn enter(&mut self, path: &Path, folder: Folder, touched: bool) {
+        let identity = folder.identity;
+        let before = self.known.remove(path);
+        let known = before.as_ref().map(|before| before.identity);
+        let units = before.map(|before| before.units).unwrap_or_default();
+        self.known.insert(path.to_owned(), Folder { units, ..folder });
+        if known == Some(identity) && !touched {
+            return;
+        }
+        self.alternatives.remove(path);
+        if let Some(before) = known.filter(|before| *before != identity) {
+            self.leave(before);
+        }
+        self.paths.insert(identity, path.to_owned());
+        self.watch(path);
+    }
+
+    fn watch(&mut self, folder: &Path) {
+        let Some(watcher) = &mut self.watcher else { return };
+        match watcher.add(folder) {
+            Ok(()) => self.watched(folder),
+            // A missing folder is handled elsewhere.
+            Err(WatchError::NotFound) => self.watched(folder),
+            Err(error) => self.not_watched(folder, &error),
+        }
+    }
+
+    fn list(&self, folder: &Path) -> io::Result<Listing> {
+        let mut listing = Listing::default();
+        for entry in fs::read_dir(folder)? {
+            let entry = entry?;
+            let path = entry.path();
+            if is_hidden(&path) {
+                continue;
+            }
+            let unit = Unit::of(&path);
+            let kind = entry.file_type()?;
+            let is_folder = kind.is_dir()
+                || kind.is_symlink()
+                    && match found(fs::metadata(&path)) {
+                        Ok(target) => target.is_some_and(|target| target.is_dir()),
+                        // The target is unknown now: assume that it has not changed.
+                        Err(_) => self.contains(&path) || unit.is_none(),
+                    };
+            if is_folder {
+                listing.folders.insert(path);
+            } else if let Some(unit) = unit {
+                listing.units.insert(unit);
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Replaces the units of `folder`. Returns the current ones and those that were removed.
+    fn update(&mut self, root: usize, folder: &Path, units: BTreeSet<Unit>) -> Vec<Arc<Place>> {
+        let units = units.into_iter().map(|unit| Arc::new(Place { root, unit })).collect();
+        let Some(known) = self.known.get_mut(folder) else { return Vec::new() };
+        let before = std::mem::replace(&mut known.units, units);
+        known.units.union(&before).cloned().collect()
+    }
+
+    /// Known subfolders that are not in `listed`.
+    fn children_besides(&self, folder: &Path, listed: &BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
+        let known = below(&self.known, folder).chain(below(&self.problems, folder));
+        let known = known.chain(below(&self.alternatives, folder));
+        known.filter(|path| path.parent() == Some(folder) && !listed.contains(*path)).cloned().collect()
+    }
+}
+
+/// `folder` and all paths below it.
+fn below<'a, V>(map: &'a BTreeMap<PathBuf, V>, folder: &'a Path) -> impl Iterator<Item = &'a PathBuf> {
+    let from = map.range::<Path, _>((Bound::Included(folder), Bound::Unbounded)).map(|(path, _)| path);
+    from.take_while(move |path| path.starts_with(folder))
+}
+
+fn identity(metadata: &fs::Metadata) -> Identity {
+    (metadata.dev(), metadata.ino())
+}
+
+fn unreadable(error: &io::Error) -> Diagnostic {
+    file_error(UNREADABLE, format!("it cannot be read, so its last known objects stay in use: {error}"))
+}
+
+fn is_still(path: &Path, identity: Identity) -> bool {
+    fs::metadata(path).is_ok_and(|metadata| self::identity(&metadata) == identity)
+}
+
+#[derive(Default)]
+struct Listing {
+    units: BTreeSet<Unit>,
+    folders: BTreeSet<PathBuf>,
+}

@@ -1,0 +1,82 @@
+//! Index of certificate and key files that no naming convention pairs. They are matched by public key, within one
+//! folder.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ahash::AHashMap;
+use portcullis_certs::keys::{FileContents, KeyId};
+
+use super::unit::Place;
+
+/// The only existing file of a unit.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Half {
+    pub file: PathBuf,
+    pub contents: FileContents,
+}
+
+#[derive(Default)]
+pub struct Halves {
+    by_unit: AHashMap<Arc<Place>, Half>,
+    by_key: AHashMap<(PathBuf, KeyId), BTreeSet<Arc<Place>>>,
+}
+
+impl Half {
+    fn group(&self) -> Option<(PathBuf, KeyId)> {
+        Some((self.file.parent()?.to_owned(), self.contents.key()?))
+    }
+}
+
+impl Halves {
+    /// Adds, replaces or removes the half of `place`. Returns the other units whose match may have changed.
+    pub fn set(&mut self, place: &Arc<Place>, half: Option<Half>) -> Vec<Arc<Place>> {
+        let mut affected = Vec::new();
+        if self.by_unit.get(place) == half.as_ref() {
+            return affected;
+        }
+        if let Some(group) = self.by_unit.remove(place).and_then(|old| old.group())
+            && let Some(members) = self.by_key.get_mut(&group)
+        {
+            members.remove(place);
+            affected.extend(members.iter().cloned());
+            if members.is_empty() {
+                self.by_key.remove(&group);
+            }
+        }
+        if let Some(half) = half
+            && let Some(group) = half.group()
+        {
+            let members = self.by_key.entry(group).or_default();
+            affected.extend(members.iter().cloned());
+            members.insert(place.clone());
+            self.by_unit.insert(place.clone(), half);
+        }
+        affected
+    }
+
+    /// A key file for a certificate, or a certificate file for a key.
+    pub fn counterpart(&self, half: &Half) -> Option<&Path> {
+        let is_key = |half: &Half| matches!(half.contents, FileContents::Key(_));
+        self.with_same_key(half).find(|other| is_key(other) != is_key(half)).map(|other| &*other.file)
+    }
+
+    /// The file that is served instead of `half`: the first one with the longest chain for the same leaf.
+    pub fn superseding(&self, half: &Half) -> Option<&Path> {
+        let FileContents::Certificates { fingerprint: leaf, .. } = half.contents else { return None };
+        let chains = self.with_same_key(half).filter_map(|other| match other.contents {
+            FileContents::Certificates { fingerprint, count, .. } if fingerprint == leaf => {
+                Some((Reverse(count), &*other.file))
+            }
+            _ => None,
+        });
+        chains.min().map(|(_, file)| file).filter(|file| *file != half.file)
+    }
+
+    fn with_same_key(&self, half: &Half) -> impl Iterator<Item = &Half> + use<'_> {
+        let members = half.group().and_then(|group| self.by_key.get(&group));
+        members.into_iter().flatten().filter_map(|place| self.by_unit.get(place))
+    }
+}

@@ -1,0 +1,193 @@
+//! Reading of files with a size limit. A certificate and its key are read as a consistent pair.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use portcullis_base::diagnostics::Severity;
+use portcullis_base::text;
+use zeroize::Zeroizing;
+
+use super::unit::Unit;
+
+/// In bytes.
+pub const MAX_FILE_SIZE: u64 = 8 << 20;
+
+/// Digest of the device, inode, size and times of a file, to detect changes without reading it. The time of the last
+/// status change also covers files that are written with an old modification time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp(u64);
+
+impl Stamp {
+    fn of(metadata: &fs::Metadata) -> Self {
+        let modified = (metadata.mtime(), metadata.mtime_nsec());
+        let changed = (metadata.ctime(), metadata.ctime_nsec());
+        let facts = (metadata.dev(), metadata.ino(), metadata.size(), modified, changed);
+        Self(DIGESTS.hash_one(facts))
+    }
+}
+
+/// Digests are only compared within one process.
+static DIGESTS: LazyLock<ahash::RandomState> = LazyLock::new(ahash::RandomState::new);
+
+/// For the files of a unit; `None` if one is missing.
+pub type Stamps = [Option<Stamp>; 2];
+
+/// Error for one file of a unit.
+#[derive(Debug)]
+pub struct ReadError {
+    pub file: PathBuf,
+    pub problem: FileProblem,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum FileProblem {
+    #[error("the file cannot be read: {0}")]
+    Io(io::Error),
+    #[error("the file is larger than 8 MiB")]
+    TooLarge,
+    #[error("the path is not a regular file")]
+    NotAFile,
+    #[error("the path is a folder, not a file")]
+    Folder,
+    #[error("no private key for this certificate was found in its folder")]
+    KeyMissing,
+    #[error("no certificate for this private key was found in its folder")]
+    CertificateMissing,
+    #[error("the file has no valid certificate and no supported, unencrypted private key")]
+    Unrecognized,
+    #[error("the certificate and key kept changing while they were read")]
+    Unsteady,
+}
+
+impl FileProblem {
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Io(_) => UNREADABLE,
+            Self::TooLarge => "TooLarge",
+            Self::NotAFile | Self::Folder => "NotAFile",
+            Self::KeyMissing => "KeyMissing",
+            Self::CertificateMissing => "CertificateMissing",
+            Self::Unrecognized => "UnusedFile",
+            Self::Unsteady => "Unsteady",
+        }
+    }
+
+    /// A single half is only a warning: it may be something else, such as a CA bundle.
+    pub fn severity(&self) -> Severity {
+        match self {
+            Self::KeyMissing | Self::CertificateMissing | Self::Unrecognized => Severity::Warning,
+            _ => Severity::Error,
+        }
+    }
+
+    /// Whether the problem can disappear without a file event, such as too many open files.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Io(_) | Self::Unsteady)
+    }
+}
+
+impl ReadError {
+    fn io(file: &Path, error: io::Error) -> Self {
+        Self { file: file.to_owned(), problem: FileProblem::Io(error) }
+    }
+
+    /// Whether the file does not exist.
+    pub fn is_absence(&self) -> bool {
+        matches!(&self.problem, FileProblem::Io(error) if is_absence(error))
+    }
+
+    /// Whether the path is a folder now.
+    pub fn is_folder(&self) -> bool {
+        matches!(self.problem, FileProblem::Folder)
+    }
+}
+
+/// Reason for errors of the file system.
+pub const UNREADABLE: &str = "Unreadable";
+
+/// `None` if the file does not exist. Other errors do not show whether it exists.
+pub fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if is_absence(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn is_absence(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+/// Contents of a manifest, or of a certificate and its key.
+pub type Contents = [Zeroizing<Vec<u8>>; 2];
+
+/// Metadata of the files of a unit.
+pub fn stamps(unit: &Unit) -> Result<Stamps, ReadError> {
+    let stamp = |path: &Path| match found(fs::metadata(path)) {
+        Ok(metadata) => Ok(metadata.as_ref().map(Stamp::of)),
+        Err(error) => Err(ReadError::io(path, error)),
+    };
+    Ok([stamp(&unit.path)?, unit.key.as_deref().map(stamp).transpose()?.flatten()])
+}
+
+/// Reads the files of a unit. A pair is read again until neither the files nor the targets of their symbolic links
+/// changed in the meantime: otherwise a rotation could give a certificate with the wrong key.
+pub fn read(unit: &Unit) -> Result<(Contents, Stamps), ReadError> {
+    const TRIES: usize = 5;
+    let Some(key_path) = &unit.key else {
+        let (content, stamp) = read_file(&unit.path)?;
+        return Ok(([content, Zeroizing::default()], [Some(stamp), None]));
+    };
+    let failed = |file: &Path, problem| Err(ReadError { file: file.to_owned(), problem });
+    for _ in 0..TRIES {
+        let targets = (target(&unit.path)?, target(key_path)?);
+        match &targets {
+            (Some(_), None) => return failed(&unit.path, FileProblem::KeyMissing),
+            (None, Some(_)) => return failed(key_path, FileProblem::CertificateMissing),
+            _ => {}
+        }
+        let ((certificates, one), (key, two)) = match (read_file(&unit.path), read_file(key_path)) {
+            (Ok(certificates), Ok(key)) => (certificates, key),
+            (Err(error), _) | (_, Err(error)) if error.is_absence() => continue,
+            (Err(error), _) | (_, Err(error)) => return Err(error),
+        };
+        let read = [Some(one), Some(two)];
+        if stamps(unit)? == read && (target(&unit.path)?, target(key_path)?) == targets {
+            return Ok(([certificates, key], read));
+        }
+    }
+    failed(&unit.path, FileProblem::Unsteady)
+}
+
+fn target(path: &Path) -> Result<Option<PathBuf>, ReadError> {
+    found(fs::canonicalize(path)).map_err(|error| ReadError::io(path, error))
+}
+
+pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> {
+    let failed = |problem| ReadError { file: path.to_owned(), problem };
+    let io = |error| ReadError::io(path, error);
+    // Opening a named pipe must not wait for a writer.
+    let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
+    let file = File::options().read(true).custom_flags(nonblocking).open(path).map_err(io)?;
+    let metadata = file.metadata().map_err(io)?;
+    if metadata.is_dir() {
+        return Err(failed(FileProblem::Folder));
+    }
+    if !metadata.is_file() {
+        return Err(failed(FileProblem::NotAFile));
+    }
+    if metadata.len() > MAX_FILE_SIZE {
+        return Err(failed(FileProblem::TooLarge));
+    }
+    // Enough capacity, because a reallocation would leave a copy of the key in memory.
+    let mut content = Zeroizing::new(Vec::with_capacity(metadata.len() as usize + 64));
+    file.take(MAX_FILE_SIZE + 1).read_to_end(&mut content).map_err(io)?;
+    if content.len() as u64 > MAX_FILE_SIZE {
+        return Err(failed(FileProblem::TooLarge));
+    }
+    let content = text::from_utf16(&content).unwrap_or(content);
+    Ok((content, Stamp::of(&metadata)))
+}

@@ -1,0 +1,137 @@
+//! Schedule for checks without a file event: invalid units, missing files, files that are being written, and
+//! unreadable folders.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ahash::AHashMap;
+
+use super::unit::Place;
+use super::unit::Unit;
+
+/// Delays before an invalid unit is read again.
+const RETRIES: [Duration; 3] = [Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(5)];
+/// Editors often delete and re-create a file, which counts as one change.
+const SETTLE: Duration = Duration::from_millis(100);
+/// Maximum time to wait until a writer closes a file.
+const WRITING: Duration = Duration::from_secs(2);
+/// Interval for unreadable folders.
+const RELIST: Duration = Duration::from_secs(1);
+
+/// State of an invalid unit.
+struct Retry {
+    tries: usize,
+    /// `None` if only a file event can help.
+    due: Option<Instant>,
+}
+
+#[derive(Default)]
+pub struct Schedule {
+    retries: AHashMap<Arc<Place>, Retry>,
+    /// Units with missing files, since this time.
+    gone: AHashMap<Arc<Place>, Instant>,
+    /// Files that are being written, with the time limit.
+    writing: HashMap<PathBuf, Instant>,
+    relist: Option<Instant>,
+}
+
+impl Schedule {
+    pub fn next_due(&self) -> Option<Instant> {
+        let retries = self.retries.values().filter_map(|retry| retry.due);
+        let gone = self.gone.values().map(|since| *since + SETTLE);
+        retries.chain(gone).chain(self.writing.values().copied()).chain(self.relist).min()
+    }
+
+    /// Units that must be checked.
+    pub fn due_units(&self, now: Instant) -> Vec<Arc<Place>> {
+        let retries = self.retries.iter().filter(|(_, it)| it.due.is_some_and(|due| due <= now));
+        let gone = self.gone.iter().filter(|(_, since)| **since + SETTLE <= now);
+        retries.map(|(place, _)| place).chain(gone.map(|(place, _)| place)).cloned().collect()
+    }
+
+    /// Files whose time limit for writing is over.
+    pub fn due_files(&self, now: Instant) -> Vec<PathBuf> {
+        self.writing.iter().filter(|(_, due)| **due <= now).map(|(path, _)| path.clone()).collect()
+    }
+
+    /// Whether unreadable folders must be checked.
+    pub fn is_relist_due(&self, now: Instant) -> bool {
+        self.relist.is_some_and(|due| due <= now)
+    }
+
+    /// Schedules a check of unreadable folders if `needed`, unless there is one.
+    pub fn relist(&mut self, needed: bool, now: Instant) {
+        self.relist = needed.then(|| self.relist.unwrap_or(now + RELIST));
+    }
+
+    pub fn is_invalid(&self, place: &Arc<Place>) -> bool {
+        self.retries.contains_key(place)
+    }
+
+    /// Whether the files of `place` were missing at the last check.
+    pub fn is_missing(&self, place: &Arc<Place>) -> bool {
+        self.gone.contains_key(place)
+    }
+
+    /// Schedules another attempt to read `place`. Returns whether it is the first. With `is_transient`, attempts are
+    /// not limited.
+    pub fn retry(&mut self, place: &Arc<Place>, is_transient: bool, now: Instant) -> bool {
+        let retry = self.retries.entry(place.clone()).or_insert(Retry { tries: 0, due: None });
+        let last = RETRIES.last().filter(|_| is_transient);
+        retry.due = RETRIES.get(retry.tries).or(last).map(|delay| now + *delay);
+        retry.tries += 1;
+        retry.tries == 1
+    }
+
+    /// Schedules one more attempt if the others are used up.
+    pub fn retry_at_last(&mut self, place: &Arc<Place>, at: Instant) {
+        if let Some(retry) = self.retries.get_mut(place) {
+            retry.due.get_or_insert(at);
+        }
+    }
+
+    /// `place` is valid.
+    pub fn solved(&mut self, place: &Arc<Place>) {
+        self.retries.remove(place);
+    }
+
+    /// Records that the files are missing. Returns whether they have been missing long enough to count as deleted.
+    pub fn is_gone(&mut self, place: &Arc<Place>, now: Instant) -> bool {
+        if let Some(retry) = self.retries.get_mut(place) {
+            retry.due = None;
+        }
+        *self.gone.entry(place.clone()).or_insert(now) + SETTLE <= now
+    }
+
+    /// The files of `place` exist.
+    pub fn mark_present(&mut self, place: &Arc<Place>) {
+        self.gone.remove(place);
+    }
+
+    /// It is unknown whether the files exist. They are checked when the folder is readable again.
+    pub fn unreadable(&mut self, place: &Arc<Place>) {
+        self.gone.remove(place);
+        if let Some(retry) = self.retries.get_mut(place) {
+            retry.due = None;
+        }
+    }
+
+    pub fn forget(&mut self, place: &Arc<Place>) {
+        self.gone.remove(place);
+        self.retries.remove(place);
+    }
+
+    pub fn write_started(&mut self, path: PathBuf, now: Instant) {
+        self.writing.entry(path).or_insert(now + WRITING);
+    }
+
+    pub fn write_finished(&mut self, path: &Path) {
+        self.writing.remove(path);
+    }
+
+    pub fn is_being_written(&self, unit: &Unit) -> bool {
+        unit.files().any(|file| self.writing.contains_key(file))
+    }
+}

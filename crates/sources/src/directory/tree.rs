@@ -1,0 +1,437 @@
+//! State of the folders: the objects, file metadata and diagnostics of each unit. All functions block.
+//! [`Directory`](super::Directory) calls them for events and timers, and sends the result of [`Tree::take_batch`].
+//!
+//! Invariant: `served` equals the objects of the receiver, and an invalid or unreadable unit keeps its last good
+//! objects.
+
+mod batches;
+mod objects;
+mod pairing;
+mod parallel;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use ahash::AHashMap;
+use portcullis_base::crash_marks::Refusal;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::text::SecretText;
+use portcullis_store::Event;
+use portcullis_store::objects::{Kind, ObjectName, Unknown};
+use zeroize::Zeroizing;
+
+use self::pairing::Read;
+use super::claims::Claims;
+use super::content::{self, Content, SETTINGS_FILES};
+use super::diagnostics::{Reported, file_error};
+use super::folders::Folders;
+use super::halves::Halves;
+use super::read::{self, Stamps, found};
+use super::roots::Roots;
+use super::schedule::Schedule;
+use super::unit::{Place, Unit, is_hidden, is_volume};
+use super::watch::{Touched, WatchError, Watcher};
+use crate::origins::ObjectOrigin;
+use crate::{Health, LastGood};
+
+/// Files per batch in the first scan.
+const PIECE: usize = 500;
+/// Maximum number of paths that are checked on the control thread.
+const MAX_INLINE_PATHS: usize = 16;
+/// Maximum size in bytes of a file that is parsed on the control thread.
+const MAX_INLINE_BYTES: u64 = 256 * 1024;
+
+type ObjectId = (Kind, ObjectName);
+
+/// State of a unit that was read.
+#[derive(Default)]
+struct Loaded {
+    stamps: Stamps,
+    /// Digest of the files; `None` while they are invalid.
+    digest: Option<u64>,
+    /// Last valid text of a manifest.
+    text: Option<Arc<SecretText>>,
+    objects: Box<[(ObjectId, u64)]>,
+    unknown: Box<[Unknown]>,
+    diagnostics: Box<[Diagnostic]>,
+}
+
+/// Reason for checking a unit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    /// It is read if its metadata changed.
+    IfChanged,
+    /// It had an event: it is read, and decoded if its bytes changed.
+    Touched,
+    /// It depends on another unit that changed: it is always decoded.
+    Again,
+}
+
+#[derive(Default)]
+pub struct Tree {
+    roots: Arc<Roots>,
+    namespace: Arc<str>,
+    hasher: ahash::RandomState,
+    folders: Folders,
+    halves: Halves,
+    units: AHashMap<Arc<Place>, Loaded>,
+    objects: Claims<ObjectId, Place>,
+    unknown: Claims<Unknown, Place>,
+    served: AHashMap<ObjectId, u64>,
+    /// Only units that have some.
+    refusals: AHashMap<Arc<Place>, Vec<Refusal>>,
+    schedule: Schedule,
+    synced: bool,
+    /// Whether a batch with `synced` was sent.
+    announced: bool,
+    /// The last reported health.
+    health: Health,
+
+    events: Vec<Event>,
+    origins: Vec<ObjectOrigin>,
+    /// Units whose diagnostics may have changed.
+    dirty: BTreeSet<Arc<Place>>,
+    /// Units that must be decoded again.
+    again: Vec<Arc<Place>>,
+    /// Units may have become unusable, or usable again.
+    outdated: bool,
+    reported: Reported,
+}
+
+impl Tree {
+    pub fn new(roots: Vec<PathBuf>, namespace: &str) -> Self {
+        Self { roots: Arc::new(Roots::new(roots)), namespace: namespace.into(), ..Self::default() }
+    }
+
+    pub fn roots(&self) -> Arc<Roots> {
+        self.roots.clone()
+    }
+
+    /// Watches all current and future folders. Without a watcher, only the periodic scan finds changes.
+    pub fn watch(&mut self, watcher: Result<Watcher, WatchError>) {
+        match watcher {
+            Ok(watcher) => self.folders.watch_all(watcher),
+            Err(error) => {
+                for root in self.roots.clone().paths() {
+                    self.folders.not_watched(root, &error);
+                }
+            }
+        }
+    }
+
+    pub fn has_watcher(&self) -> bool {
+        self.folders.has_watcher()
+    }
+
+    /// Restores the last good manifests of the previous generation. Must be called before the first scan.
+    pub fn restore(&mut self, manifests: &[LastGood], now: Instant) {
+        for LastGood { path, text } in manifests {
+            let root = self.roots.over(path).next().or_else(|| self.roots.around(path));
+            let Some((root, unit)) = root.zip(Unit::of(path)) else { continue };
+            let contents = [text.as_bytes().to_vec().into(), Zeroizing::default()];
+            let content = content::decode(&unit, &contents, &self.namespace, &self.hasher);
+            let place = Arc::new(Place { root, unit });
+            self.take(&place, content, Stamps::default(), 0, now);
+            if let Some(known) = self.units.get_mut(&place) {
+                known.digest = None;
+            }
+        }
+    }
+
+    /// Checks all files and reads the new and changed ones.
+    pub fn scan(&mut self, now: Instant) {
+        self.scan_in_pieces(now, |_| {});
+    }
+
+    /// Like [`scan`](Self::scan), and calls `piece` whenever a batch can be taken.
+    pub fn scan_in_pieces(&mut self, now: Instant, mut piece: impl FnMut(&mut Self)) {
+        self.folders.retry_watches();
+        // All roots are listed first, because a folder of one may be read through a link in another.
+        for places in self.list().chunks(PIECE) {
+            let others = self.add_new_manifests(places, now);
+            self.check_all(&others, Check::IfChanged, now);
+            piece(self);
+        }
+        self.synced = true;
+        self.follow_freed(now);
+        self.plan_relist(now);
+    }
+
+    /// The units of all roots, without reading them.
+    pub fn list(&mut self) -> Vec<Arc<Place>> {
+        (0..self.roots.paths().len()).flat_map(|root| self.list_root(root, false)).collect()
+    }
+
+    /// Current and previous units of a root. Empty for an unreadable root, which keeps its objects.
+    fn list_root(&mut self, root: usize, touched: bool) -> Vec<Arc<Place>> {
+        let roots = self.roots.clone();
+        let top = roots.path(root);
+        let was_unreadable = self.folders.why_unreadable(top).is_some();
+        self.folders.hold(top, touched);
+        let mut places = match fs::metadata(top) {
+            Ok(metadata) if metadata.is_dir() => self.folders.scan(root, top, top, touched),
+            Ok(_) => {
+                self.folders.drop(top);
+                self.file_root(root, top).into_iter().collect()
+            }
+            Err(error) => {
+                self.folders.drop(top);
+                self.folders.unreadable(top, &error);
+                Vec::new()
+            }
+        };
+        match self.folders.why_unreadable(top) {
+            Some(_) if was_unreadable => return Vec::new(),
+            Some(problem) => {
+                tracing::warn!(path = %top.display(), "{problem}");
+                return Vec::new();
+            }
+            None if was_unreadable => tracing::info!(path = %top.display(), "the path is readable again"),
+            None => {}
+        }
+        let folders = &self.folders;
+        let was = |place: &&Arc<Place>| place.root == root && !folders.has(place);
+        places.extend(self.units.keys().filter(was).cloned());
+        places
+    }
+
+    fn file_root(&mut self, root: usize, path: &Path) -> Option<Arc<Place>> {
+        let unit = Unit::of(path);
+        if unit.is_none() {
+            let message = "the name is not that of a manifest (.yaml, .yml, .json) or a PEM pair";
+            self.folders.problem(path, file_error("NotAManifest", message.into()));
+        }
+        unit.map(|unit| Arc::new(Place { root, unit }))
+    }
+
+    /// Handles a completed change of `path`.
+    pub fn touch(&mut self, path: &Path, now: Instant) {
+        self.schedule.write_finished(path);
+        let roots = self.roots.clone();
+        let over: Vec<_> = roots.over(path).collect();
+        for root in &over {
+            let places = self.list_root(*root, true);
+            let is_folder = self.folders.contains(roots.path(*root));
+            self.check_all(&places, if is_folder { Check::IfChanged } else { Check::Touched }, now);
+        }
+        if let Some(root) = roots.around(path).filter(|_| over.is_empty()) {
+            self.touch_within(root, roots.path(root), path, now);
+        }
+        self.follow_freed(now);
+        self.plan_relist(now);
+    }
+
+    fn touch_within(&mut self, root: usize, top: &Path, path: &Path, now: Instant) {
+        if is_volume(path) {
+            // A mounted volume was updated: all its links have new targets.
+            if let Some(folder) = path.parent() {
+                let places = self.folders.scan(root, top, folder, true);
+                self.check_all(&places, Check::IfChanged, now);
+            }
+            return;
+        }
+        if is_hidden(path) {
+            return;
+        }
+        let place = Unit::of(path).map(|unit| Arc::new(Place { root, unit }));
+        if let Some(place) = place.as_ref().filter(|place| self.is_read(place)) {
+            // Usually it is still a file, so its metadata is not needed.
+            self.check_all(std::slice::from_ref(place), Check::Touched, now);
+            if self.is_read(place) || !path.is_dir() {
+                return;
+            }
+        }
+        match found(fs::metadata(path)) {
+            Ok(Some(metadata)) if metadata.is_dir() => {
+                let places = self.folders.scan(root, top, path, true);
+                return self.check_all(&places, Check::IfChanged, now);
+            }
+            Err(error) if self.folders.contains(path) => return self.folders.unreadable(path, &error),
+            Err(_) => {}
+            Ok(_) if self.folders.contains(path) || self.folders.has_problem(path) => {
+                let places = self.folders.drop(path);
+                self.check_all(&places, Check::IfChanged, now);
+            }
+            Ok(_) => {}
+        }
+        self.check_all(place.as_slice(), Check::Touched, now);
+    }
+
+    /// Whether `place` has files that could be read last time.
+    fn is_read(&self, place: &Arc<Place>) -> bool {
+        self.units.contains_key(place) && !self.schedule.is_invalid(place) && !self.schedule.is_missing(place)
+    }
+
+    /// Handles the deletion or renaming of `path`.
+    pub fn remove(&mut self, path: &Path, now: Instant) {
+        let matters = Unit::of(path).is_some()
+            || is_volume(path)
+            || self.folders.contains(path)
+            || self.folders.has_problem(path)
+            || self.roots.over(path).next().is_some();
+        if matters { self.touch(path, now) } else { self.schedule.write_finished(path) }
+    }
+
+    /// Postpones reading `path` until its writer closes it, or until a timeout.
+    pub fn write_started(&mut self, path: PathBuf, now: Instant) {
+        // Links have no close event.
+        let complete =
+            path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file() || metadata.nlink() > 1);
+        if complete { self.touch(&path, now) } else { self.schedule.write_started(path, now) }
+    }
+
+    /// When [`tick`](Self::tick) has something to do.
+    pub fn next_due(&self) -> Option<Instant> {
+        self.schedule.next_due()
+    }
+
+    /// Runs the scheduled checks.
+    pub fn tick(&mut self, now: Instant) {
+        for path in self.schedule.due_files(now) {
+            self.touch(&path, now);
+        }
+        if self.schedule.is_relist_due(now) {
+            self.schedule.relist(false, now);
+            for path in self.folders.all_unreadable().cloned().collect::<Vec<_>>() {
+                self.relist(&path, now);
+            }
+        }
+        let due = self.schedule.due_units(now);
+        self.check_all(&due, Check::Touched, now);
+        self.follow_freed(now);
+        self.plan_relist(now);
+    }
+
+    /// Lists the folders that must now be read through another path.
+    fn follow_freed(&mut self, now: Instant) {
+        while let Some(path) = self.folders.next_freed() {
+            self.relist(&path, now);
+        }
+    }
+
+    fn plan_relist(&mut self, now: Instant) {
+        self.schedule.relist(self.folders.all_unreadable().next().is_some(), now);
+    }
+
+    /// Lists a root or folder that was unreadable.
+    fn relist(&mut self, path: &Path, now: Instant) {
+        let roots = self.roots.clone();
+        let places = match roots.paths().iter().position(|root| root == path) {
+            Some(root) => self.list_root(root, false),
+            None => match roots.around(path) {
+                Some(root) => self.folders.scan(root, roots.path(root), path, true),
+                None => return,
+            },
+        };
+        self.check_all(&places, Check::IfChanged, now);
+    }
+
+    /// Whether the pending checks require a blocking thread.
+    pub fn is_expensive(&self, touched: &Touched, now: Instant) -> bool {
+        let due = self.schedule.due_units(now);
+        let is_large = |path: &Path| {
+            self.folders.contains(path)
+                || fs::metadata(path)
+                    .is_ok_and(|metadata| metadata.is_dir() || metadata.len() > MAX_INLINE_BYTES)
+        };
+        touched.paths.len() + due.len() > MAX_INLINE_PATHS
+            || self.schedule.is_relist_due(now)
+            || touched.paths.keys().any(|path| is_large(path))
+            || due.iter().any(|place| is_large(&place.unit.path))
+    }
+
+    fn check_all(&mut self, places: &[Arc<Place>], check: Check, now: Instant) {
+        for place in places {
+            self.check(place, check, now);
+        }
+        // Each of these checks can add further units.
+        while let Some(place) = self.again.pop() {
+            self.check(&place, Check::Again, now);
+        }
+    }
+
+    fn check(&mut self, place: &Arc<Place>, check: Check, now: Instant) {
+        let unit = &place.unit;
+        if check == Check::IfChanged && self.schedule.is_being_written(unit) {
+            return;
+        }
+        // New and touched manifests are read without a `stat`, because there can be thousands.
+        let known = self.units.get(place).map(|known| known.stamps).filter(|_| check == Check::IfChanged);
+        let is_stray = !self.is_tracked(place);
+        let mut current = Stamps::default();
+        if known.is_some() || unit.key.is_some() || is_stray {
+            match read::stamps(unit) {
+                Ok([None, None]) => return self.missing(place, now),
+                Ok(_) if is_stray => return self.missing(place, now),
+                Ok(stamps) if known == Some(stamps) => return self.schedule.mark_present(place),
+                Ok(stamps) => current = stamps,
+                Err(error) => return self.not_read(place, &error, now),
+            }
+        }
+        self.folders.add(place);
+        let (contents, stamps) = match self.read(place, current) {
+            Ok((Read::Contents(contents), stamps)) => (contents, stamps),
+            Ok((Read::NoSecret(diagnostic), stamps)) => {
+                self.schedule.mark_present(place);
+                let content = Content { diagnostics: diagnostic.into_iter().collect(), ..Content::default() };
+                return self.take(place, content, stamps, 0, now);
+            }
+            // A folder with the name of a manifest is read as one.
+            Err(error) if error.is_absence() || unit.key.is_none() && error.is_folder() => {
+                return self.missing(place, now);
+            }
+            Err(error) => return self.not_read(place, &error, now),
+        };
+        self.schedule.mark_present(place);
+        let digest = content::digest(&contents, &self.hasher);
+        if check != Check::Again
+            && let Some(known) = self.units.get_mut(place)
+            && known.digest == Some(digest)
+        {
+            known.stamps = stamps;
+            return;
+        }
+        let content = content::decode(unit, &contents, &self.namespace, &self.hasher);
+        self.take_read(place, content, stamps, digest, now);
+    }
+
+    /// Like [`take`](Self::take), for files that were just read from their folder.
+    fn take_read(
+        &mut self,
+        place: &Arc<Place>,
+        mut content: Content,
+        stamps: Stamps,
+        digest: u64,
+        now: Instant,
+    ) {
+        if self.is_settings_file(&place.unit.path) {
+            content.admit_settings();
+        }
+        let refusals = std::mem::take(&mut content.refusals);
+        self.take(place, content, stamps, digest, now);
+        self.set_refusals(place, refusals, now);
+    }
+
+    /// Whether `place` is a root or in a known folder. Other folders have no watch, so a deletion would be missed.
+    fn is_tracked(&self, place: &Place) -> bool {
+        place.unit.path.parent().is_some_and(|folder| self.folders.contains(folder))
+            || place.unit.files().any(|file| file == self.roots.path(place.root))
+    }
+
+    /// Whether `path` has the name of a settings file and is directly in a root.
+    fn is_settings_file(&self, path: &Path) -> bool {
+        let named =
+            path.file_name().is_some_and(|name| SETTINGS_FILES.iter().any(|settings| name == *settings));
+        named && self.roots.paths().iter().any(|root| path.parent() == Some(root))
+    }
+}
+
+fn object_ref((kind, name): &ObjectId) -> ObjectRef {
+    ObjectRef::new(*kind, name)
+}

@@ -1,0 +1,134 @@
+//! Batches with the changes of a tree.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{DUPLICATE, Diagnostic, Severity, quoted};
+
+use super::super::content::MIN_REFUSED_TEXT;
+use super::super::diagnostics::{Capped, file_error};
+use super::super::unit::Unit;
+use super::{Place, Tree, object_ref};
+use crate::{Batch, FileDiagnostics, Health, LastGood};
+
+impl Tree {
+    /// Changes since the last call, if any.
+    pub fn take_batch(&mut self) -> Option<Batch> {
+        let first = self.synced && !std::mem::replace(&mut self.announced, self.synced);
+        let batch = Batch {
+            events: std::mem::take(&mut self.events),
+            origins: std::mem::take(&mut self.origins),
+            diagnostics: self.take_diagnostics(),
+            health: self.take_health(),
+            outdated: self.take_outdated(),
+            synced: self.synced,
+            ..Batch::default()
+        };
+        let Batch { events, origins, diagnostics, health, outdated, .. } = &batch;
+        let news = !events.is_empty()
+            || !origins.is_empty()
+            || !diagnostics.is_empty()
+            || health.is_some()
+            || outdated.is_some();
+        (first || news).then_some(batch)
+    }
+
+    /// Passes on the current texts of manifests that are about to be read again, in case the generation dies of their new
+    /// version. `None` unless such a version is long enough to be refused as a text. The next batch withdraws them.
+    pub fn last_good_before<'a>(&mut self, paths: impl Iterator<Item = &'a PathBuf>) -> Option<Batch> {
+        let last_good = |path: &PathBuf| {
+            let root = self.roots.over(path).next().or_else(|| self.roots.around(path))?;
+            let known =
+                self.units.get(&Place { root, unit: Unit::of(path)? }).filter(|it| it.digest.is_some())?;
+            let text = known.text.clone()?;
+            (path.metadata().ok()?.len() >= MIN_REFUSED_TEXT as u64)
+                .then(|| LastGood { path: path.clone(), text })
+        };
+        let mut texts: Vec<_> = paths.filter_map(last_good).collect();
+        if texts.is_empty() {
+            return None;
+        }
+        self.outdated = true;
+        texts.extend(self.take_outdated()?);
+        self.outdated = true;
+        Some(Batch { outdated: Some(texts), synced: self.synced, ..Batch::default() })
+    }
+
+    /// Diagnostics of the files for which they changed.
+    fn take_diagnostics(&mut self) -> Vec<FileDiagnostics> {
+        let mut files: BTreeMap<PathBuf, Vec<Diagnostic>> = BTreeMap::new();
+        for path in self.folders.take_dirty() {
+            // A root that is a file can have diagnostics of both the path and the content.
+            if let Some(unit) = Unit::of(&path) {
+                self.dirty
+                    .extend(self.roots.over(&path).map(|root| Arc::new(Place { root, unit: unit.clone() })));
+            }
+            files.insert(path.clone(), self.folders.diagnostics_about(&path));
+        }
+        for place in std::mem::take(&mut self.dirty) {
+            for file in place.unit.files() {
+                files.entry(file.to_owned()).or_insert_with(|| self.folders.diagnostics_about(file));
+            }
+            for diagnostic in self.diagnostics_of(&place) {
+                let file = place.unit.file_of(&diagnostic.field).to_owned();
+                files.entry(file).or_default().push(diagnostic);
+            }
+        }
+        files.into_iter().filter_map(|(path, diagnostics)| self.reported.update(path, diagnostics)).collect()
+    }
+
+    fn diagnostics_of(&self, place: &Arc<Place>) -> Vec<Diagnostic> {
+        let Some(known) = self.units.get(place) else { return Vec::new() };
+        let mut diagnostics = Capped::default();
+        for (id, _) in &known.objects {
+            let Some(first) = self.objects.first(id).filter(|first| *first != place) else { continue };
+            let message = match place.unit.key {
+                Some(_) => format!(
+                    "{} has the same name as a Secret and comes first: rename one",
+                    first.unit.path.display()
+                ),
+                None => format!("{} defines it too and comes first", first.unit.path.display()),
+            };
+            diagnostics.push(Diagnostic::new(Severity::Error, object_ref(id), "", DUPLICATE, message));
+        }
+        for unknown in known.unknown.iter().filter(|it| self.unknown.first(it) == Some(place)) {
+            let (kind, api_version) = (quoted(&unknown.kind), quoted(&unknown.api_version));
+            let message =
+                format!("objects of kind {kind} ({api_version}) are not read (reported once per kind)");
+            diagnostics.push(Diagnostic { severity: Severity::Info, ..file_error("UnknownKind", message) });
+        }
+        let mut all = known.diagnostics.to_vec();
+        all.extend(diagnostics.into_list());
+        all
+    }
+
+    /// Last good texts of invalid and unreadable manifests, if they may have changed.
+    fn take_outdated(&mut self) -> Option<Vec<LastGood>> {
+        if !std::mem::take(&mut self.outdated) {
+            return None;
+        }
+        let unreadable: Vec<_> = self.folders.all_unreadable().collect();
+        let outdated = self.units.iter().filter(|(place, known)| {
+            known.digest.is_none() || unreadable.iter().any(|folder| place.unit.path.starts_with(folder))
+        });
+        let last_good = outdated.filter_map(|(place, known)| {
+            Some(LastGood { path: place.unit.path.clone(), text: known.text.clone()? })
+        });
+        Some(last_good.collect())
+    }
+
+    /// The health, if it changed.
+    fn take_health(&mut self) -> Option<Health> {
+        let ill = self.roots.paths().iter().find_map(|root| {
+            let problem = self.folders.why_unreadable(root)?;
+            Some(Health::Unhealthy(format!("{}: {problem}", root.display())))
+        });
+        let health = ill.unwrap_or_default();
+        (health != self.health).then(|| {
+            self.outdated = true;
+            self.health = health.clone();
+            health
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! Updates of the objects of a unit: they are applied, kept or withdrawn.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ahash::AHashSet;
+use portcullis_base::clock;
+use portcullis_base::crash_marks::{self, Refusal};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_store::Event;
+use portcullis_store::budget::SharedFile;
+use portcullis_store::objects::{Object, Unknown};
+
+use super::super::content::{self, Content};
+use super::super::diagnostics::file_error;
+use super::super::read::{ReadError, Stamps};
+use super::{Loaded, ObjectId, Place, Tree, object_ref};
+
+impl Tree {
+    /// Applies the decoded files of `place`.
+    pub(super) fn take(
+        &mut self,
+        place: &Arc<Place>,
+        mut content: Content,
+        stamps: Stamps,
+        digest: u64,
+        now: Instant,
+    ) {
+        let known = self.units.get(place);
+        let before = known.map(|known| known.objects.clone()).unwrap_or_default();
+        let last_good = known.and_then(|known| known.text.clone());
+        self.outdated |= content.broken || known.is_some_and(|known| known.digest.is_none());
+        if content.empty && !before.is_empty() {
+            let message = "the file is empty: its objects stay as they were; delete the file to remove them";
+            let diagnostic = file_error("EmptyFile", message.into());
+            self.schedule.retry(place, false, now);
+            return self.keep(place, stamps, vec![diagnostic]);
+        }
+        let first = self.synced && !self.schedule.is_invalid(place);
+        if content.broken && place.unit.key.is_some() && (first || !before.is_empty()) {
+            let first = self.schedule.retry(place, false, now);
+            return if self.is_between_halves(place, first) {
+                self.keep_silently(place, stamps)
+            } else {
+                self.keep(place, stamps, content.diagnostics)
+            };
+        }
+        let is_new = |stand_in: &content::Defined| {
+            let id = stand_in.id();
+            before.iter().all(|(known, _)| *known != id) && content.objects.iter().all(|it| it.id() != id)
+        };
+        let stand_ins: Vec<_> = std::mem::take(&mut content.stand_ins).into_iter().filter(is_new).collect();
+        let defined: Vec<_> =
+            content.objects.iter().chain(&stand_ins).map(|defined| (defined.id(), defined.digest)).collect();
+        let kept: AHashSet<_> = defined.iter().map(|(id, _)| id).collect();
+        self.events.extend(SharedFile::new(ids(&before), ids(&defined), content.bytes).map(Event::File));
+        // Missing objects may be in an invalid document.
+        let (mut objects, gone): (Vec<_>, Vec<_>) =
+            before.into_vec().into_iter().filter(|(id, _)| !kept.contains(id)).partition(|_| content.broken);
+        objects.extend(defined);
+        for defined in content.objects {
+            self.define(place, defined, Event::Apply);
+        }
+        for stand_in in stand_ins {
+            self.define(place, stand_in, Event::Close);
+        }
+        for (id, _) in gone {
+            self.withdraw(place, &id);
+        }
+        self.note_unknown(place, &content.unknown);
+        let loaded = Loaded {
+            stamps,
+            digest: (!content.broken).then_some(digest),
+            text: if content.broken { last_good } else { content.text },
+            objects: objects.into(),
+            unknown: content.unknown.into(),
+            diagnostics: content.diagnostics.into(),
+        };
+        let was_reported = place.unit.files().any(|file| self.reported.contains(file));
+        if was_reported || !loaded.diagnostics.is_empty() || !loaded.unknown.is_empty() {
+            self.dirty.insert(place.clone());
+        }
+        self.units.insert(place.clone(), loaded);
+        if content.broken { _ = self.schedule.retry(place, false, now) } else { self.schedule.solved(place) }
+    }
+
+    /// Ends the refusals of versions that `place` no longer has, and schedules the retry of the others.
+    pub(super) fn set_refusals(&mut self, place: &Arc<Place>, refusals: Vec<Refusal>, now: Instant) {
+        let ended = self.refusals.remove(place).into_iter().flatten().filter(|it| !refusals.contains(it));
+        // The others end by themselves. Until then, they make a crash during the retry the second one.
+        ended.filter(|it| it.retry_at.is_none()).for_each(|it| crash_marks::lift(it.version));
+        if let Some(at) = refusals.iter().filter_map(|it| it.retry_at).min() {
+            let delay = Duration::from_secs(u64::try_from(at - clock::now()).unwrap_or(0));
+            self.schedule.retry_at_last(place, now + delay);
+        }
+        if !refusals.is_empty() {
+            self.refusals.insert(place.clone(), refusals);
+        }
+    }
+
+    fn define(&mut self, place: &Arc<Place>, defined: content::Defined, event: fn(Object) -> Event) {
+        let id = defined.id();
+        let before = self.objects.add(&id, place);
+        if self.objects.first(&id) != Some(place) {
+            self.dirty.insert(place.clone());
+            return;
+        }
+        if before.as_ref() != Some(place) {
+            self.origins.push((object_ref(&id), Some(Arc::new(place.unit.path.clone()))));
+            if before.is_some() {
+                self.update_duplicates(&id);
+            }
+        }
+        if self.served.get(&id) != Some(&defined.digest) {
+            self.served.insert(id, defined.digest);
+            self.events.push(event(defined.object));
+        }
+    }
+
+    fn withdraw(&mut self, place: &Arc<Place>, id: &ObjectId) {
+        match self.objects.withdraw(id, place).cloned() {
+            Some(other) => {
+                self.origins.push((object_ref(id), Some(Arc::new(other.unit.path.clone()))));
+                self.update_duplicates(id);
+                // Forces decoding, even if the files are unchanged or only readable later.
+                if let Some(known) = self.units.get_mut(&other) {
+                    (known.stamps, known.digest) = (Stamps::default(), None);
+                }
+                self.again.push(other);
+            }
+            None => {
+                if self.served.remove(id).is_some() {
+                    self.origins.push((object_ref(id), None));
+                    self.events.push(Event::Delete(id.0, id.1.clone()));
+                }
+            }
+        }
+    }
+
+    /// Updates the diagnostics of all duplicates.
+    fn update_duplicates(&mut self, id: &ObjectId) {
+        self.dirty.extend(self.objects.all(id).iter().cloned());
+    }
+
+    fn note_unknown(&mut self, place: &Arc<Place>, unknown: &[Unknown]) {
+        let before = self.units.get(place).map(|known| known.unknown.clone()).unwrap_or_default();
+        for kind in unknown {
+            let first = self.unknown.add(kind, place);
+            self.dirty.extend(first);
+        }
+        for kind in before.iter().filter(|kind| !unknown.contains(kind)) {
+            let next = self.unknown.withdraw(kind, place).cloned();
+            self.dirty.extend(next);
+        }
+    }
+
+    /// Keeps the objects of an unreadable unit. Its stamps are cleared, so that the next scan reads it again.
+    pub(super) fn not_read(&mut self, place: &Arc<Place>, error: &ReadError, now: Instant) {
+        self.schedule.mark_present(place);
+        let first = self.schedule.retry(place, error.problem.is_transient(), now);
+        if self.is_between_halves(place, first) {
+            self.keep_silently(place, Stamps::default())
+        } else {
+            let diagnostic = content::unread(&place.unit, error, &self.namespace);
+            self.keep(place, Stamps::default(), vec![diagnostic]);
+        }
+    }
+
+    /// Certificate and key are replaced one after the other, so the first mismatch is not reported.
+    fn is_between_halves(&self, place: &Arc<Place>, first: bool) -> bool {
+        first && place.unit.key.is_some() && self.synced
+    }
+
+    /// Keeps the objects of an invalid unit.
+    fn keep(&mut self, place: &Arc<Place>, stamps: Stamps, diagnostics: Vec<Diagnostic>) {
+        self.keep_silently(place, stamps);
+        if let Some(known) = self.units.get_mut(place) {
+            known.diagnostics = diagnostics.into();
+            self.dirty.insert(place.clone());
+        }
+    }
+
+    fn keep_silently(&mut self, place: &Arc<Place>, stamps: Stamps) {
+        let known = self.units.entry(place.clone()).or_default();
+        known.stamps = stamps;
+        known.digest = None;
+        self.outdated = true;
+    }
+
+    pub(super) fn missing(&mut self, place: &Arc<Place>, now: Instant) {
+        if !self.units.contains_key(place) {
+            self.folders.remove(place);
+            return;
+        }
+        // A missing root keeps its objects.
+        let roots = self.roots.clone();
+        let top = roots.path(place.root);
+        if self.folders.why_unreadable(top).is_none() && fs::metadata(top).is_err() {
+            self.list_root(place.root, true);
+        }
+        if self.folders.why_unreadable(top).is_some() {
+            return self.schedule.unreadable(place);
+        }
+        if self.schedule.is_gone(place, now) {
+            self.set_refusals(place, Vec::new(), now);
+            self.forget(place);
+        }
+    }
+
+    fn forget(&mut self, place: &Arc<Place>) {
+        self.schedule.forget(place);
+        self.again.extend(self.halves.set(place, None));
+        self.folders.remove(place);
+        self.note_unknown(place, &[]);
+        if let Some(known) = self.units.remove(place) {
+            self.outdated |= known.digest.is_none();
+            self.events.extend(SharedFile::new(ids(&known.objects), ids(&[]), 0).map(Event::File));
+            for (id, _) in &known.objects {
+                self.withdraw(place, id);
+            }
+        }
+        self.dirty.insert(place.clone());
+    }
+}
+
+fn ids(objects: &[(ObjectId, u64)]) -> impl Iterator<Item = &ObjectId> + Clone {
+    objects.iter().map(|(id, _)| id)
+}

@@ -1,0 +1,83 @@
+//! Reading of certificate and key files by their content, if their names do not pair them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_certs::keys::FileContents;
+
+use super::super::diagnostics::file_error;
+use super::super::halves::Half;
+use super::super::read::{self, Contents, FileProblem, ReadError, Stamps};
+use super::{Place, Tree};
+
+pub(super) enum Read {
+    Contents(Contents),
+    /// The file defines no Secret: it is the key of another unit, or it is unused.
+    NoSecret(Option<Diagnostic>),
+}
+
+impl Tree {
+    /// Reads a manifest, or a certificate with its key. `stamps` says which files of a pair exist.
+    pub(super) fn read(&mut self, place: &Arc<Place>, stamps: Stamps) -> Result<(Read, Stamps), ReadError> {
+        let unit = &place.unit;
+        let file = match (&unit.key, stamps) {
+            (Some(key), [None, Some(_)]) => Some(key),
+            (Some(key), [Some(_), stamp]) if stamp.is_none() || *key == unit.path => Some(&unit.path),
+            _ => None,
+        };
+        if let Some(file) = file {
+            return Ok((self.read_single(place, file)?, stamps));
+        }
+        self.again.extend(self.halves.set(place, None));
+        read::read(unit).map(|(contents, stamps)| (Read::Contents(contents), stamps))
+    }
+
+    fn read_single(&mut self, place: &Arc<Place>, file: &Path) -> Result<Read, ReadError> {
+        let (bytes, _) = read::read_file(file)?;
+        let half = Half { file: file.to_owned(), contents: FileContents::of(&bytes) };
+        self.again.extend(self.halves.set(place, Some(half.clone())));
+        // Other extensions are also common for CA bundles and DH parameters.
+        let expects_pair = self.units.get(place).is_some_and(|known| !known.objects.is_empty())
+            || file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("crt"))
+            || file != place.unit.path;
+        let failed = |problem| Err(ReadError { file: file.to_owned(), problem });
+        match (half.contents, self.halves.counterpart(&half)) {
+            (FileContents::Both, _) => Ok(Read::Contents([bytes.clone(), bytes])),
+            (FileContents::Key(_), Some(_)) => Ok(Read::NoSecret(None)),
+            (FileContents::Key(_), None) => failed(FileProblem::CertificateMissing),
+            (FileContents::Certificates { .. }, Some(key)) => match self.halves.superseding(&half) {
+                Some(other) => Ok(unused(&format!("{} has the same certificate", other.display()))),
+                None => match read::read_file(key) {
+                    Err(error) if error.is_absence() => failed(FileProblem::KeyMissing),
+                    key => Ok(Read::Contents([bytes, key?.0])),
+                },
+            },
+            (FileContents::Certificates { .. }, None) if expects_pair => failed(FileProblem::KeyMissing),
+            (FileContents::Certificates { .. }, None) if is_part_of_full_chain(file) => {
+                Ok(Read::NoSecret(None))
+            }
+            (FileContents::Certificates { .. }, None) => Ok(unused(&FileProblem::KeyMissing.to_string())),
+            // Decoding reports why the key is invalid, and in which line.
+            (FileContents::Other, _) if file == place.unit.path && has_key_block(&bytes) => {
+                Ok(Read::Contents([bytes.clone(), bytes]))
+            }
+            (FileContents::Other, _) if expects_pair => failed(FileProblem::Unrecognized),
+            (FileContents::Other, _) => Ok(unused(&FileProblem::Unrecognized.to_string())),
+        }
+    }
+}
+
+fn unused(reason: &str) -> Read {
+    let message = format!("not used: {reason}");
+    Read::NoSecret(Some(Diagnostic { severity: Severity::Info, ..file_error("UnusedFile", message) }))
+}
+
+/// certbot writes the leaf a second time.
+fn is_part_of_full_chain(file: &Path) -> bool {
+    file.ends_with("cert.pem") && file.with_file_name("fullchain.pem").exists()
+}
+
+fn has_key_block(bytes: &[u8]) -> bool {
+    memchr::memmem::find(bytes, b"PRIVATE KEY-----").is_some()
+}

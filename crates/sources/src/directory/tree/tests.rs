@@ -1,0 +1,220 @@
+use std::time::Duration;
+
+use portcullis_store::objects::Object;
+
+use super::*;
+use crate::Batch;
+
+fn tree(folder: &Path) -> Tree {
+    let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
+    fs::create_dir(folder.join("sub")).unwrap();
+    fs::write(folder.join("sub/a.yaml"), text).unwrap();
+    let mut tree = Tree::new(vec![folder.into()], "pem");
+    tree.scan(Instant::now());
+    assert_eq!(tree.take_batch().unwrap().events.len(), 1);
+    tree
+}
+
+/// A file that is deleted from a replaced folder before that is watched has no event.
+#[test]
+fn a_deletion_in_a_replaced_folder_is_detected() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut tree = tree(folder.path());
+    let now = Instant::now();
+    let places = tree.folders.drop(&folder.path().join("sub"));
+    tree.check_all(&places, Check::IfChanged, now);
+    fs::remove_file(folder.path().join("sub/a.yaml")).unwrap();
+    tree.touch(&folder.path().join("sub"), now);
+    tree.tick(now + Duration::from_secs(1));
+    let batch = tree.take_batch().unwrap();
+    assert!(matches!(&*batch.events, [Event::Delete(Kind::ConfigMap, _)]), "{:?}", batch.events);
+}
+
+#[test]
+fn files_of_a_restored_folder_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut tree = tree(folder.path());
+    let now = Instant::now();
+    let places = tree.folders.drop(&folder.path().join("sub"));
+    tree.check_all(&places, Check::IfChanged, now);
+    tree.touch(&folder.path().join("sub"), now);
+    tree.tick(now + Duration::from_secs(1));
+    assert!(tree.take_batch().is_none());
+}
+
+#[test]
+fn a_duplicate_takes_over_when_it_becomes_readable() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut tree = tree(folder.path());
+    let at = |path: &str| folder.path().join(path);
+    let first = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {value: first}\n";
+    fs::write(at("a.yaml"), first).unwrap();
+    let now = Instant::now();
+    tree.touch(&at("a.yaml"), now);
+    assert_eq!(tree.take_batch().unwrap().events.len(), 1);
+    // The folder with the second definition is missing while the first is deleted.
+    fs::rename(at("sub"), at(".away")).unwrap();
+    fs::remove_file(at("a.yaml")).unwrap();
+    tree.touch(&at("a.yaml"), now);
+    tree.tick(now + Duration::from_secs(1));
+    fs::rename(at(".away"), at("sub")).unwrap();
+    tree.touch(&at("sub"), now + Duration::from_secs(1));
+    let batch = tree.take_batch().unwrap();
+    let [Event::Apply(Object::ConfigMap(map))] = &*batch.events else { panic!("{:?}", batch.events) };
+    assert!(map.data.is_empty());
+}
+
+#[test]
+fn a_scan_of_many_files_equals_their_single_events() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut touched, now) = (Tree::new(vec![folder.path().into()], "pem"), Instant::now());
+    touched.scan(now);
+    for number in 0..PIECE + 100 {
+        let path = folder.path().join(format!("{number:03}.yaml"));
+        // Includes duplicates, invalid files and files that cannot be read.
+        let text = format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: m{}}}}}", number % 400);
+        match number {
+            7 | 450 => fs::write(&path, &text[..20]),
+            8 | 451 => fs::File::create(&path).unwrap().set_len(read::MAX_FILE_SIZE + 1),
+            _ => fs::write(&path, text),
+        }
+        .unwrap();
+        touched.touch(&path, now);
+    }
+    let mut scanned = Tree::new(vec![folder.path().into()], "pem");
+    scanned.scan(now);
+    let [expected, found] = [touched, scanned].map(|mut tree| {
+        let Batch { origins, diagnostics, events, .. } = tree.take_batch().unwrap();
+        assert_eq!((events.len(), diagnostics.len()), (400, 200));
+        format!("{origins:?} {diagnostics:?}")
+    });
+    assert_eq!(found, expected);
+}
+
+/// The second tree gets the last good manifests of the first, as a new generation does.
+#[test]
+fn a_new_tree_restores_last_good_manifests() {
+    let folder = tempfile::tempdir().unwrap();
+    let at = |path: &str| folder.path().join(path);
+    let map = |name: &str| format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\n");
+    let names = |batch: &Batch| -> Vec<String> {
+        let defined = batch.events.iter().filter_map(|event| match event {
+            Event::Apply(object) => Some(object.metadata().name.name.to_string()),
+            _ => None,
+        });
+        defined.collect()
+    };
+    fs::create_dir_all(at("root/sub")).unwrap();
+    fs::write(at("root/a.yaml"), map("a")).unwrap();
+    fs::write(at("root/sub/b.yaml"), map("b")).unwrap();
+    let new = || Tree::new(vec![at("root")], "pem");
+    let now = Instant::now();
+    let mut first = new();
+    first.scan(now);
+    assert!(first.take_batch().unwrap().outdated.is_none());
+
+    fs::write(at("root/a.yaml"), "kind: [").unwrap();
+    first.touch(&at("root/a.yaml"), now);
+    let outdated = first.take_batch().unwrap().outdated.unwrap();
+    assert_eq!(outdated.iter().map(|it| &it.path).collect::<Vec<_>>(), [&at("root/a.yaml")]);
+    let mut second = new();
+    second.restore(&outdated, now);
+    second.scan(now);
+    assert_eq!(names(&second.take_batch().unwrap()), ["a", "b"]);
+
+    fs::rename(at("root"), at("away")).unwrap();
+    second.scan(now);
+    let outdated = second.take_batch().unwrap().outdated.unwrap();
+    assert_eq!(outdated.len(), 2);
+    let mut third = new();
+    third.restore(&outdated, now);
+    third.scan(now);
+    let mut served = names(&third.take_batch().unwrap());
+    served.sort();
+    assert_eq!(served, ["a", "b"]);
+
+    // Objects of deleted files are removed after the delay for editors.
+    fs::rename(at("away"), at("root")).unwrap();
+    fs::remove_file(at("root/a.yaml")).unwrap();
+    let mut fourth = new();
+    fourth.restore(&outdated, now);
+    fourth.scan(now);
+    fourth.take_batch();
+    fourth.tick(now + Duration::from_secs(1));
+    let batch = fourth.take_batch().unwrap();
+    assert!(matches!(&*batch.events, [Event::Delete(Kind::ConfigMap, _)]), "{:?}", batch.events);
+    assert!(batch.outdated.unwrap().is_empty());
+}
+
+fn ingress_named(name: &str, host: &str) -> serde_json::Value {
+    let path = serde_json::json!({ "path": "/", "pathType": "Prefix", "backend": { "service": { "name": "web", "port": { "number": 80 } } } });
+    serde_json::json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": { "name": name },
+        "spec": { "rules": [{ "host": host, "http": { "paths": [path] } }] },
+    })
+}
+
+/// Whether the only object of the next batch is an Ingress that forwards, and the reasons of the diagnostics.
+fn outcome(tree: &mut Tree) -> (Option<bool>, Vec<&'static str>) {
+    let batch = tree.take_batch().unwrap_or_default();
+    let forwards = match &*batch.events {
+        [Event::Apply(Object::Ingress(_))] => Some(true),
+        [Event::Close(Object::Ingress(_))] => Some(false),
+        _ => None,
+    };
+    (forwards, batch.diagnostics.iter().flat_map(|file| &file.diagnostics).map(|it| it.reason).collect())
+}
+
+#[test]
+fn a_refusal_ends_when_the_file_is_deleted() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let (path, object) = (folder.path().join("a.json"), ingress_named("deleted", "a.test"));
+    crate::refusals::tests::refuse(Kind::Ingress, &object, None);
+    fs::write(&path, object.to_string()).unwrap();
+    let mut tree = Tree::new(vec![folder.path().into()], "pem");
+    tree.scan(now);
+    assert_eq!(outcome(&mut tree), (Some(false), vec!["RefusedAfterCrash"]));
+    fs::remove_file(&path).unwrap();
+    tree.touch(&path, now);
+    tree.tick(now + Duration::from_secs(1));
+    assert_eq!(outcome(&mut tree), (None, vec![]));
+    fs::write(&path, object.to_string()).unwrap();
+    tree.touch(&path, now);
+    assert_eq!(outcome(&mut tree), (Some(true), vec![]));
+}
+
+#[test]
+fn an_uncertain_refusal_is_tried_again_without_a_file_event() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let object = ingress_named("retried", "a.test");
+    crate::refusals::tests::refuse(Kind::Ingress, &object, Some(portcullis_base::clock::now() + 1000));
+    fs::write(folder.path().join("a.json"), object.to_string()).unwrap();
+    let mut tree = Tree::new(vec![folder.path().into()], "pem");
+    tree.scan(now);
+    (1..10).for_each(|step| tree.tick(now + Duration::from_secs(10 * step)));
+    assert_eq!(outcome(&mut tree), (Some(false), vec!["RefusedAfterCrash"]));
+    // As if the time had passed.
+    tree.refusals.values().flatten().for_each(|refusal| portcullis_base::crash_marks::lift(refusal.version));
+    tree.tick(tree.next_due().unwrap());
+    assert_eq!(outcome(&mut tree), (Some(true), vec![]));
+}
+
+#[test]
+fn the_last_good_version_outlives_a_crash_of_the_parser() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let path = folder.path().join("a.json");
+    fs::write(&path, ingress_named("parsed", "a.test").to_string()).unwrap();
+    let new = || Tree::new(vec![folder.path().into()], "pem");
+    let mut crashed = new();
+    crashed.scan(now);
+    let long = ingress_named("parsed", "b.test").to_string() + &" ".repeat(content::MIN_REFUSED_TEXT);
+    fs::write(&path, &long).unwrap();
+    let last_good = crashed.last_good_before([&path].into_iter()).unwrap().outdated.unwrap();
+    crate::refusals::tests::refuse_text(&long);
+    for (inherited, forwards) in [(&last_good[..], true), (&[], false)] {
+        let mut next = new();
+        next.restore(inherited, now);
+        next.scan(now);
+        assert_eq!(outcome(&mut next), (Some(forwards), vec!["RefusedAfterCrash"]));
+    }
+}

@@ -1,0 +1,149 @@
+//! Units: a manifest, or a certificate file with its key file.
+
+use std::cmp::Ordering;
+use std::ffi::OsStr;
+use std::hash::{Hash, Hasher};
+use std::path::{Path, PathBuf};
+
+use portcullis_certs::keys::Part;
+use portcullis_store::manifest::has_manifest_extension;
+use portcullis_store::objects::PairFields;
+
+/// Files that are read together.
+#[derive(Clone, Debug)]
+pub struct Unit {
+    /// The manifest or the certificate.
+    pub path: PathBuf,
+    /// The conventional name of the private key of a certificate.
+    pub key: Option<PathBuf>,
+}
+
+/// A unit with its precedence for duplicate objects: by root, then by path.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Place {
+    pub root: usize,
+    pub unit: Unit,
+}
+
+/// Compared and hashed by bytes: comparing paths by component would be slow for thousands of files.
+impl Unit {
+    fn bytes(&self) -> (&[u8], Option<&[u8]>) {
+        let key = self.key.as_ref().map(|key| key.as_os_str().as_encoded_bytes());
+        (self.path.as_os_str().as_encoded_bytes(), key)
+    }
+}
+
+impl PartialEq for Unit {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes() == other.bytes()
+    }
+}
+
+impl Eq for Unit {}
+
+impl PartialOrd for Unit {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Unit {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.bytes().cmp(&other.bytes())
+    }
+}
+
+impl Hash for Unit {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.bytes().hash(state);
+    }
+}
+
+impl Unit {
+    /// The unit of the file `path`; `None` for other files.
+    pub fn of(path: &Path) -> Option<Self> {
+        let name = path.file_name()?.to_str()?;
+        if is_hidden(path) {
+            return None;
+        }
+        let (stem, written) = name.rsplit_once('.')?;
+        let extension = written.to_ascii_lowercase();
+        // Both files have the same case of their extension.
+        let named = |stem: &str, extension: &str| {
+            if written.bytes().any(|byte| byte.is_ascii_uppercase()) {
+                path.with_file_name(format!("{stem}.{}", extension.to_ascii_uppercase()))
+            } else {
+                path.with_file_name(format!("{stem}.{extension}"))
+            }
+        };
+        let pair = |certificate, key| Some(Self { path: certificate, key: Some(key) });
+        let pem = |certificate: &str, key: &str| pair(named(certificate, "pem"), named(key, "pem"));
+        match (stem, &*extension) {
+            _ if has_manifest_extension(path) => Some(Self { path: path.to_owned(), key: None }),
+            // Names of certbot. `chain.pem` and `cert.pem` are parts of `fullchain.pem`.
+            ("fullchain" | "privkey", "pem") => pem("fullchain", "privkey"),
+            ("cert" | "key", "pem") => pem("cert", "key"),
+            // CA certificates, which are not served.
+            ("ca" | "ca-key" | "rootCA" | "rootCA-key" | "chain", "pem") | ("ca", "cer" | "crt" | "key") => {
+                None
+            }
+            // Names of mkcert. Without the key file, the first file may contain both.
+            (stem, "pem") => {
+                let stem = stem.strip_suffix("-key").unwrap_or(stem);
+                pem(stem, &format!("{stem}-key"))
+            }
+            (stem, "crt" | "key") => pair(named(stem, "crt"), named(stem, "key")),
+            // No convention names their keys.
+            (_, "cer" | "cert" | "der") => pair(path.to_owned(), path.to_owned()),
+            _ => None,
+        }
+    }
+
+    /// Name of the Secret for a certificate: the folder for `tls.crt`, `fullchain.pem` and `cert.pem`, otherwise the
+    /// file name, converted to an RFC 1123 name. The prefix of a wildcard (`_.` or `*.`) becomes `wildcard.`.
+    pub fn secret_name(&self) -> String {
+        let stem = self.path.file_stem().and_then(OsStr::to_str).unwrap_or_default();
+        // `.` has no file name.
+        let path = std::path::absolute(&self.path).unwrap_or_default();
+        let folder = path.parent().and_then(|parent| parent.file_name()).and_then(OsStr::to_str);
+        let name = match stem {
+            "tls" | "fullchain" | "cert" => folder.unwrap_or(stem),
+            _ => stem,
+        };
+        let plain = |char: char| match char.to_ascii_lowercase() {
+            char if char.is_ascii_alphanumeric() || char == '-' || char == '.' => char,
+            _ => '-',
+        };
+        let label = |(at, label): (usize, &str)| match label {
+            "_" | "*" if at == 0 => "wildcard".to_owned(),
+            _ => label.chars().map(plain).collect::<String>().trim_matches('-').to_owned(),
+        };
+        let labels = name.split('.').enumerate().map(label).filter(|label| !label.is_empty());
+        match labels.collect::<Vec<_>>().join(".") {
+            name if name.is_empty() => stem.to_owned(),
+            name => name.chars().take(253).collect(),
+        }
+    }
+
+    /// The file for a field of the Secret.
+    pub fn file_of(&self, field: &str) -> &Path {
+        match &self.key {
+            Some(key) if field == PairFields::default().of(Part::Key) => key,
+            _ => &self.path,
+        }
+    }
+
+    pub fn files(&self) -> impl Iterator<Item = &Path> {
+        std::iter::once(&*self.path).chain(self.key.as_deref())
+    }
+}
+
+/// Hidden files, which include swap files of editors and the internal folders of mounted volumes.
+pub fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+}
+
+/// The symbolic link that is replaced when a mounted volume is updated.
+pub fn is_volume(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name == "..data")
+}

@@ -1,0 +1,183 @@
+//! The Kubernetes source, based on list and watch.
+//!
+//! Each kind in [`RESOURCES`] has one [`watch::TargetWatch`] task on the control runtime. All report to one
+//! [`aggregator::Aggregator`], which tracks the initial sync and the referenced objects that no watch covers. While
+//! the API server is unavailable, the last known objects stay in use; the on-disk cache preserves them across
+//! restarts.
+
+mod aggregator;
+mod cache;
+mod cache_handle;
+mod config_map;
+mod decoder;
+mod feed;
+mod named;
+mod poller;
+mod references;
+mod statuses;
+mod target;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+use std::rc::Rc;
+use std::sync::{Arc, LazyLock};
+
+use portcullis_kube::{Api, Collection};
+use portcullis_settings::Settings;
+use portcullis_store::annotations::AnnotationOptions;
+use portcullis_store::objects::Kind;
+use tokio::sync::mpsc::Sender;
+use tokio::sync::watch::Receiver;
+use tokio::task::JoinSet;
+
+use super::Batch;
+use aggregator::Aggregator;
+pub use cache::delete_cache;
+use cache_handle::CacheHandle;
+pub use cache_handle::CacheOptions;
+pub use config_map::{cached_config_map, read_config_map};
+pub use references::restricting;
+use target::WatchTarget;
+use watch::TargetWatch;
+
+/// The API resource of a kind.
+#[derive(Debug)]
+pub struct Resource {
+    pub kind: Kind,
+    /// The objects to watch.
+    follow: Follow,
+    requirement: Requirement,
+    /// Only watched if a mesh port is configured.
+    mesh: bool,
+    /// The gateway writes the status of these objects.
+    has_status: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Follow {
+    All,
+    /// Objects that match a field selector. Other referenced objects are watched by name.
+    Selected(&'static str),
+    /// Only objects that settings or other objects refer to.
+    Named,
+}
+
+/// Whether the initial sync waits for a kind that cannot be listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Requirement {
+    /// Always waits.
+    Required,
+    /// Waits unless the API server lacks the kind. If only the permission is missing, there may be policies, and
+    /// starting without them would allow traffic that they deny.
+    RequiredIfInstalled,
+    /// Does not wait if the permission or the kind is missing.
+    Optional,
+}
+
+static RESOURCES: LazyLock<Vec<Resource>> = LazyLock::new(|| Kind::with_api().map(Resource::new).collect());
+
+impl Resource {
+    fn new(kind: Kind) -> Self {
+        // The default, because RBAC rules of earlier releases do not include newer kinds.
+        let optional = Self {
+            kind,
+            follow: Follow::All,
+            requirement: Requirement::Optional,
+            mesh: false,
+            has_status: false,
+        };
+        let required = Self { requirement: Requirement::Required, ..optional };
+        let policy = Self { requirement: Requirement::RequiredIfInstalled, mesh: true, ..optional };
+        match kind {
+            Kind::Service | Kind::EndpointSlice => required,
+            Kind::Ingress => Self { has_status: true, ..required },
+            // The selector excludes Helm releases, which are Secrets of up to a megabyte each.
+            Kind::Secret => Self { follow: Follow::Selected("type=kubernetes.io/tls"), ..required },
+            Kind::ConfigMap => Self { follow: Follow::Named, ..optional },
+            // Terminated pods have no address.
+            Kind::Pod => Self {
+                follow: Follow::Selected("status.phase!=Succeeded,status.phase!=Failed"),
+                mesh: true,
+                ..required
+            },
+            Kind::PeerAuthentication => policy,
+            Kind::AuthorizationPolicy => Self { has_status: true, ..policy },
+            Kind::GatewayClass | Kind::Gateway | Kind::ListenerSet | Kind::BackendTlsPolicy => {
+                Self { has_status: true, ..optional }
+            }
+            _ => Self { has_status: kind.is_route(), ..optional },
+        }
+    }
+
+    pub fn of(kind: Kind) -> Option<&'static Self> {
+        RESOURCES.iter().find(|resource| resource.kind == kind)
+    }
+
+    /// The preferred version.
+    pub fn api_version(&self) -> &'static str {
+        self.kind.api_versions().first().copied().unwrap_or_default()
+    }
+
+    fn collection(&self) -> Collection {
+        Collection::new(self.kind.api_versions(), self.kind.plural())
+    }
+
+    /// Whether its objects can apply to the whole mesh.
+    fn is_policy(&self) -> bool {
+        matches!(self.kind, Kind::PeerAuthentication | Kind::AuthorizationPolicy)
+    }
+}
+
+/// Configuration of the source.
+pub struct Kubernetes {
+    pub api: Api,
+    /// `None` disables the on-disk cache.
+    pub cache_options: Option<CacheOptions>,
+    /// Kinds and namespaces are read once at the start. References to single objects follow every update.
+    pub settings: Receiver<Arc<Settings>>,
+}
+
+impl Kubernetes {
+    /// Sends all objects and then their changes, until the receiver is dropped.
+    pub async fn run(self, batches: Sender<Batch>) {
+        let options = AnnotationOptions::new(&self.settings.borrow());
+        let aggregator = Rc::new(Aggregator::new(batches, options));
+        let cache_handle = self
+            .cache_options
+            .as_ref()
+            .map(|cache_options| CacheHandle::start(cache_options, self.api.server()));
+        let mut watches = JoinSet::new();
+        let targets = targets(&self.settings.borrow());
+        for target in targets {
+            watches.spawn_local(
+                TargetWatch::new(self.api.clone(), target, aggregator.clone(), cache_handle.as_ref()).run(),
+            );
+        }
+        tokio::select! {
+            () = aggregator.closed() => {}
+            () = named::follow(&self.api, &aggregator, self.settings, cache_handle.as_ref()) => {}
+        }
+    }
+}
+
+/// Whether any port enforces mesh policies.
+fn follows_mesh(settings: &Settings) -> bool {
+    settings.mesh_port.is_some() || settings.hbone_port.is_some()
+}
+
+/// The watches of whole kinds. Policies in the root namespace apply to the whole mesh, so they are watched even if
+/// `watch-namespace` names another namespace.
+fn targets(settings: &Settings) -> Vec<WatchTarget> {
+    let wanted = RESOURCES.iter().filter(|resource| follows_mesh(settings) || !resource.mesh);
+    let mut targets = Vec::new();
+    for resource in wanted {
+        let only = settings.watch_namespace.as_deref();
+        targets.extend(WatchTarget::all(resource, only, settings));
+        let root = settings.mesh_root_namespace.as_str();
+        if resource.is_policy() && only.is_some_and(|only| only != root) {
+            targets.extend(WatchTarget::all(resource, Some(root), settings));
+        }
+    }
+    targets
+}

@@ -1,0 +1,221 @@
+//! Combines the updates of all watches into one stream of [`Batch`]es, and tracks the initial sync.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_kube::ObjectStatus;
+use portcullis_store::Event;
+use portcullis_store::annotations::AnnotationOptions;
+use portcullis_store::objects::ObjectName;
+use tokio::sync::mpsc::Sender;
+use tokio::sync::{Notify, watch};
+
+use super::cache::ObjectJson;
+use super::references::{NamedObject, References};
+use crate::{Batch, ObjectDiagnostics, WatchState};
+
+pub(super) type WatchId = usize;
+
+pub(super) struct Aggregator {
+    batches: Sender<Batch>,
+    /// Watches that have not listed yet.
+    unlisted: RefCell<BTreeSet<WatchId>>,
+    next_id: Cell<WatchId>,
+    /// At least one kind was restored from the on-disk cache.
+    restored: Cell<bool>,
+    references: RefCell<References>,
+    /// Notified when the set of missing objects may have changed.
+    referenced: Notify,
+    /// The namespaces that the setting `watch-namespace-selector` selects; `None` until they have been listed.
+    namespaces: watch::Sender<Option<BTreeSet<Arc<str>>>>,
+}
+
+/// Changes that a watch sends together.
+#[derive(Default)]
+pub(super) struct Delta {
+    pub events: Vec<Event>,
+    pub diagnostics: Vec<ObjectDiagnostics>,
+    pub statuses: Vec<ObjectStatus>,
+    /// Updates for the on-disk cache. `None` deletes the entry.
+    pub cache_updates: Vec<(ObjectName, Option<ObjectJson>)>,
+    /// Objects that cannot be decoded.
+    pub unusable: Vec<ObjectName>,
+}
+
+impl Delta {
+    pub fn is_empty(&self) -> bool {
+        self.events.is_empty() && self.diagnostics.is_empty()
+    }
+}
+
+impl Aggregator {
+    pub fn new(batches: Sender<Batch>, annotation_options: AnnotationOptions) -> Self {
+        Self {
+            batches,
+            unlisted: RefCell::default(),
+            next_id: Cell::default(),
+            restored: Cell::default(),
+            references: References::new(annotation_options).into(),
+            referenced: Notify::new(),
+            namespaces: watch::channel(None).0,
+        }
+    }
+
+    /// Adds a watch that must list before the source is synced.
+    pub fn register(&self) -> WatchId {
+        let id = self.next_id.replace(self.next_id.get() + 1);
+        self.unlisted.borrow_mut().insert(id);
+        id
+    }
+
+    /// Stops waiting for a watch because it has listed, is optional or was dropped.
+    pub fn listed(&self, id: WatchId) {
+        let mut unlisted = self.unlisted.borrow_mut();
+        // Each notification costs a pass over all references. Only the last two watches change what it does.
+        if unlisted.remove(&id) && unlisted.len() <= 1 {
+            self.referenced.notify_one();
+        }
+    }
+
+    /// Records that a kind was restored from the on-disk cache, which counts as listed.
+    pub fn restored(&self, id: WatchId) {
+        self.restored.set(true);
+        self.listed(id);
+    }
+
+    pub fn is_restored(&self) -> bool {
+        self.restored.get()
+    }
+
+    pub fn all_listed_except(&self, id: WatchId) -> bool {
+        self.unlisted.borrow().iter().all(|unlisted| *unlisted == id)
+    }
+
+    pub fn is_synced(&self) -> bool {
+        self.unlisted.borrow().is_empty()
+    }
+
+    pub fn select(&self, names: BTreeSet<Arc<str>>) {
+        self.namespaces.send_if_modified(|known| {
+            let changed = known.as_ref() != Some(&names);
+            *known = Some(names);
+            changed
+        });
+    }
+
+    /// Subscribes to the selected namespaces.
+    pub fn selection(&self) -> watch::Receiver<Option<BTreeSet<Arc<str>>>> {
+        self.namespaces.subscribe()
+    }
+
+    pub fn set_named_by_settings(&self, named: BTreeSet<NamedObject>) {
+        self.references.borrow_mut().set_named_by_settings(named);
+    }
+
+    /// Sends the changes from the watch of a whole kind.
+    pub async fn send(&self, mut delta: Delta, state: Option<WatchState>) {
+        if self.references.borrow_mut().observe(&delta.events) {
+            self.referenced.notify_one();
+        }
+        // Clears the diagnostics of single-object watches that this watch has taken over.
+        let to_clear = self.references.borrow_mut().take_to_clear();
+        if !to_clear.is_empty() {
+            let about = |(kind, name): NamedObject| ObjectRef::new(kind, &name);
+            let no_problems =
+                |reference| ObjectDiagnostics { about: about(reference), diagnostics: Vec::new() };
+            delta.diagnostics.splice(0..0, to_clear.into_iter().map(no_problems));
+        }
+        self.forward(delta, state).await;
+    }
+
+    /// Sends the changes from the watch of a single object. The watch of the whole kind takes precedence, because
+    /// events of two watches are not ordered.
+    pub async fn send_named(&self, reference: &NamedObject, mut delta: Delta, state: Option<WatchState>) {
+        if self.is_watched(reference) {
+            delta.events.clear();
+            delta.diagnostics.clear();
+        }
+        let exists = delta.events.last().map(|event| matches!(event, Event::Apply(_)));
+        self.forward(delta, state).await;
+        // After the send, which may be cancelled.
+        if let Some(exists) = exists
+            && self.references.borrow_mut().set_found(reference, exists)
+        {
+            self.referenced.notify_one();
+        }
+    }
+
+    /// Sends an empty batch with the sync state.
+    pub async fn announce(&self) {
+        self.forward(Delta::default(), None).await;
+    }
+
+    async fn forward(&self, delta: Delta, state: Option<WatchState>) {
+        let batch = Batch {
+            events: delta.events,
+            object_diagnostics: delta.diagnostics,
+            statuses: delta.statuses,
+            states: state.into_iter().collect(),
+            synced: self.is_synced(),
+            ..Batch::default()
+        };
+        self.send_batch(batch).await;
+    }
+
+    /// Reports the end of a single-object watch. The object is deleted unless the watch of its kind covers it.
+    pub async fn send_end(&self, reference: &NamedObject, watch: Arc<str>) {
+        let mut delta = Delta::default();
+        if !self.is_watched(reference) {
+            let (kind, name) = reference.clone();
+            let about = ObjectRef::new(kind, &name);
+            delta.events.push(Event::Delete(kind, name));
+            delta.diagnostics.push(ObjectDiagnostics { about, diagnostics: Vec::new() });
+        }
+        let batch = Batch {
+            events: delta.events,
+            object_diagnostics: delta.diagnostics,
+            ended: vec![watch],
+            synced: self.is_synced(),
+            ..Batch::default()
+        };
+        self.send_batch(batch).await;
+        self.references.borrow_mut().set_found(reference, false);
+    }
+
+    async fn send_batch(&self, batch: Batch) {
+        // Fails only during shutdown, which `closed` reports.
+        let _ = self.batches.send(batch).await;
+    }
+
+    /// Waits until the references or the sync state change.
+    pub async fn changed(&self) {
+        self.referenced.notified().await;
+    }
+
+    /// Referenced objects that no watch of a whole kind covers, by priority.
+    pub fn missing(&self) -> Vec<NamedObject> {
+        self.references.borrow().missing()
+    }
+
+    /// Whether the watch of all TLS Secrets covers the object.
+    pub fn is_watched(&self, reference: &NamedObject) -> bool {
+        self.references.borrow().is_watched(reference)
+    }
+
+    /// Whether a single-object watch has sent the object.
+    pub fn is_found(&self, reference: &NamedObject) -> bool {
+        self.references.borrow().is_found(reference)
+    }
+
+    /// The objects that the watch of a whole kind has taken over since the last call.
+    pub fn take_taken_over(&self) -> HashSet<NamedObject> {
+        self.references.borrow_mut().take_taken_over()
+    }
+
+    /// Resolves when the receiver is dropped.
+    pub async fn closed(&self) {
+        self.batches.closed().await;
+    }
+}

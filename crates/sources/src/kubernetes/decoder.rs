@@ -1,0 +1,118 @@
+//! Decodes the objects of one target, and tracks which of them have diagnostics.
+
+use std::collections::{HashMap, HashSet};
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_kube::ApiObject;
+use portcullis_store::Event;
+use portcullis_store::objects::{Decoded, Diagnostics, Kind, ObjectName};
+
+use super::aggregator::Delta;
+use super::cache::to_cached_json;
+use super::references::MAX_WATCHED;
+use super::statuses::object_status;
+use crate::{ObjectDiagnostics, refusals};
+
+pub(super) struct Decoder {
+    pub kind: Kind,
+    pub api_version: &'static str,
+    /// The gateway writes the status of these objects.
+    pub has_status: bool,
+    /// The target is polled instead of watched.
+    pub is_polled: bool,
+    /// The on-disk cache is enabled.
+    pub is_cached: bool,
+    /// Objects with sent or pending diagnostics.
+    pub with_problems: HashSet<ObjectName>,
+    /// Refused objects that must be decoded again, and when, in Unix seconds.
+    pub retries: HashMap<ObjectName, i64>,
+}
+
+impl Decoder {
+    /// Adds an object and its diagnostics to `delta`. A later event in the same burst must be able to clear these
+    /// diagnostics before they are sent.
+    pub fn apply(&mut self, delta: &mut Delta, object: &ApiObject<'_>) -> ObjectName {
+        let mut diagnostics = Diagnostics::new();
+        let decoded =
+            refusals::decode(self.api_version, self.kind.as_str(), &object.document, &mut diagnostics);
+        let name = match decoded {
+            Ok(Decoded::Object(decoded)) => {
+                // Shares its allocation with the object.
+                let name = decoded.metadata().name.clone();
+                if self.has_status {
+                    delta.statuses.push(object_status(object, self.kind, name.clone(), self.api_version));
+                }
+                if self.is_cached {
+                    delta.cache_updates.push((name.clone(), Some(to_cached_json(&object.document))));
+                }
+                delta.events.push(Event::Apply(decoded));
+                name
+            }
+            // An unusable object is not deleted: its last good version stays in use.
+            Ok(Decoded::Unusable(..) | Decoded::Unknown(_)) => {
+                delta.unusable.push(object.name.clone());
+                object.name.clone()
+            }
+            // The last good version follows the stand-in, if the on-disk cache has one.
+            Err(refused) => {
+                if self.has_status {
+                    delta.statuses.push(object_status(
+                        object,
+                        self.kind,
+                        object.name.clone(),
+                        self.api_version,
+                    ));
+                }
+                self.retries.extend(refused.refusal.and_then(|it| Some((object.name.clone(), it.retry_at?))));
+                diagnostics.extend(vec![refused.diagnostic]);
+                delta.events.extend(refused.stand_in.map(Event::Close));
+                delta.unusable.push(object.name.clone());
+                object.name.clone()
+            }
+        };
+        let mut diagnostics = diagnostics.into_list();
+        if self.is_polled {
+            diagnostics.push(polling_warning(ObjectRef::new(self.kind, &name)));
+        }
+        if !diagnostics.is_empty() {
+            self.with_problems.insert(name.clone());
+        }
+        if self.with_problems.contains(&name) {
+            delta
+                .diagnostics
+                .push(ObjectDiagnostics { about: ObjectRef::new(self.kind, &name), diagnostics });
+        }
+        name
+    }
+
+    pub fn delete(&self, delta: &mut Delta, name: ObjectName) {
+        if self.with_problems.contains(&name) {
+            let about = ObjectRef::new(self.kind, &name);
+            delta.diagnostics.push(ObjectDiagnostics { about, diagnostics: Vec::new() });
+        }
+        if self.is_cached {
+            delta.cache_updates.push((name.clone(), None));
+        }
+        delta.events.push(Event::Delete(self.kind, name));
+    }
+
+    /// Records the diagnostics that are being sent.
+    pub fn reported(&mut self, objects: &[ObjectDiagnostics]) {
+        for ObjectDiagnostics { about, diagnostics } in objects {
+            let name = ObjectName::new(about.namespace.clone(), about.name.clone());
+            if diagnostics.is_empty() {
+                self.with_problems.remove(&name);
+            } else {
+                self.with_problems.insert(name);
+            }
+        }
+    }
+}
+
+fn polling_warning(about: ObjectRef) -> Diagnostic {
+    let message = format!(
+        "More than {MAX_WATCHED} referenced objects need a watch of their own. This one is polled \
+         instead, so changes apply with a delay."
+    );
+    Diagnostic::new(Severity::Warning, about, "", "SeenLate", message)
+}

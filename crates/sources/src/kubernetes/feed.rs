@@ -1,0 +1,252 @@
+//! Forwards the changed objects and the state of one watch.
+//!
+//! A list is compared with the known objects, so a relist is cheap and never removes objects temporarily.
+
+mod failures;
+mod restore;
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use portcullis_base::clock::now;
+use portcullis_kube::{ApiObject, Page, WatchEvent};
+use portcullis_store::objects::{Kind, ObjectName};
+use tokio::sync::watch::Receiver;
+
+use super::Requirement;
+use super::aggregator::{Aggregator, Delta, WatchId};
+use super::cache_handle::TargetCache;
+use super::decoder::Decoder;
+use super::target::WatchTarget;
+use crate::WatchState;
+
+/// Maximum number of changes in one batch.
+const BURST: usize = 500;
+
+pub(super) struct Feed {
+    pub target: WatchTarget,
+    aggregator: Rc<Aggregator>,
+    id: WatchId,
+    /// The namespaces that match `watch-namespace-selector`.
+    pub selection: Receiver<Option<BTreeSet<Arc<str>>>>,
+    decoder: Decoder,
+    /// Resource versions of the objects that were sent.
+    known: HashMap<ObjectName, Box<str>>,
+    /// The list that is being read.
+    listing: Listing,
+    /// Changes that were not sent yet.
+    changes: Delta,
+    state: WatchState,
+    /// `None` if the on-disk cache is disabled.
+    cache_handle: Option<TargetCache>,
+    /// Deleted objects were removed from the on-disk cache.
+    pruned: bool,
+    /// Number of consecutive 403 responses.
+    forbidden: u32,
+}
+
+/// The pages of a list that were read so far.
+#[derive(Default)]
+struct Listing {
+    delta: Delta,
+    seen: HashSet<ObjectName>,
+    /// Resource versions of the changed objects.
+    versions: Vec<(ObjectName, Box<str>)>,
+}
+
+impl Feed {
+    pub fn new(target: WatchTarget, aggregator: Rc<Aggregator>, cache_handle: Option<TargetCache>) -> Self {
+        let id = aggregator.register();
+        let (name, since) = (target.name.clone(), now());
+        let state = WatchState {
+            name,
+            synced: false,
+            absent: false,
+            is_requested: target.resource.mesh,
+            last_error: None,
+            since,
+            stale_since: None,
+        };
+        let decoder = Decoder {
+            kind: target.resource.kind,
+            api_version: target.resource.api_version(),
+            has_status: target.resource.has_status,
+            is_polled: false,
+            is_cached: cache_handle.is_some(),
+            with_problems: HashSet::new(),
+            retries: HashMap::new(),
+        };
+        Self {
+            id,
+            selection: aggregator.selection(),
+            decoder,
+            known: HashMap::new(),
+            listing: Listing::default(),
+            changes: Delta::default(),
+            state,
+            cache_handle,
+            pruned: false,
+            forbidden: 0,
+            target,
+            aggregator,
+        }
+    }
+
+    /// Records that another watch has already sent this single object, so that the next list updates or deletes it.
+    pub fn assume(&mut self, was_sent: bool) {
+        if was_sent && let Some(name) = &self.target.object {
+            self.known.insert(name.clone(), Box::default());
+            self.decoder.with_problems.insert(name.clone());
+        }
+    }
+
+    /// Marks the target as polled instead of watched.
+    pub fn set_polled(&mut self) {
+        self.decoder.is_polled = true;
+    }
+
+    pub fn is_listed(&self) -> bool {
+        self.state.synced
+    }
+
+    /// Whether the target has no objects.
+    pub fn is_empty(&self) -> bool {
+        self.known.is_empty()
+    }
+
+    /// Lets the initial sync complete without this target.
+    pub fn release_sync(&self) {
+        self.aggregator.listed(self.id);
+    }
+
+    /// When the next refused object is tried again, in Unix seconds.
+    pub fn next_retry(&self) -> Option<i64> {
+        self.decoder.retries.values().copied().min()
+    }
+
+    /// Makes the next list decode the refused objects that are due. Returns whether there are any.
+    pub fn prepare_retries(&mut self) -> bool {
+        let due: Vec<_> = self.decoder.retries.extract_if(|_, at| *at <= now()).collect();
+        for (name, _) in &due {
+            self.known.get_mut(name).into_iter().for_each(|version| *version = Box::default());
+        }
+        !due.is_empty()
+    }
+
+    pub async fn take(&mut self, event: WatchEvent<'_>) {
+        let is_change = matches!(event, WatchEvent::Applied(_) | WatchEvent::Deleted(_));
+        if !self.changes.is_empty() && (!is_change || self.changes.events.len() >= BURST) {
+            let changes = std::mem::take(&mut self.changes);
+            self.select();
+            self.send(changes, false).await;
+        }
+        match event {
+            WatchEvent::Page(page) => self.take_page(page).await,
+            WatchEvent::Opened => self.recovered().await,
+            WatchEvent::Applied(object) if self.is_wanted(&object.name) => {
+                let name = self.decoder.apply(&mut self.changes, &object);
+                self.known.insert(name, object.version().into());
+            }
+            WatchEvent::Applied(_) | WatchEvent::Idle => {}
+            WatchEvent::Deleted(object) => {
+                self.known.remove(&object.name);
+                self.decoder.delete(&mut self.changes, object.name.clone());
+            }
+            WatchEvent::Confirmed(version) => self.confirm(&version).await,
+            WatchEvent::Failed(error) => self.failed(&error).await,
+        }
+    }
+
+    /// Collects a page, and sends the differences after the last one. A failed or cancelled list sends nothing.
+    pub async fn take_page(&mut self, page: Page<'_>) {
+        if page.is_first {
+            self.listing = Listing::default();
+        }
+        if page.is_rewound {
+            self.known.values_mut().for_each(|version| *version = Box::default());
+        }
+        self.decoder.api_version = page.api_version;
+        // By value, so that each object is dropped and wiped right after use.
+        page.objects.into_iter().for_each(|object| self.take_listed(&object));
+        self.restore_unusable().await;
+        // Written per page, to avoid a second copy of the whole list in memory.
+        let cache_updates = std::mem::take(&mut self.listing.delta.cache_updates);
+        self.write_cache(cache_updates).await;
+        if let Some(version) = page.completes {
+            self.finish(&version).await;
+        }
+    }
+
+    fn take_listed(&mut self, object: &ApiObject<'_>) {
+        if !self.is_wanted(&object.name) {
+            return;
+        }
+        let version = object.version();
+        if self.known.get(&object.name).is_some_and(|known| **known == *version && !version.is_empty()) {
+            self.listing.seen.insert(object.name.clone());
+            return;
+        }
+        let name = self.decoder.apply(&mut self.listing.delta, object);
+        self.listing.versions.push((name.clone(), version.into()));
+        self.listing.seen.insert(name);
+    }
+
+    async fn finish(&mut self, version: &str) {
+        let Listing { mut delta, seen, versions } = std::mem::take(&mut self.listing);
+        // Objects that appeared only in a cancelled list were never reported.
+        self.decoder.with_problems.retain(|name| seen.contains(name) || self.known.contains_key(name));
+        for name in self.known.extract_if(|name, _| !seen.contains(name)).map(|(name, _)| name) {
+            self.decoder.delete(&mut delta, name);
+        }
+        self.known.extend(versions);
+        if !std::mem::replace(&mut self.state.synced, true) {
+            self.state.since = now();
+        }
+        self.state.stale_since = None;
+        if self.decoder.is_polled {
+            // Polling would flood the log.
+            tracing::debug!(what = %self.target.name, "polled");
+        } else {
+            tracing::info!(what = %self.target.name, objects = self.known.len(), "listed");
+        }
+        self.select();
+        self.aggregator.listed(self.id);
+        self.send(delta, true).await;
+        self.confirm(version).await;
+    }
+
+    /// Whether the object is in a selected namespace.
+    fn is_wanted(&self, name: &ObjectName) -> bool {
+        let selected = self.selection.borrow();
+        !self.target.in_selected || selected.as_ref().is_some_and(|it| it.contains(&name.namespace))
+    }
+
+    /// Publishes the selected namespaces, if this target lists them.
+    fn select(&self) {
+        if self.target.selects {
+            self.aggregator.select(self.known.keys().map(|namespace| namespace.name.clone()).collect());
+        }
+    }
+
+    async fn send(&mut self, mut delta: Delta, state: bool) {
+        self.decoder.reported(&delta.diagnostics);
+        let cache_updates = std::mem::take(&mut delta.cache_updates);
+        let kind = self.target.resource.kind;
+        // Watches of single Secrets have no state: there can be many, and missing Secrets are reported elsewhere.
+        let state = state && !(self.target.object.is_some() && kind == Kind::Secret);
+        let state = state.then(|| self.state.clone());
+        match &self.target.object {
+            Some(name) => self.aggregator.send_named(&(kind, name.clone()), delta, state).await,
+            None => self.aggregator.send(delta, state).await,
+        }
+        self.write_cache(cache_updates).await;
+    }
+}
+
+/// The initial sync must not wait for a dropped watch.
+impl Drop for Feed {
+    fn drop(&mut self) {
+        self.aggregator.listed(self.id);
+    }
+}

@@ -1,0 +1,97 @@
+//! Errors of a watch, and its recovery, in the log and in its [`WatchState`](crate::WatchState).
+
+use portcullis_base::clock::now;
+use portcullis_kube::ApiError;
+
+use super::{Delta, Feed, Requirement};
+
+/// Number of consecutive 403 responses after which the gateway starts without an optional kind. One is not enough,
+/// because API servers briefly reject all requests after their start.
+const FORBIDDEN: u32 = 3;
+
+impl Feed {
+    pub async fn recovered(&mut self) {
+        let absent = std::mem::take(&mut self.state.absent);
+        if self.state.last_error.take().is_some() || absent {
+            if self.decoder.is_polled {
+                tracing::debug!(what = %self.target.name, "readable again")
+            } else {
+                tracing::info!(what = %self.target.name, "the watch works again")
+            }
+            self.state.since = now();
+            self.send(Delta::default(), true).await;
+        }
+    }
+
+    /// Reports the error, and restores objects from disk if nothing was listed yet.
+    pub async fn failed(&mut self, error: &ApiError) {
+        self.report(error).await;
+        self.restore().await;
+    }
+
+    /// Reports each error once.
+    async fn report(&mut self, error: &ApiError) {
+        let message = match error {
+            // Normal during operation, and fixed by the next list.
+            ApiError::Expired | ApiError::Rewound if self.state.synced => {
+                tracing::info!(what = %self.target.name, "{error}: listing again");
+                return;
+            }
+            ApiError::Absent if self.target.requirement != Requirement::Required => {
+                return self.absent().await;
+            }
+            error => error.to_string(),
+        };
+        self.forbidden = match error {
+            ApiError::Refused { code: 403, .. } => self.forbidden.saturating_add(1),
+            _ => 0,
+        };
+        let gives_up = self.forbidden >= FORBIDDEN
+            && self.target.requirement == Requirement::Optional
+            && !self.state.synced;
+        if self.state.last_error.as_ref() == Some(&message) && !gives_up {
+            tracing::debug!(what = %self.target.name, "{message}");
+            return;
+        }
+        match error {
+            // There can be many of these watches.
+            _ if self.decoder.is_polled => tracing::debug!(what = %self.target.name, "{message}"),
+            ApiError::Refused { code: 400 | 401 | 403 | 404, .. } | ApiError::Absent => {
+                tracing::warn!(what = %self.target.name, "{message}");
+            }
+            // Usually a restart of the API server.
+            _ => tracing::info!(what = %self.target.name, "{message}: the last known objects stay in use"),
+        }
+        if self.state.last_error.is_none() {
+            self.state.since = now();
+        }
+        (self.state.last_error, self.state.absent) = (Some(message), false);
+        if gives_up {
+            self.state.synced = true;
+            if self.known.is_empty() {
+                self.state.stale_since = None;
+            }
+            self.aggregator.listed(self.id);
+        }
+        self.send(Delta::default(), true).await;
+    }
+
+    /// The API server does not support the kind, so there are no objects.
+    async fn absent(&mut self) {
+        if self.state.absent {
+            return;
+        }
+        tracing::info!(what = %self.target.name, "the API server does not support this kind: checking again later");
+        let mut delta = Delta::default();
+        for (name, _) in self.known.drain() {
+            self.decoder.delete(&mut delta, name);
+        }
+        (self.state.synced, self.state.absent, self.state.last_error) = (true, true, None);
+        self.state.stale_since = None;
+        self.state.since = now();
+        self.aggregator.listed(self.id);
+        self.send(delta, true).await;
+        // Confirms the empty list, so that a restart without the API server does not wait for this kind.
+        self.confirm("").await;
+    }
+}

@@ -1,0 +1,105 @@
+//! Use of the on-disk cache by a watch. If the API server is unavailable at the start, cached objects are served
+//! until the first list succeeds.
+
+use portcullis_base::clock::now;
+
+use super::{ApiObject, Delta, Feed, ObjectName, Requirement};
+use crate::kubernetes::cache::{Loaded, ObjectJson};
+
+impl Feed {
+    pub(super) async fn write_cache(&self, objects: Vec<(ObjectName, Option<ObjectJson>)>) {
+        if let Some(cache_handle) = &self.cache_handle {
+            cache_handle.objects(objects).await;
+        }
+    }
+
+    /// Marks the cache as complete at `version`. The first call also removes deleted objects.
+    pub(super) async fn confirm(&mut self, version: &str) {
+        let Some(cache_handle) = &self.cache_handle else { return };
+        match &self.target.object {
+            _ if self.pruned => {}
+            None => cache_handle.only(self.known.keys().cloned().collect()).await,
+            Some(name) if !self.known.contains_key(name) => {
+                cache_handle.objects(vec![(name.clone(), None)]).await
+            }
+            Some(_) => {}
+        }
+        if let Some(receipt) = self.target.receipt().filter(|_| !self.pruned) {
+            cache_handle.sibling(receipt).confirmed(version).await;
+        }
+        self.pruned = true;
+        cache_handle.confirmed(version).await;
+    }
+
+    /// Restores the last good version of invalid objects from the cache, as the previous generation served it.
+    pub(super) async fn restore_unusable(&mut self) {
+        let unusable = std::mem::take(&mut self.listing.delta.unusable);
+        let Some(cache_handle) = &self.cache_handle else { return };
+        for name in unusable.into_iter().filter(|name| !self.known.contains_key(name)) {
+            let text = cache_handle.last_good(name).await;
+            if let Some(Ok(object)) = text.as_ref().map(|text| ApiObject::parse(text)) {
+                let mut last_good = Delta::default();
+                self.decoder.apply(&mut last_good, &object);
+                // Only the events: diagnostics describe the current version.
+                self.listing.delta.events.append(&mut last_good.events);
+            }
+        }
+    }
+
+    /// Sends the cached objects once, if nothing was listed yet. The target then counts as listed.
+    ///
+    /// Optional objects and kinds count as listed even without a cache entry, if other kinds were restored.
+    pub async fn restore(&mut self) {
+        if self.state.synced || self.state.stale_since.is_some() {
+            return;
+        }
+        let Some(cache_handle) = &self.cache_handle else { return };
+        let Some(loaded) = cache_handle.restore(self.target.object.clone()).await else {
+            if self.target.requirement == Requirement::Optional && self.aggregator.is_restored() {
+                self.forward(Delta::default(), None).await;
+            }
+            return;
+        };
+        if self.target.object.is_some() && loaded.objects.is_empty() {
+            let is_absent =
+                |receipt| loaded.unreadable == 0 && cache_handle.sibling(receipt).restorable().is_some();
+            if !self.aggregator.is_restored() || !self.target.receipt().is_none_or(is_absent) {
+                return;
+            }
+        }
+        let Loaded { label, objects, mut unreadable } = loaded;
+        let mut delta = Delta::default();
+        for text in &objects {
+            let Ok(object) = ApiObject::parse(text) else {
+                unreadable += 1;
+                continue;
+            };
+            // The namespace selection may have changed since.
+            if self.is_wanted(&object.name) {
+                let name = self.decoder.apply(&mut delta, &object);
+                self.known.insert(name, object.version().into());
+            }
+        }
+        // These objects are already in the cache.
+        delta.cache_updates.clear();
+        if unreadable > 0 {
+            tracing::warn!(what = %self.target.name, files = unreadable, "unreadable files in the on-disk cache are ignored");
+        }
+        tracing::warn!(
+            what = %self.target.name,
+            objects = self.known.len(),
+            "the API server is unavailable: serving objects from the on-disk cache"
+        );
+        self.forward(delta, Some(label.confirmed)).await;
+    }
+
+    async fn forward(&mut self, delta: Delta, confirmed: Option<i64>) {
+        self.state.stale_since = confirmed.or(Some(now()));
+        self.select();
+        match self.target.object {
+            Some(_) => self.aggregator.listed(self.id),
+            None => self.aggregator.restored(self.id),
+        }
+        self.send(delta, true).await;
+    }
+}

@@ -1,0 +1,198 @@
+//! Polling of referenced objects that exceed the limit for watches. Namespaces take turns, so that one with many
+//! references delays only itself.
+
+use std::collections::{HashMap, HashSet};
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::fair_queue::FairQueue;
+use portcullis_kube::{ApiError, Backoff};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use super::references::NamedObject;
+use super::watch::TargetWatch;
+
+/// Minimum duration of a round, and minimum pause between two requests.
+const ROUND: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(50));
+/// The initial sync waits for a namespace until this many of its objects were read, or did not exist.
+const AWAITED_READS: usize = 1024;
+pub(super) const AWAITED_MISSES: usize = 32;
+
+/// The caller limits the number of objects.
+type Queue = FairQueue<Arc<str>, Entry>;
+
+pub(super) struct Poller {
+    /// Objects without an attempt.
+    untried: Queue,
+    /// Objects whose attempts have all failed.
+    failed: Queue,
+    /// Objects that were read at least once.
+    listed: Queue,
+    /// Counts of first reads until the initial sync, by namespace. `None` afterwards.
+    awaited: Option<HashMap<Arc<str>, FirstReads>>,
+    /// The current request.
+    in_flight: JoinSet<(Entry, Result<(), ApiError>)>,
+    current: Option<NamedObject>,
+    /// Time of the next request of the round, or of the next attempt after an error.
+    due: Instant,
+    backoff: Backoff,
+    /// The last request failed, so others would fail too.
+    is_unavailable: bool,
+}
+
+struct Entry {
+    reference: NamedObject,
+    watch: TargetWatch,
+    /// Its first read was counted.
+    is_counted: bool,
+}
+
+#[derive(Default)]
+struct FirstReads {
+    all: usize,
+    misses: usize,
+}
+
+impl FirstReads {
+    fn is_exhausted(&self) -> bool {
+        self.all >= AWAITED_READS || self.misses >= AWAITED_MISSES
+    }
+}
+
+impl Poller {
+    pub fn new() -> Self {
+        Self {
+            untried: Queue::new(usize::MAX),
+            failed: Queue::new(usize::MAX),
+            listed: Queue::new(usize::MAX),
+            awaited: Some(HashMap::new()),
+            in_flight: JoinSet::new(),
+            current: None,
+            due: Instant::now(),
+            backoff: Backoff::default(),
+            is_unavailable: false,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.waiting() == 0 && self.current.is_none()
+    }
+
+    fn waiting(&self) -> usize {
+        self.untried.len() + self.failed.len() + self.listed.len()
+    }
+
+    pub fn references(&self) -> HashSet<NamedObject> {
+        let waiting = self.untried.iter().chain(self.failed.iter()).chain(self.listed.iter());
+        waiting.map(|entry| &entry.reference).chain(&self.current).cloned().collect()
+    }
+
+    /// Polls a new object soon.
+    pub fn add(&mut self, reference: NamedObject, watch: TargetWatch) {
+        let namespace = reference.1.namespace.clone();
+        if self.awaited.as_ref().is_none_or(|it| it.get(&namespace).is_some_and(FirstReads::is_exhausted)) {
+            watch.feed.release_sync();
+        }
+        self.untried.push(namespace, Entry { reference, watch, is_counted: false });
+    }
+
+    /// The initial sync is complete.
+    pub fn synced(&mut self) {
+        self.awaited = None;
+    }
+
+    /// Removes objects that are not `wanted`, and returns them.
+    pub async fn retain(&mut self, wanted: impl Fn(&NamedObject) -> bool) -> Vec<NamedObject> {
+        let mut dropped: Vec<_> = self.current.take_if(|reference| !wanted(reference)).into_iter().collect();
+        if !dropped.is_empty() {
+            self.in_flight.shutdown().await;
+        }
+        for queue in [&mut self.untried, &mut self.failed, &mut self.listed] {
+            queue.retain(|entry| {
+                let stays = wanted(&entry.reference);
+                if !stays {
+                    dropped.push(entry.reference.clone());
+                }
+                stays
+            });
+        }
+        dropped
+    }
+
+    /// Waits for the next request and its result; forever if there are no objects. Cancel-safe.
+    pub async fn turn(&mut self) {
+        if self.in_flight.is_empty() {
+            if self.waiting() == 0 {
+                pending().await
+            }
+            if self.untried.is_empty() && (self.is_unavailable || self.failed.is_empty()) {
+                sleep_until(self.due).await;
+            }
+            self.begin();
+        }
+        if let Some(Ok((entry, result))) = self.in_flight.join_next().await {
+            self.current = None;
+            self.end(entry, &result);
+        }
+    }
+
+    /// Objects that were never read go first, but do not hold up the round.
+    fn begin(&mut self) {
+        let is_due = !self.is_unavailable && !self.listed.is_empty() && self.due <= Instant::now();
+        let cache_only = self.is_unavailable && !self.untried.is_empty();
+        let unread = if is_due { None } else { self.untried.pop().or_else(|| self.failed.pop()) };
+        if unread.is_none() {
+            let share = ROUND.0 / u32::try_from(self.waiting().max(1)).unwrap_or(u32::MAX);
+            self.due = Instant::now() + share.max(ROUND.1);
+        }
+        let Some((_, mut entry)) = unread.or_else(|| self.listed.pop()) else { return };
+        self.current = Some(entry.reference.clone());
+        self.in_flight.spawn_local(async move {
+            let result =
+                if cache_only { entry.watch.read_cache().await } else { entry.watch.list_once().await };
+            (entry, result)
+        });
+    }
+
+    fn end(&mut self, mut entry: Entry, result: &Result<(), ApiError>) {
+        match result {
+            // A missing permission in one namespace does not affect others.
+            Ok(()) | Err(ApiError::Refused { code: 403, .. }) => {
+                self.is_unavailable = false;
+                self.backoff.reset();
+            }
+            Err(error) => {
+                self.is_unavailable = true;
+                self.due = Instant::now() + self.backoff.next(error).max(ROUND.1);
+            }
+        }
+        let namespace = entry.reference.1.namespace.clone();
+        if entry.watch.feed.is_listed() {
+            if !std::mem::replace(&mut entry.is_counted, true) {
+                self.count_read(&namespace, entry.watch.feed.is_empty());
+            }
+            self.listed.push(namespace, entry);
+        } else {
+            self.failed.push(namespace, entry);
+        }
+    }
+
+    /// Ends the wait of the initial sync for a namespace that has used its share.
+    fn count_read(&mut self, namespace: &Arc<str>, is_miss: bool) {
+        let Some(awaited) = &mut self.awaited else { return };
+        let reads = awaited.entry(namespace.clone()).or_default();
+        if reads.is_exhausted() {
+            return;
+        }
+        reads.all += 1;
+        reads.misses += usize::from(is_miss);
+        if reads.is_exhausted() {
+            let unread = self.untried.iter().chain(self.failed.iter());
+            unread
+                .filter(|it| it.reference.1.namespace == *namespace)
+                .for_each(|it| it.watch.feed.release_sync());
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! References to objects that no watch of a whole kind covers: ConfigMaps, and Secrets whose type is not
+//! `kubernetes.io/tls`.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use portcullis_base::crash_marks::{Blame, mark};
+use portcullis_settings::Settings;
+use portcullis_settings::places::{KeyPairLocation, TrustLocation};
+use portcullis_store::annotations::AnnotationOptions;
+use portcullis_store::ingress::named_objects;
+use portcullis_store::objects::{Kind, Object, ObjectName};
+use portcullis_store::{Event, gateways};
+
+use super::follows_mesh;
+
+/// Limit for watches of single objects, each of which needs a connection.
+pub(super) const MAX_WATCHED: usize = 256;
+
+pub type NamedObject = (Kind, ObjectName);
+
+#[derive(Default)]
+pub(super) struct References {
+    by_settings: BTreeSet<NamedObject>,
+    /// Sorted. A set would take ten times the memory for the usual single reference.
+    by_object: HashMap<NamedObject, Box<[NamedObject]>>,
+    annotation_options: AnnotationOptions,
+    /// Number of references to each object.
+    uses: HashMap<NamedObject, usize>,
+    /// Secrets that the watch of all TLS Secrets covers.
+    watched: HashSet<ObjectName>,
+    missing: BTreeSet<NamedObject>,
+    /// Missing objects that were found by name.
+    found: HashSet<NamedObject>,
+    /// Formerly missing objects that a watch of a whole kind covers now.
+    taken_over: HashSet<NamedObject>,
+    /// The same, with diagnostics that must still be removed.
+    to_clear: Vec<NamedObject>,
+}
+
+impl References {
+    pub fn new(annotation_options: AnnotationOptions) -> Self {
+        Self { annotation_options, ..Self::default() }
+    }
+
+    pub fn set_named_by_settings(&mut self, named: BTreeSet<NamedObject>) {
+        let before = std::mem::replace(&mut self.by_settings, named.clone());
+        named.into_iter().for_each(|reference| self.add(reference));
+        before.iter().for_each(|reference| self.drop_use(reference));
+    }
+
+    /// Returns whether the missing objects may have changed.
+    pub fn observe(&mut self, events: &[Event]) -> bool {
+        let before = self.missing.len();
+        let mut changed = false;
+        for event in events {
+            changed |= self.observe_one(event);
+        }
+        changed || self.missing.len() != before
+    }
+
+    fn observe_one(&mut self, event: &Event) -> bool {
+        match event {
+            Event::Apply(Object::Ingress(ingress)) | Event::Close(Object::Ingress(ingress)) => {
+                let _mark = mark(Kind::Ingress, &ingress.metadata.name, Blame::Full);
+                let named = named_objects(ingress, &self.annotation_options);
+                self.set((Kind::Ingress, ingress.metadata.name.clone()), named)
+            }
+            Event::Apply(Object::Secret(secret)) => {
+                let name = secret.metadata.name.clone();
+                let reference = (Kind::Secret, name.clone());
+                if self.missing.remove(&reference) {
+                    self.found.remove(&reference);
+                    self.to_clear.push(reference.clone());
+                    self.taken_over.insert(reference);
+                }
+                self.watched.insert(name)
+            }
+            Event::Delete(Kind::Secret, name) => {
+                let reference = (Kind::Secret, name.clone());
+                if self.watched.remove(name) && self.uses.contains_key(&reference) {
+                    self.missing.insert(reference);
+                }
+                true
+            }
+            Event::Apply(object) => gateways::named_objects(object)
+                .is_some_and(|named| self.set((object.kind(), object.metadata().name.clone()), named)),
+            Event::Delete(kind, name) => self.set((*kind, name.clone()), BTreeSet::new()),
+            _ => false,
+        }
+    }
+
+    fn set(&mut self, referrer: NamedObject, named: BTreeSet<NamedObject>) -> bool {
+        let old = if named.is_empty() {
+            self.by_object.remove(&referrer)
+        } else {
+            self.by_object.insert(referrer, named.iter().cloned().collect())
+        };
+        let old = old.unwrap_or_default();
+        if old.iter().eq(&named) {
+            return false;
+        }
+        named.into_iter().for_each(|reference| self.add(reference));
+        old.iter().for_each(|reference| self.drop_use(reference));
+        true
+    }
+
+    fn add(&mut self, reference: NamedObject) {
+        if !self.is_watched(&reference) {
+            self.missing.insert(reference.clone());
+        }
+        *self.uses.entry(reference).or_default() += 1;
+    }
+
+    fn drop_use(&mut self, reference: &NamedObject) {
+        let Some(uses) = self.uses.get_mut(reference) else { return };
+        *uses -= 1;
+        if *uses == 0 {
+            self.uses.remove(reference);
+            self.missing.remove(reference);
+        }
+    }
+
+    /// Missing objects by priority: those from settings, then those that exist, then the rest. Within each group,
+    /// namespaces alternate, so that a namespace with many references does not displace others.
+    pub fn missing(&self) -> Vec<NamedObject> {
+        let mut before = HashMap::<_, usize>::new();
+        let rank = |reference: &NamedObject| {
+            let minor = !self.by_settings.contains(reference);
+            let class = (minor, minor && !self.found.contains(reference));
+            let before = before.entry((class, reference.1.namespace.clone())).or_default();
+            *before += 1;
+            (class, *before)
+        };
+        let mut ranked: Vec<_> = self.missing.iter().map(rank).zip(self.missing.iter().cloned()).collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, reference)| reference).collect()
+    }
+
+    /// Records whether an object was found by name. Returns whether this changed.
+    pub fn set_found(&mut self, reference: &NamedObject, found: bool) -> bool {
+        if found { self.found.insert(reference.clone()) } else { self.found.remove(reference) }
+    }
+
+    /// Whether the object was found by name.
+    pub fn is_found(&self, reference: &NamedObject) -> bool {
+        self.found.contains(reference)
+    }
+
+    /// Returns and resets the objects that a watch of a whole kind has taken over. Their state by name is outdated,
+    /// even if they are missing again.
+    pub fn take_taken_over(&mut self) -> HashSet<NamedObject> {
+        std::mem::take(&mut self.taken_over)
+    }
+
+    /// Returns and resets the objects whose diagnostics must be removed, because another watch reports them now.
+    pub fn take_to_clear(&mut self) -> Vec<NamedObject> {
+        std::mem::take(&mut self.to_clear)
+    }
+
+    /// Whether the watch of all TLS Secrets covers the object.
+    pub fn is_watched(&self, (kind, name): &NamedObject) -> bool {
+        *kind == Kind::Secret && self.watched.contains(name)
+    }
+}
+
+/// The ConfigMaps without which more would be allowed: settings, header rules that remove or add protective fields, and
+/// revocation lists. The initial sync waits for them. The absence of any other object closes what depends on it.
+pub fn restricting(settings: &Settings) -> BTreeSet<NamedObject> {
+    let lists = settings.mesh_trust_bundle.lists().filter(|_| follows_mesh(settings));
+    let names = [&settings.configmap, &settings.add_headers, &settings.proxy_set_headers, &lists];
+    names.into_iter().flatten().map(|name| (Kind::ConfigMap, name.clone())).collect()
+}
+
+/// References in the settings.
+pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
+    let mut named = BTreeSet::new();
+    let mut add = |kind, name: Option<&ObjectName>| named.extend(name.map(|name| (kind, name.clone())));
+    add(Kind::ConfigMap, settings.configmap.as_ref());
+    add(Kind::ConfigMap, settings.tcp_services_configmap.as_ref());
+    add(Kind::ConfigMap, settings.udp_services_configmap.as_ref());
+    add(Kind::ConfigMap, settings.add_headers.as_ref());
+    add(Kind::ConfigMap, settings.proxy_set_headers.as_ref());
+    add(Kind::Secret, settings.default_ssl_certificate.as_ref());
+    add(Kind::Secret, settings.ssl_session_ticket_secret.as_ref());
+    if let Some(KeyPairLocation::Secret(name)) = &settings.hbone_certificate {
+        add(Kind::Secret, Some(name));
+    }
+    match &settings.mesh_trust_bundle {
+        _ if !follows_mesh(settings) => {}
+        place @ TrustLocation::ConfigMap(name) => {
+            add(Kind::ConfigMap, Some(name));
+            add(Kind::ConfigMap, place.lists().as_ref());
+        }
+        TrustLocation::Secret(name) => add(Kind::Secret, Some(name)),
+        TrustLocation::Path(_) => {}
+    }
+    named
+}

@@ -1,0 +1,95 @@
+//! Targets of watches: a kind in one or all namespaces, with selectors.
+
+use std::sync::Arc;
+
+use portcullis_kube::Collection;
+use portcullis_settings::Settings;
+use portcullis_store::objects::{Kind, ObjectName};
+
+use super::{Follow, Requirement, Resource};
+
+pub(super) struct WatchTarget {
+    pub resource: &'static Resource,
+    pub collection: Collection,
+    /// `None` for all objects of the collection.
+    pub object: Option<ObjectName>,
+    /// For diagnostics.
+    pub name: Arc<str>,
+    /// Folder in the on-disk cache.
+    pub partition: String,
+    pub requirement: Requirement,
+    /// Ignore objects in namespaces that are not selected.
+    pub in_selected: bool,
+    /// The target lists the selected namespaces.
+    pub selects: bool,
+}
+
+impl WatchTarget {
+    /// All objects of a kind in `namespace`, or in the cluster. `None` for kinds that are only watched by name.
+    pub fn all(resource: &'static Resource, namespace: Option<&str>, settings: &Settings) -> Option<Self> {
+        let plural = resource.kind.plural();
+        let mut collection = match resource.follow {
+            Follow::All => resource.collection(),
+            Follow::Selected(fields) => resource.collection().with_fields(fields),
+            Follow::Named => return None,
+        };
+        let namespace = namespace.filter(|_| !resource.kind.is_cluster_scoped());
+        if let Some(namespace) = namespace {
+            collection = collection.in_namespace(namespace);
+        }
+        let selector = settings.watch_namespace_selector.as_ref();
+        let selects = selector.is_some() && resource.kind == Kind::Namespace;
+        if let Some(labels) = selector.filter(|_| selects) {
+            collection = collection.with_labels(labels);
+        }
+        let name = match namespace.filter(|namespace| settings.watch_namespace.as_deref() != Some(namespace))
+        {
+            Some(namespace) => format!("{plural} of {namespace}").into(),
+            None => plural.into(),
+        };
+        Some(Self {
+            resource,
+            collection,
+            object: None,
+            name,
+            // Names of kinds and namespaces contain neither `@` nor `.`, which `named_partition` uses.
+            partition: namespace
+                .map_or_else(|| plural.to_owned(), |namespace| format!("{plural}@{namespace}")),
+            // With a selector, no object counts until the namespaces are known.
+            requirement: if selects { Requirement::Required } else { resource.requirement },
+            in_selected: selector.is_some() && !resource.kind.is_cluster_scoped() && !resource.is_policy(),
+            selects,
+        })
+    }
+
+    /// A single object, whether it exists or not.
+    pub fn one(resource: &'static Resource, name: &ObjectName) -> Self {
+        Self {
+            resource,
+            collection: resource.collection().single(name),
+            object: Some(name.clone()),
+            name: format!("{}/{name}", resource.kind.plural()).into(),
+            partition: named_partition(resource),
+            requirement: Requirement::Optional,
+            in_selected: false,
+            selects: false,
+        }
+    }
+
+    /// The [`receipt_partition`] of a required single object.
+    pub fn receipt(&self) -> Option<String> {
+        let name = self.object.as_ref().filter(|_| self.requirement == Requirement::Required)?;
+        Some(receipt_partition(self.resource, name))
+    }
+}
+
+/// Folder in the on-disk cache for single objects of a kind.
+pub(super) fn named_partition(resource: &Resource) -> String {
+    format!("{}.named", resource.kind.plural())
+}
+
+/// Empty folder in the on-disk cache that records that an object was read. Without it, an object that is missing from
+/// the cache may exist.
+pub(super) fn receipt_partition(resource: &Resource, name: &ObjectName) -> String {
+    format!("{}.read/{name}", resource.kind.plural())
+}

@@ -1,0 +1,99 @@
+//! Watch of one target, which reports to a [`Feed`].
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use portcullis_base::clock::now;
+use portcullis_kube::{Api, ApiError, List, WatchEvent};
+
+use super::aggregator::Aggregator;
+use super::cache_handle::CacheHandle;
+use super::feed::Feed;
+use super::target::WatchTarget;
+
+/// Timeout for the first list if there are cached objects.
+const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) struct TargetWatch {
+    list: List,
+    pub feed: Feed,
+}
+
+impl TargetWatch {
+    pub fn new(
+        api: Api,
+        target: WatchTarget,
+        aggregator: Rc<Aggregator>,
+        cache_handle: Option<&CacheHandle>,
+    ) -> Self {
+        let mut list = List::new(api, target.collection.clone());
+        let cache_handle = cache_handle.map(|cache| cache.of(target.partition.clone()));
+        if let Some(version) = cache_handle.as_ref().and_then(|cache| cache.restorable()) {
+            list = list.with_first_list_timeout(FIRST_LIST_TIMEOUT);
+            list.saw(&version);
+        }
+        Self { list, feed: Feed::new(target, aggregator, cache_handle) }
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(self) {
+        let Self { list, mut feed } = self;
+        let in_selected = feed.target.in_selected;
+        if in_selected && feed.selection.wait_for(Option::is_some).await.is_err() {
+            return;
+        }
+        let mut watch = portcullis_kube::Watch::new(list);
+        loop {
+            let retry =
+                feed.next_retry().map(|at| Duration::from_secs(u64::try_from(at - now()).unwrap_or(0)));
+            let reason = tokio::select! {
+                event = watch.next() => {
+                    feed.take(event).await;
+                    None
+                }
+                Ok(()) = feed.selection.changed(), if in_selected => Some("the selected namespaces changed"),
+                () = async { tokio::time::sleep(retry.unwrap_or_default()).await }, if retry.is_some() => {
+                    feed.prepare_retries().then_some("a refused object is tried again")
+                }
+            };
+            if let Some(reason) = reason {
+                tracing::info!(what = %feed.target.name, "{reason}: listing again");
+                feed.take(WatchEvent::Idle).await;
+                watch.restart();
+            }
+        }
+    }
+
+    /// Lists once, without watching.
+    ///
+    /// # Errors
+    /// The list failed. The last known objects stay in use, from the on-disk cache if there are no others.
+    pub async fn list_once(&mut self) -> Result<(), ApiError> {
+        self.feed.prepare_retries();
+        loop {
+            match self.list.next_page().await {
+                Ok(page) => {
+                    let is_last = page.completes.is_some();
+                    self.feed.take_page(page).await;
+                    if is_last {
+                        self.feed.recovered().await;
+                        return Ok(());
+                    }
+                }
+                Err(error) => {
+                    self.feed.failed(&error).await;
+                    return Err(error);
+                }
+            }
+        }
+    }
+
+    /// Reads only the on-disk cache, after a request to the API server has failed.
+    ///
+    /// # Errors
+    /// Always, because the current state is still unknown.
+    pub async fn read_cache(&mut self) -> Result<(), ApiError> {
+        self.feed.restore().await;
+        Err(ApiError::Timeout)
+    }
+}

@@ -1,0 +1,125 @@
+//! CA for development hosts, whose root `portcullis trust` installs (`docs/adr/0031-a-constrained-local-ca.md`).
+//!
+//! Name constraints limit the root to reserved domains, so that its key cannot be used to impersonate public sites.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use anyhow::Context;
+use data_encoding::HEXLOWER;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::domains::is_within;
+use portcullis_base::{pem, state_files};
+use portcullis_certs::keys::KeyPair;
+use rcgen::{
+    BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
+    GeneralSubtree, IsCa, Issuer, KeyUsagePurpose, NameConstraints,
+};
+use time::{Duration, OffsetDateTime};
+use zeroize::Zeroizing;
+
+/// Domains that cannot be registered.
+pub const DOMAINS: [&str; 9] = [
+    "localhost",
+    "test",
+    "local",
+    "internal",
+    "home.arpa",
+    "example",
+    "example.com",
+    "example.net",
+    "example.org",
+];
+
+const FOLDER: &str = "local-ca";
+/// Key and certificate are one file, so that two processes cannot each write a half.
+const AUTHORITY: &str = "ca.pem";
+const ROOT: &str = "ca.crt";
+const ROOT_LIFETIME: Duration = Duration::days(3650);
+const LEAF_LIFETIME: Duration = Duration::days(90);
+/// For clients whose clock is behind.
+const BACKDATED: Duration = Duration::hours(1);
+
+pub struct LocalCa {
+    issuer: Issuer<'static, rcgen::KeyPair>,
+    /// PEM file with the root certificate alone.
+    pub root_file: PathBuf,
+    /// Unique name of the root in trust stores.
+    pub name: String,
+}
+
+/// Whether the name constraints of the root permit `host`.
+pub fn permits(host: &HostPattern) -> bool {
+    let (HostPattern::Exact(name) | HostPattern::Wildcard(name)) = host else { return false };
+    DOMAINS.iter().any(|domain| is_within(name.as_str(), domain))
+}
+
+impl LocalCa {
+    pub fn exists(state_dir: &Path) -> bool {
+        state_dir.join(FOLDER).join(AUTHORITY).exists()
+    }
+
+    /// Creates the CA on first use.
+    pub fn open(state_dir: &Path) -> anyhow::Result<Self> {
+        let folder = state_dir.join(FOLDER);
+        if !Self::exists(state_dir) {
+            create(&folder).with_context(|| format!("cannot create the local CA in {}", folder.display()))?;
+        }
+        Self::read(&folder).with_context(|| {
+            format!("cannot use the local CA (delete {} to get a new one)", folder.display())
+        })
+    }
+
+    fn read(folder: &Path) -> anyhow::Result<Self> {
+        let text = Zeroizing::new(fs::read(folder.join(AUTHORITY))?);
+        let pair = KeyPair::parse(&text, &text)?;
+        anyhow::ensure!(pair.not_after > portcullis_base::clock::now(), "its root certificate has expired");
+        let key = rcgen::KeyPair::try_from(pem::private_key(&text)?.as_slice())?;
+        let (root, root_file) = (pem::encode("CERTIFICATE", pair.leaf()), folder.join(ROOT));
+        if fs::read_to_string(&root_file).ok().as_ref() != Some(&root) {
+            state_files::stage(folder, root.as_bytes())?.persist(&root_file)?;
+        }
+        let name = format!("portcullis-local-ca-{}", HEXLOWER.encode(&pair.fingerprint[..4]));
+        Ok(Self { issuer: Issuer::from_ca_cert_pem(&root, key)?, root_file, name })
+    }
+
+    pub fn issue(&self, host: &HostPattern) -> anyhow::Result<KeyPair> {
+        let mut params = params(vec![host.to_string()], LEAF_LIFETIME)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.use_authority_key_identifier_extension = true;
+        let key = rcgen::KeyPair::generate()?;
+        let certificate = params.signed_by(&key, &self.issuer)?;
+        Ok(KeyPair::parse(certificate.der(), key.serialized_der())?)
+    }
+}
+
+fn create(folder: &Path) -> anyhow::Result<()> {
+    let mut params = params(Vec::new(), ROOT_LIFETIME)?;
+    let name = format!("Portcullis Local CA {:08x}", fastrand::u32(..));
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    let all_addresses = [CidrSubnet::V4([0; 4], [0; 4]), CidrSubnet::V6([0; 16], [0; 16])];
+    params.name_constraints = Some(NameConstraints {
+        permitted_subtrees: DOMAINS.map(|domain| GeneralSubtree::DnsName(domain.into())).into(),
+        excluded_subtrees: all_addresses.map(GeneralSubtree::IpAddress).into(),
+    });
+    let key = rcgen::KeyPair::generate()?;
+    let pair = KeyPair::parse(params.self_signed(&key)?.der(), key.serialized_der())?;
+    let staged = state_files::stage(folder, Zeroizing::new(pair.to_pem()).as_bytes())?;
+    match staged.persist_noclobber(folder.join(AUTHORITY)) {
+        Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error.into()),
+        _ => Ok(()),
+    }
+}
+
+fn params(names: Vec<String>, lifetime: Duration) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = CertificateParams::new(names)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::OrganizationName, "Portcullis development");
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.not_before = OffsetDateTime::now_utc() - BACKDATED;
+    params.not_after = params.not_before + lifetime;
+    Ok(params)
+}

@@ -1,0 +1,255 @@
+//! Mesh certificates in files, if the settings refer to paths. Each path becomes a Secret without a namespace.
+//!
+//! There are at most two small folders, so they are read and compared once a second. This covers all ways in which
+//! files are replaced. A pair of which only one file is new does not match, and the last good one stays in use until
+//! the next check.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::text;
+use portcullis_certs::keys::KeyPair;
+use portcullis_settings::Settings;
+use portcullis_settings::places::{KeyPairLocation, TrustLocation, object_of};
+use portcullis_store::Event;
+use portcullis_store::objects::{Authorities, Kind, Metadata, Object, PairFields, Secret, SecretOrigin};
+use tokio::sync::{mpsc, watch};
+use zeroize::Zeroizing;
+
+use super::{Batch, FileDiagnostics};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// In bytes.
+const MAX_FILE_SIZE: u64 = 1024 * 1024;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MeshPaths(BTreeSet<PathBuf>);
+
+impl MeshPaths {
+    pub fn of(settings: &Settings) -> Self {
+        let trust = TrustLocation::path(&settings.mesh_trust_bundle);
+        let own = settings.hbone_certificate.as_ref().and_then(KeyPairLocation::path);
+        Self(trust.into_iter().chain(own).map(Path::to_owned).collect())
+    }
+}
+
+/// Last content of each path.
+#[derive(Default)]
+pub struct MeshFiles(BTreeMap<PathBuf, PathState>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum PathState {
+    /// SHA-256 of all files.
+    Content([u8; 32]),
+    Unreadable(String),
+}
+
+impl MeshFiles {
+    /// Reads all paths and returns the changes.
+    pub fn scan(&mut self, paths: &MeshPaths) -> Batch {
+        let mut batch = Batch::default();
+        let gone: Vec<_> = self.0.keys().filter(|path| !paths.0.contains(*path)).cloned().collect();
+        for path in gone {
+            self.0.remove(&path);
+            batch.events.push(Event::Delete(Kind::Secret, object_of(&path)));
+            batch.diagnostics.push(FileDiagnostics { file: Arc::new(path), diagnostics: Vec::new() });
+        }
+        for path in &paths.0 {
+            let (found, secret) = match Content::read(path) {
+                Ok(content) => (PathState::Content(content.digest()), Some(content)),
+                Err(error) => (PathState::Unreadable(error.to_string()), None),
+            };
+            if self.0.get(path) == Some(&found) {
+                continue;
+            }
+            batch.events.push(match secret {
+                Some(content) => Event::Apply(Object::Secret(content.into_secret(path))),
+                None => Event::Delete(Kind::Secret, object_of(path)),
+            });
+            batch.diagnostics.push(diagnose(path, &found));
+            self.0.insert(path.clone(), found);
+        }
+        batch
+    }
+
+    /// Sends changes until the receiver is dropped.
+    pub async fn run(mut self, mut paths: watch::Receiver<MeshPaths>, batches: mpsc::Sender<Batch>) {
+        loop {
+            let now = paths.borrow_and_update().clone();
+            let batch = self.scan(&now);
+            if !batch.events.is_empty() && batches.send(batch).await.is_err() {
+                return;
+            }
+            // Without paths, wait for new settings.
+            let changed = if now.0.is_empty() {
+                paths.changed().await
+            } else {
+                tokio::time::timeout(INTERVAL, paths.changed()).await.unwrap_or(Ok(()))
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn diagnose(path: &Path, found: &PathState) -> FileDiagnostics {
+    let file = Arc::new(path.to_owned());
+    let diagnostics = match found {
+        PathState::Content(_) => Vec::new(),
+        PathState::Unreadable(why) => vec![Diagnostic {
+            severity: Severity::Error,
+            file: Some(file.clone()),
+            object: None,
+            field: String::new(),
+            reason: "Unreadable",
+            message: format!("the certificates of the mesh cannot be read: {why}"),
+        }],
+    };
+    FileDiagnostics { file, diagnostics }
+}
+
+type Bytes = Zeroizing<Vec<u8>>;
+
+#[derive(Default)]
+struct Content {
+    certificates: Option<Bytes>,
+    key: Option<Bytes>,
+    roots: Option<Bytes>,
+    revocations: Option<Bytes>,
+}
+
+impl Content {
+    fn read(path: &Path) -> io::Result<Self> {
+        if !fs::metadata(path)?.is_dir() {
+            return Ok(Self { roots: read(path)?, ..Self::default() });
+        }
+        let first = |names: [&str; 2]| {
+            let mut found = Ok(None);
+            for name in names {
+                if let Ok(None) = found {
+                    found = read(&path.join(name));
+                }
+            }
+            found
+        };
+        let content = Self {
+            certificates: first(["tls.crt", "cert-chain.pem"])?,
+            key: first(["tls.key", "key.pem"])?,
+            roots: first(["root-cert.pem", "ca.crt"])?,
+            revocations: first(["ca-crl.pem", "ca.crl"])?,
+        };
+        let empty = content.files().all(Option::is_none);
+        if empty {
+            Err(io::Error::new(io::ErrorKind::NotFound, "the folder contains no certificates"))
+        } else {
+            Ok(content)
+        }
+    }
+
+    fn files(&self) -> impl Iterator<Item = &Option<Bytes>> {
+        [&self.certificates, &self.key, &self.roots, &self.revocations].into_iter()
+    }
+
+    fn digest(&self) -> [u8; 32] {
+        let mut context = Context::new(&SHA256);
+        for file in self.files() {
+            let length = file.as_ref().map_or(u64::MAX, |file| file.len() as u64);
+            context.update(&length.to_be_bytes());
+            context.update(file.as_ref().map_or(&[], |file| file));
+        }
+        context.finish().as_ref().try_into().unwrap_or_default()
+    }
+
+    fn into_secret(self, path: &Path) -> Secret {
+        let half = self.certificates.is_some() || self.key.is_some();
+        let pair = half.then(|| {
+            let (certificates, key) = (self.certificates.unwrap_or_default(), self.key.unwrap_or_default());
+            KeyPair::parse(&certificates, &key).map(Arc::new)
+        });
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into();
+        let authorities = self.roots.map(|roots| {
+            let revocations = text(&self.revocations.unwrap_or_default());
+            Arc::new(Authorities { roots: text(&roots), revocations })
+        });
+        let metadata = Metadata::named(object_of(path));
+        let (kind, origin) = ("kubernetes.io/tls".into(), SecretOrigin::Object);
+        let fields = PairFields::default();
+        let (ticket_keys, client_ca, users) = (None, None, None);
+        Secret { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users }
+    }
+}
+
+/// `None` if the file does not exist.
+fn read(path: &Path) -> io::Result<Option<Bytes>> {
+    match fs::metadata(path) {
+        Ok(metadata) if metadata.len() > MAX_FILE_SIZE => {
+            Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file is larger than 1 MiB"))
+        }
+        Ok(_) => text::read(path).map(|bytes| Some(Zeroizing::new(bytes))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_certs::testing::certificates::Authority;
+
+    use super::*;
+
+    fn paths(path: &Path) -> MeshPaths {
+        MeshPaths([path.to_owned()].into())
+    }
+
+    fn secret(batch: &Batch) -> &Secret {
+        match &batch.events[..] {
+            [Event::Apply(Object::Secret(secret))] => secret,
+            events => panic!("{events:?}"),
+        }
+    }
+
+    #[test]
+    fn changes_of_a_folder_are_reported() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = paths(folder.path());
+        let mut files = MeshFiles::default();
+        let first = files.scan(&path);
+        assert!(matches!(first.events[..], [Event::Delete(Kind::Secret, _)]));
+        assert_eq!(first.diagnostics[0].diagnostics[0].reason, "Unreadable");
+        assert!(files.scan(&path).events.is_empty());
+
+        let authority = Authority::new("mesh");
+        let pair = authority.leaf(&["gateway.test"]).issue();
+        fs::write(folder.path().join("cert-chain.pem"), pair.certificates_pem()).unwrap();
+        fs::write(folder.path().join("root-cert.pem"), authority.pem()).unwrap();
+        assert!(matches!(secret(&files.scan(&path)).pair, Some(Err(_))), "the key is missing");
+        fs::write(folder.path().join("key.pem"), &pair.key_pem).unwrap();
+        let whole = files.scan(&path);
+        assert!(whole.diagnostics[0].diagnostics.is_empty());
+        let secret = secret(&whole);
+        assert!(matches!(secret.pair, Some(Ok(_))));
+        assert_eq!(&*secret.authorities.as_ref().unwrap().roots, authority.pem());
+        assert_eq!(secret.metadata.name, object_of(folder.path()));
+        assert!(files.scan(&path).events.is_empty());
+
+        let none = files.scan(&MeshPaths::default());
+        assert!(matches!(none.events[..], [Event::Delete(Kind::Secret, _)]));
+    }
+
+    #[test]
+    fn a_single_file_contains_root_certificates() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("roots.pem");
+        fs::write(&file, Authority::new("mesh").pem()).unwrap();
+        let batch = MeshFiles::default().scan(&paths(&file));
+        assert!(secret(&batch).pair.is_none());
+        assert!(secret(&batch).authorities.as_ref().unwrap().roots.contains("BEGIN CERTIFICATE"));
+    }
+}

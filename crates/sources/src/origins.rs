@@ -1,0 +1,43 @@
+//! Files of objects, so that diagnostics can refer to them. Only the directory source has files.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_certs::keys::Part;
+use portcullis_store::objects::PairFields;
+
+use super::directory::unit::Unit;
+
+/// An object and the file that defines it now; `None` if it was removed.
+pub type ObjectOrigin = (ObjectRef, Option<Arc<PathBuf>>);
+
+#[derive(Debug, Default)]
+pub struct Origins(HashMap<ObjectRef, Arc<PathBuf>>);
+
+impl Origins {
+    pub fn apply(&mut self, (object, file): ObjectOrigin) {
+        match file {
+            Some(file) => drop(self.0.insert(object, file)),
+            None => drop(self.0.remove(&object)),
+        }
+    }
+
+    pub fn file_of(&self, object: &ObjectRef) -> Option<&Arc<PathBuf>> {
+        self.0.get(object)
+    }
+
+    /// Adds the file of the object to a diagnostic without a file. For a PEM file, it depends on the field.
+    pub fn locate(&self, mut diagnostic: Diagnostic) -> Diagnostic {
+        if diagnostic.file.is_none()
+            && let Some(object) = &diagnostic.object
+            && let Some(file) = self.0.get(object)
+        {
+            let is_about_key = diagnostic.field == PairFields::default().of(Part::Key);
+            let key = Unit::of(file).and_then(|unit| unit.key).filter(|_| is_about_key);
+            diagnostic.file = Some(key.map_or_else(|| file.clone(), Arc::new));
+        }
+        diagnostic
+    }
+}

@@ -1,0 +1,123 @@
+//! Decoding under a [crash mark](portcullis_base::crash_marks), and the result for an object that is refused.
+
+mod outline;
+mod stand_in;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::hash::Hash;
+
+use portcullis_base::crash_marks::{self, Content, PROBATION, Refusal};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_store::budget::OVER_BUDGET;
+use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, ObjectName, entries};
+use serde::Deserialize;
+
+pub(crate) use outline::outline;
+
+pub(crate) struct Refused {
+    /// `None` if the object is too large to be decoded.
+    pub refusal: Option<Refusal>,
+    pub diagnostic: Diagnostic,
+    /// Closes what the object covers, unless there is a last good version.
+    pub stand_in: Option<Object>,
+}
+
+/// Like [`Object::decode`].
+///
+/// # Errors
+/// An earlier generation died while it applied this version, or its lists are too long.
+pub(crate) fn decode(
+    api_version: &str,
+    kind: &str,
+    element: &Element<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Result<Decoded, Box<Refused>> {
+    let Some((known, name)) = identify(api_version, kind, element) else {
+        return Ok(Object::decode(api_version, kind, element, diagnostics));
+    };
+    let content = content_of(known, &name, element);
+    match crash_marks::admit(content) {
+        Ok(_mark) => match entries::excess(known, element) {
+            None => Ok(Object::decode(api_version, kind, element, diagnostics)),
+            Some(problem) => {
+                let message = format!(
+                    "{problem}; the last good version stays in use, and without one its requests get 503"
+                );
+                let diagnostic = Diagnostic::new(
+                    Severity::Error,
+                    ObjectRef::new(known, &name),
+                    "spec",
+                    OVER_BUDGET,
+                    message,
+                );
+                Err(Box::new(Refused { refusal: None, diagnostic, stand_in: stand_in(known, element) }))
+            }
+        },
+        Err(refusal) => {
+            // After a certain crash of the stand-in too, the object is left out.
+            let admitted = crash_marks::admit(content.reduced());
+            let is_usable = admitted.as_ref().err().is_none_or(|refusal| refusal.retry_at.is_some());
+            let stand_in = is_usable.then(|| stand_in(known, element)).flatten();
+            let diagnostic =
+                Diagnostic { object: Some(ObjectRef::new(known, &name)), ..diagnostic(&refusal) };
+            Err(Box::new(Refused { refusal: Some(refusal), diagnostic, stand_in }))
+        }
+    }
+}
+
+fn identify(api_version: &str, kind: &str, element: &Element<'_>) -> Option<(Kind, ObjectName)> {
+    let kind = Kind::with_api().find(|it| it.as_str() == kind && it.api_versions().contains(&api_version))?;
+    let namespace = match element.text_at(["metadata", "namespace"]) {
+        _ if kind.is_cluster_scoped() => "",
+        None | Some("") => "default",
+        Some(namespace) => namespace,
+    };
+    Some((kind, ObjectName::new(namespace, element.text_at(["metadata", "name"])?)))
+}
+
+/// Leaves out what changes without an edit, and what differs between lists, watches and the on-disk cache.
+fn content_of(kind: Kind, name: &ObjectName, element: &Element<'_>) -> Content {
+    let reads_status = matches!(kind, Kind::Pod | Kind::Service);
+    Content::of((kind, name), |digest| {
+        (element.at(["metadata", "uid"]), element.at(["metadata", "labels"])).hash(digest);
+        if let Some(Element::Map(annotations)) = element.at(["metadata", "annotations"]) {
+            let is_read = |key: &str| kind != Kind::Secret && !key.ends_with("/last-applied-configuration");
+            annotations.iter().filter(|(key, _)| is_read(key)).for_each(|entry| entry.hash(digest));
+        }
+        let Element::Map(entries) = element else { return };
+        for (key, value) in entries {
+            if !["apiVersion", "kind", "metadata"].contains(&&**key) && (reads_status || key != "status") {
+                (key, value).hash(digest);
+            }
+        }
+    })
+}
+
+/// A text has no name, so its start identifies it.
+pub(crate) fn content_of_text(text: &str) -> Content {
+    Content::of(text.as_bytes().get(..1024), |digest| text.hash(digest))
+}
+
+pub(crate) fn stand_in(kind: Kind, element: &Element<'_>) -> Option<Object> {
+    let document = stand_in::document(kind, element)?;
+    let element = Element::deserialize(&document).ok()?;
+    match Object::decode(kind.api_versions().first()?, kind.as_str(), &element, &mut Diagnostics::new()) {
+        Decoded::Object(object) => Some(object),
+        Decoded::Unusable(..) | Decoded::Unknown(_) => None,
+    }
+}
+
+/// Without an object.
+pub(crate) fn diagnostic(refusal: &Refusal) -> Diagnostic {
+    let end = match refusal.retry_at {
+        Some(_) => format!("The cause is uncertain, so it is tried again after about {PROBATION} s"),
+        None => "To end the refusal, change it; if the gateway ran out of memory, make it smaller".into(),
+    };
+    let message = format!(
+        "A generation crashed while it applied this version, which is now refused. The last good version stays in use; \
+         without one, what it covers is closed. {end}."
+    );
+    let (severity, reason) = (Severity::Error, "RefusedAfterCrash");
+    Diagnostic { severity, file: None, object: None, field: String::new(), reason, message }
+}

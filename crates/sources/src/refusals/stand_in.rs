@@ -1,0 +1,157 @@
+//! Replacements for refused objects: documents of limited size that cover the same requests. The store closes
+//! Ingresses and routes; policies deny because of an invalid field.
+//!
+//! Kinds whose absence already closes what depends on them have none.
+
+use std::collections::{BTreeSet, HashSet};
+
+use portcullis_store::annotations::CLOSES_NAMESPACE;
+use portcullis_store::objects::entries::MAX_PARENTS;
+use portcullis_store::objects::{Element, Kind};
+use serde_json::{Value, json};
+
+/// An object with more closes all paths of its namespace on its hosts.
+pub(super) const MAX_PATHS: usize = 10_000;
+pub(super) const MAX_HOSTS: usize = 25_000;
+const MAX_ANNOTATIONS: usize = 1000;
+/// Limits for what is copied, in bytes.
+const MAX_TEXT: usize = 512;
+const MAX_PATH: usize = 4096;
+const MAX_FIELD: usize = 16 << 10;
+const INVALID: &str = "<refused>";
+const OPERATORS: [char; 12] = ['\\', '+', '*', '?', '(', ')', '|', '[', ']', '{', '^', '$'];
+
+pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
+    let field = |key| copy(object.at(["spec", key]));
+    // `refused` is an unknown field.
+    let spec = match kind {
+        Kind::Ingress => ingress(object),
+        Kind::AuthorizationPolicy => json!({
+            "selector": field("selector"), "targetRef": field("targetRef"), "targetRefs": field("targetRefs"),
+            "action": field("action"), "refused": true,
+        }),
+        Kind::PeerAuthentication => json!({ "selector": field("selector"), "refused": true }),
+        Kind::BackendTlsPolicy => json!({
+            "targetRefs": field("targetRefs"), "validation": { "hostname": "refused.invalid" }, "refused": true,
+        }),
+        _ if kind.is_route() => json!({
+            "parentRefs": parents(object), "hostnames": hostnames(object), "rules": route_rules(object),
+            "refused": true,
+        }),
+        _ => return None,
+    };
+    let mut metadata = json!({ "annotations": annotations(object) });
+    if (kind == Kind::Ingress || kind.is_route()) && !has_few_paths(object) {
+        metadata["annotations"][CLOSES_NAMESPACE] = json!("true");
+    }
+    for key in ["name", "namespace", "creationTimestamp", "generation"] {
+        metadata[key] = copy(object.at(["metadata", key]));
+    }
+    let mut document = json!({ "metadata": metadata, "spec": spec });
+    remove_nulls(&mut document);
+    Some(document)
+}
+
+/// Null if it is missing or too large.
+fn copy(element: Option<&Element<'_>>) -> Value {
+    let fits = serde_json::to_writer(&mut [0; MAX_FIELD][..], &element).is_ok();
+    if fits { json!(element) } else { Value::Null }
+}
+
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
+    }
+}
+
+/// They stay, because some restrict other objects of the host. Long values become invalid.
+fn annotations(object: &Element<'_>) -> Value {
+    let Some(Element::Map(entries)) = object.at(["metadata", "annotations"]) else { return json!({}) };
+    let value = |value: &Element<'_>| match value {
+        Element::String(text) if text.len() <= MAX_TEXT => text.to_string(),
+        _ => INVALID.into(),
+    };
+    entries.iter().take(MAX_ANNOTATIONS).map(|(key, text)| (key.to_string(), value(text))).collect()
+}
+
+/// Of an Ingress or a route, whether each can be closed with its own precedence.
+fn has_few_paths(object: &Element<'_>) -> bool {
+    let of_rule = |rule: &Element<'_>| {
+        rule.items_at(["http", "paths"]).len().max(rule.items_at(["matches"]).len()).max(1)
+    };
+    object.items_at(["spec", "rules"]).iter().map(of_rule).sum::<usize>() <= MAX_PATHS
+}
+
+fn ingress(object: &Element<'_>) -> Value {
+    let rules = object.items_at(["spec", "rules"]);
+    let closed = |path: &str, kind: Option<&str>| json!({ "path": path, "pathType": kind, "backend": {} });
+    let path = |it: &Element<'_>| match it.get_str("path").unwrap_or("/") {
+        path if path.len() <= MAX_PATH => closed(path, it.get_str("pathType")),
+        path => closed(&literal_folder(path), Some("Prefix")),
+    };
+    let rule = |host: Option<&str>, paths: &[Element<'_>]| match paths {
+        [] => json!({ "host": host }),
+        paths => json!({ "host": host, "http": { "paths": paths.iter().map(path).collect::<Vec<_>>() } }),
+    };
+    let rules: Vec<_> = if has_few_paths(object) {
+        rules.iter().map(|it| rule(it.get_str("host"), it.items_at(["http", "paths"]))).collect()
+    } else {
+        let hosts: BTreeSet<_> = rules.iter().map(|it| it.get_str("host")).collect();
+        hosts.into_iter().take(MAX_HOSTS).map(|host| rule(host, &[])).collect()
+    };
+    json!({
+        "ingressClassName": copy(object.at(["spec", "ingressClassName"])),
+        "tls": copy(object.at(["spec", "tls"])),
+        "defaultBackend": object.at(["spec", "defaultBackend"]).map(|_| json!({})),
+        "rules": rules,
+    })
+}
+
+/// An expression that fails before it is compiled, and is then replaced by its literal start.
+fn invalid_pattern(pattern: &str) -> String {
+    let start = if pattern.len() > MAX_TEXT { literal_folder(pattern) } else { pattern.into() };
+    start + "(("
+}
+
+/// The longest folder that contains `path`, which may be a regular expression.
+fn literal_folder(path: &str) -> String {
+    let literal = if path.contains('|') { "" } else { path.split(OPERATORS).next().unwrap_or("") };
+    let end = literal.match_indices('/').map(|(at, _)| at).take_while(|at| *at <= MAX_TEXT).last();
+    end.and_then(|end| literal.get(..end)).filter(|folder| folder.starts_with('/')).unwrap_or("/").into()
+}
+
+fn hostnames(route: &Element<'_>) -> Vec<Value> {
+    route.items_at(["spec", "hostnames"]).iter().take(MAX_HOSTS).map(|host| copy(Some(host))).collect()
+}
+
+fn parents(route: &Element<'_>) -> Vec<Value> {
+    let mut seen = HashSet::new();
+    let distinct = route.items_at(["spec", "parentRefs"]).iter().filter(|parent| seen.insert(*parent));
+    distinct.take(MAX_PARENTS).map(|parent| copy(Some(parent))).collect()
+}
+
+/// Without rules, the route closes all paths.
+fn route_rules(route: &Element<'_>) -> Vec<Value> {
+    let rules = route.items_at(["spec", "rules"]);
+    if !has_few_paths(route) {
+        return Vec::new();
+    }
+    let widened = |matched: &Element<'_>| {
+        let whole = copy(Some(matched));
+        let path = matched.text_at(["path", "value"]).unwrap_or("/");
+        match matched.text_at(["path", "type"]) {
+            Some(kind @ "RegularExpression") => {
+                json!({ "path": { "type": kind, "value": invalid_pattern(path) } })
+            }
+            _ if !whole.is_null() && !whole.to_string().contains("RegularExpression") => whole,
+            _ => json!({ "path": copy(matched.get("path")) }),
+        }
+    };
+    let rule = |rule: &Element<'_>| json!({ "matches": rule.items_at(["matches"]).iter().map(widened).collect::<Vec<_>>() });
+    rules.iter().map(rule).collect()
+}

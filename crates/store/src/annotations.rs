@@ -1,0 +1,284 @@
+//! Annotations. Each one is a row, grouped into one file per topic. The rows also provide the documentation, the
+//! diagnostics and the suggestions for misspelled names.
+//!
+//! A row parses a text with one of the `readers` and writes the value to [`Stated`]. [`Stated::finish`] then combines
+//! the values into effects on routes and hosts. `stated` knows neither rows nor the syntax of values.
+
+mod access;
+mod backend_tls;
+mod backends;
+mod canary;
+mod client_certificates;
+mod cors;
+mod documentation;
+mod error_pages;
+mod external_auth;
+mod health_check;
+mod limits;
+mod mirror;
+pub mod misplaced;
+mod options;
+mod readers;
+mod redirects;
+mod replacements;
+mod rewrites;
+mod row;
+mod sessions;
+mod snippets;
+mod stated;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod traces;
+mod without_effect;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::LazyLock;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+use portcullis_base::names::object::ObjectName;
+
+pub use documentation::documentation;
+pub use external_auth::{global_login, service_of_url};
+pub use health_check::{health_check, health_check_of_grpc};
+pub use options::{AnnotationOptions, NGINX_PREFIX};
+pub use row::Annotation;
+pub use stated::Stated;
+pub use without_effect::{Treatment, WITHOUT_EFFECT};
+
+use crate::routes::{Reference, RouteSet};
+use row::{AnnotationValue, Invalid, OnInvalid};
+
+/// Prefix of Portcullis. Annotations of ingress-nginx are supported under it too.
+pub const OWN_PREFIX: &str = "portcullis.dev";
+
+/// Requests certificates from the workload CA. Supported only under [`OWN_PREFIX`].
+const ISSUE_CERTIFICATE: &str = "issue-certificate";
+
+/// Limit for the unknown annotations of one object that are compared with all known names.
+const MAX_SUGGESTIONS: usize = 20;
+
+/// Heading and rows.
+type Topic = (&'static str, &'static [Annotation]);
+
+/// In the order of the documentation. If two annotations set the same option, the later one takes precedence.
+pub const TOPICS: [Topic; 17] = [
+    ("Redirects", redirects::ROWS),
+    ("Paths, hosts and rewriting", rewrites::ROWS),
+    ("Redirects and cookies of backends", replacements::ROWS),
+    ("Access control", access::ROWS),
+    ("External authentication", external_auth::ROWS),
+    ("Rate limits", limits::ROWS),
+    ("Cross-origin requests", cors::ROWS),
+    ("TLS to clients", tls::ROWS),
+    ("Client certificates", client_certificates::ROWS),
+    ("Backends", backends::ROWS),
+    ("TLS to backends", backend_tls::ROWS),
+    ("Errors", error_pages::ROWS),
+    ("Load balancing and session affinity", sessions::ROWS),
+    ("Canaries", canary::ROWS),
+    ("Mirroring and the access log", mirror::ROWS),
+    ("Traces", traces::ROWS),
+    ("Snippets", snippets::ROWS),
+];
+
+pub fn rows() -> impl Iterator<Item = &'static Annotation> {
+    TOPICS.iter().flat_map(|(_, rows)| *rows)
+}
+
+#[derive(Clone, Copy)]
+enum Known {
+    /// With its position among all rows.
+    Row(usize, &'static Annotation),
+    WithoutEffect(&'static str, Treatment),
+}
+
+static KNOWN: LazyLock<HashMap<&'static str, Known>> = LazyLock::new(|| {
+    let rows = rows().enumerate().map(|(position, row)| (row.name, Known::Row(position, row)));
+    let others =
+        WITHOUT_EFFECT.iter().map(|(name, treatment)| (*name, Known::WithoutEffect(name, *treatment)));
+    rows.chain(others).collect()
+});
+
+/// Marks the stand-in for a refused object whose paths are not known. It closes those of its namespace on its hosts.
+/// Not a valid key in Kubernetes.
+pub const CLOSES_NAMESPACE: &str = "portcullis.dev/<refused>";
+
+#[derive(Default)]
+pub struct ReadAnnotations {
+    pub stated: Stated,
+    /// Objects that the annotations refer to.
+    pub references: Vec<Reference>,
+    pub diagnostics: Vec<Diagnostic>,
+    /// Supported annotations under [`OWN_PREFIX`].
+    pub own: Vec<&'static str>,
+}
+
+/// Reads the annotations under the prefix of `options` and [`OWN_PREFIX`]. The latter take precedence.
+pub fn read(
+    object: &ObjectRef,
+    annotations: &BTreeMap<String, String>,
+    options: &AnnotationOptions,
+) -> ReadAnnotations {
+    let mut read = ReadAnnotations::default();
+    let mut given: Vec<_> =
+        annotations.iter().filter_map(|(key, text)| Given::new(key, text, &options.prefix)).collect();
+    if given.is_empty() {
+        return read;
+    }
+    if annotations.contains_key(CLOSES_NAMESPACE) {
+        read.stated.host.refusal = Some(portcullis_snapshot::hosts::REFUSED_OBJECT);
+    }
+    given.sort_by_key(Given::precedence);
+    let firewall = given.iter().find(|it| it.name == "enable-modsecurity");
+    if firewall.is_some_and(|it| readers::boolean(it.text) == Ok(false)) {
+        given.retain(|it| it.name != "modsecurity-snippet");
+    }
+    given
+        .iter_mut()
+        .filter(|it| it.known.is_none())
+        .take(MAX_SUGGESTIONS)
+        .for_each(|it| it.gets_suggestion = true);
+    let owner = ObjectName::new(object.namespace.clone(), object.name.clone());
+    let variables: Vec<_> = given.iter().flat_map(|it| snippets::variables_of(it.name, it.text)).collect();
+    let mut problems = Vec::new();
+    let mut previous = None;
+    for given in &given {
+        // An annotation that is overridden is validated too.
+        let is_shadowed = previous.replace(given.name) == Some(given.name);
+        let mut value = AnnotationValue { variables: &variables, ..AnnotationValue::new(given.text, &owner) };
+        value.allows_other_namespaces = options.allows_other_namespaces;
+        let mut unused = Stated::default();
+        let stated = if is_shadowed { &mut unused } else { &mut read.stated };
+        problems.extend(given.apply(&mut value, stated).map(|problem| (given, problem)));
+        if !is_shadowed {
+            read.references.append(&mut value.references);
+            read.own.extend(given.own_row());
+        }
+    }
+    // For the other annotations of a canary, those of the main Ingress apply.
+    let is_canary = read.stated.canary.is_enabled;
+    let counts =
+        |given: &Given<'_>| !is_canary || given.known.is_none() || canary::is_about_canaries(given.name);
+    let report = |(given, (severity, reason, message)): (&Given<'_>, Problem)| {
+        let field = format!("metadata.annotations[{}]", quoted(given.key));
+        Diagnostic::new(severity, object.clone(), field, reason, message)
+    };
+    read.diagnostics.extend(problems.into_iter().filter(|(given, _)| counts(given)).map(report));
+    read
+}
+
+type Problem = (Severity, &'static str, String);
+
+struct Given<'a> {
+    key: &'a str,
+    name: &'a str,
+    /// Trimmed.
+    text: &'a str,
+    is_own: bool,
+    known: Option<Known>,
+    gets_suggestion: bool,
+}
+
+impl<'a> Given<'a> {
+    /// Returns `None` if the annotation belongs to another controller or is empty. Helm charts often set empty
+    /// values.
+    fn new(key: &'a str, text: &'a str, prefix: &str) -> Option<Self> {
+        let (given_prefix, name) = key.split_once('/')?;
+        let is_own = given_prefix == OWN_PREFIX;
+        if !is_own && given_prefix != prefix {
+            return None;
+        }
+        let known = KNOWN.get(name).copied().filter(|_| is_own || name != ISSUE_CERTIFICATE);
+        let is_given = match known {
+            // Whitespace counts as a value if the annotation restricts access.
+            Some(Known::Row(_, row)) if !matches!(row.on_invalid, OnInvalid::Ignored) => !text.is_empty(),
+            Some(_) => !text.trim().is_empty(),
+            None => !text.is_empty() || !KNOWN.contains_key(name),
+        };
+        is_given.then_some(Self { key, name, text: text.trim(), is_own, known, gets_suggestion: false })
+    }
+
+    /// Sort key: the order of rows, then [`OWN_PREFIX`] first.
+    fn precedence(&self) -> (usize, &'a str, bool) {
+        let position = match self.known {
+            Some(Known::Row(position, _)) => position,
+            Some(Known::WithoutEffect(..)) | None => usize::MAX,
+        };
+        (position, self.name, !self.is_own)
+    }
+
+    fn own_row(&self) -> Option<&'static str> {
+        match self.known {
+            Some(Known::Row(_, row)) if self.is_own => Some(row.name),
+            _ => None,
+        }
+    }
+
+    fn apply(&self, value: &mut AnnotationValue<'_>, stated: &mut Stated) -> Option<Problem> {
+        match self.known {
+            Some(Known::Row(_, row)) => match (row.apply)(value, stated) {
+                Ok(()) if value.without_effect.is_empty() => None,
+                Ok(()) => Some((Severity::Warning, "UnsupportedAnnotation", value.without_effect.join(" "))),
+                Err(invalid) => {
+                    row.refuse(&invalid, stated);
+                    let reason = match invalid {
+                        Invalid::Snippet(_) => "SnippetRefused",
+                        Invalid::Value | Invalid::Unsupported | Invalid::Refused(_) | Invalid::Regex(_) => {
+                            "InvalidAnnotation"
+                        }
+                    };
+                    Some((Severity::Error, reason, row.complaint(self.text, &invalid)))
+                }
+            },
+            Some(Known::WithoutEffect(name, treatment)) => {
+                if treatment.closes_routes(self.text) {
+                    stated.route.refusal.get_or_insert(name);
+                }
+                treatment.diagnostic(name, self.text)
+            }
+            None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),
+        }
+    }
+
+    fn unknown(&self) -> String {
+        if self.name == ISSUE_CERTIFICATE {
+            let prefix = self.key.split_once('/').map_or("", |(prefix, _)| prefix);
+            return format!(
+                "unknown annotation {prefix}/{ISSUE_CERTIFICATE}: did you mean {OWN_PREFIX}/{ISSUE_CERTIFICATE}?"
+            );
+        }
+        health_check::misplaced(self.name).unwrap_or_else(|| unknown(self.name, self.gets_suggestion))
+    }
+}
+
+pub fn requests_certificate(annotations: &BTreeMap<String, String>) -> bool {
+    let is_it = |key: &str| key.split_once('/') == Some((OWN_PREFIX, ISSUE_CERTIFICATE));
+    annotations.iter().any(|(key, value)| is_it(key) && readers::boolean(value.trim()) == Ok(true))
+}
+
+/// Returns the field name for diagnostics. `own` are the annotations of the object under [`OWN_PREFIX`].
+pub fn field_of(name: &str, own: &[&'static str], prefix: &str) -> String {
+    let prefix = if own.contains(&name) { OWN_PREFIX } else { prefix };
+    format!("metadata.annotations[{}]", quoted(&format!("{prefix}/{name}")))
+}
+
+/// Like [`field_of`], for an annotation of a route set.
+pub fn field_in(set: &RouteSet, name: &str, settings: &portcullis_settings::Settings) -> String {
+    field_of(name, &set.own_annotations, &settings.annotations_prefix)
+}
+
+fn unknown(name: &str, gets_suggestion: bool) -> String {
+    if portcullis_settings::schema::field(name).is_some() {
+        return format!(
+            "{name} is a setting, not an annotation: set it in the ConfigMap or the settings file."
+        );
+    }
+    // Limits the time for very long names.
+    let candidates = KNOWN.keys().filter(|_| gets_suggestion && name.len() <= 64);
+    let nearest = candidates.map(|known| (strsim::levenshtein(name, known), *known)).min();
+    match nearest.filter(|(distance, known)| *distance <= known.len().div_ceil(4)) {
+        Some((_, known)) => format!("unknown annotation {}: did you mean {known}?", quoted(name)),
+        None => format!("unknown annotation {}: it has no effect.", quoted(name)),
+    }
+}

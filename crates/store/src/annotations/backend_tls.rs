@@ -1,0 +1,90 @@
+//! TLS to backends (`proxy-ssl-*`).
+
+use portcullis_base::names::HostName;
+use portcullis_settings::choices::TlsVersion;
+use portcullis_settings::field::Unit;
+use portcullis_settings::openssl;
+use portcullis_settings::value::Scalar;
+
+use super::readers::{ON_OFF, ROUTE_SECRET, count, entries};
+use super::row::{Annotation, Invalid, OnInvalid::Ignored, OnInvalid::Narrows, Reader, annotations};
+
+const DEPTH: Reader<usize> = Reader { expects: "a whole number from 1", read: |value| count(value.text) };
+
+const NAME: Reader<Box<str>> = Reader {
+    expects: "a host name without a port",
+    read: |value| match HostName::new(value.text) {
+        Ok(name) if !value.text.contains(':') => Ok(name.as_str().into()),
+        _ => Err(Invalid::Value),
+    },
+};
+
+const VERSIONS: Reader<Box<[TlsVersion]>> = Reader {
+    expects: "`TLSv1.2`, `TLSv1.3` or both",
+    read: |value| {
+        let (mut versions, mut others) = (Vec::new(), Vec::new());
+        for name in entries(value.text)? {
+            match TlsVersion::read(name, Unit::None) {
+                Some(version) => versions.push(version),
+                None => others.push(name.to_owned()),
+            }
+        }
+        available(versions, &others, &mut value.without_effect)
+    },
+};
+
+pub(super) const CIPHERS: Reader<Box<[String]>> = Reader {
+    expects: "an OpenSSL cipher list with at least one supported suite",
+    read: |value| {
+        let words: Vec<_> = value.text.split([':', ',', ' ']).map(str::to_owned).collect();
+        let (suites, others) = openssl::select(&words);
+        available(suites, &others, &mut value.without_effect)
+    },
+};
+
+/// Returns the supported part of a list. Fails if it is empty.
+fn available<T>(
+    available: Vec<T>,
+    others: &[String],
+    without_effect: &mut Vec<String>,
+) -> Result<Box<[T]>, Invalid> {
+    if available.is_empty() {
+        return Err(Invalid::Unsupported);
+    }
+    if !others.is_empty() {
+        without_effect.push(format!("{} is not supported and ignored.", others.join(", ")));
+    }
+    Ok(available.into())
+}
+
+pub const ROWS: &[Annotation] = annotations! {
+    /// Secret for TLS connections to backends (`backend-protocol` `HTTPS` or `GRPCS`): `tls.crt` and `tls.key`
+    /// contain the client certificate of the gateway, `ca.crt` the CA for `proxy-ssl-verify`. Each part is optional.
+    /// Changes apply to new connections. If the Secret is missing or invalid, requests get 503.
+    "proxy-ssl-secret": ROUTE_SECRET => |stated, secret| stated.route.backend.tls().secret = Some(secret),
+        Ignored, "no client certificate", "shop/backend-tls";
+    /// Verifies the certificates of backends. They must be issued by a CA in `ca.crt` of `proxy-ssl-secret`, or by a
+    /// public CA if that is not set, and contain the name in `proxy-ssl-name`. If the Secret also has a `ca.crl`, it
+    /// must contain a valid revocation list for every CA in the chain. If the verification fails, the client gets
+    /// 502.
+    "proxy-ssl-verify": ON_OFF => |stated, on| stated.route.backend.tls().verify = on,
+        Narrows {
+            apply: |stated| stated.route.backend.tls().verify = true,
+            consequence: "Backends are verified until the value is corrected",
+        }, "`off`", "on";
+    /// Maximum number of intermediate certificates in the chain of a backend.
+    "proxy-ssl-verify-depth": DEPTH => |stated, depth| stated.route.backend.tls().depth = Some(depth),
+        Ignored, "`1`", "2";
+    /// Name that the certificate of the backend must contain. The gateway also sends it as SNI.
+    "proxy-ssl-name": NAME => |stated, name| stated.route.backend.tls().name = Some(name),
+        Ignored, "the host of the request, as the backend gets it", "backend.example.com";
+    /// Sends the name as SNI.
+    "proxy-ssl-server-name": ON_OFF => |stated, on| stated.route.backend.tls().hides_name = !on,
+        Ignored, "`on`", "off";
+    /// TLS versions for connections to backends.
+    "proxy-ssl-protocols": VERSIONS => |stated, versions| stated.route.backend.tls().versions = versions,
+        Ignored, "both", "TLSv1.3";
+    /// TLS 1.2 cipher suites for connections to backends. Those of TLS 1.3 are always enabled.
+    "proxy-ssl-ciphers": CIPHERS => |stated, ciphers| stated.route.backend.tls().ciphers = ciphers,
+        Ignored, "all supported suites", "HIGH:!aNULL:!MD5";
+};

@@ -1,0 +1,85 @@
+//! Canaries: Ingresses that receive a share of the requests of another one.
+
+use http::HeaderName;
+use portcullis_base::regex::{BoundedRegex, Bounds};
+
+use super::readers::{SWITCH, field_value, token, whole};
+use super::row::{Annotation, CLOSES, Invalid, OnInvalid, OnInvalid::Ignored, Reader, annotations};
+
+const FIELD: Reader<HeaderName> =
+    Reader { expects: "a header name", read: |value| token(value.text)?.parse().map_err(|_| Invalid::Value) };
+
+const FIELD_VALUE: Reader<Box<str>> = Reader {
+    expects: "a header value of at most 1024 characters",
+    read: |value| field_value(value.text).map(Into::into),
+};
+
+const PATTERN: Reader<BoundedRegex> = Reader {
+    expects: "a regular expression of at most 4096 characters",
+    read: |value| Ok(BoundedRegex::new(value.text, Bounds::USUAL)?),
+};
+
+const COOKIE: Reader<Box<str>> =
+    Reader { expects: "a cookie name", read: |value| token(value.text).map(Into::into) };
+
+const NUMBER: Reader<u32> = Reader { expects: "a whole number", read: |value| whole(value.text) };
+
+const LEGACY: Reader<bool> = Reader {
+    expects: "`sticky` or `legacy`",
+    read: |value| match value.text {
+        "sticky" => Ok(false),
+        "legacy" => Ok(true),
+        _ => Err(Invalid::Value),
+    },
+};
+
+/// If the Ingress became a main Ingress, it could take over paths without their access restrictions.
+const TAKES_NO_PATH: OnInvalid = OnInvalid::Narrows {
+    apply: |stated| {
+        stated.route.refusal = Some("canary");
+        stated.canary.is_unreadable = true;
+    },
+    consequence: CLOSES,
+};
+
+pub const ROWS: &[Annotation] = annotations! {
+    /// `true`: the Ingress is a canary. Its backends get a share of the requests for the same paths of another
+    /// Ingress, the main Ingress, as set by the annotations below. The main Ingress must have the same host, path,
+    /// path type and namespace. If a path has several canaries, the oldest one applies. All other options, including
+    /// TLS, come from the main Ingress: other annotations of a canary have no effect, except `affinity` if
+    /// `affinity-canary-behavior` is `legacy`.
+    "canary": SWITCH => |stated, on| stated.canary.is_enabled = on,
+        TAKES_NO_PATH, "`false`", "true";
+    /// Request header that selects the canary (`always`) or the main backend (`never`). With other values,
+    /// `canary-by-cookie` and `canary-weight` apply. `canary-by-header-value` or `canary-by-header-pattern` replaces
+    /// these two values.
+    "canary-by-header": FIELD => |stated, name| stated.canary.header = Some(name),
+        Ignored, "no header", "X-Canary";
+    /// Requests with this value in the header `canary-by-header` go to the canary.
+    "canary-by-header-value": FIELD_VALUE => |stated, value| stated.canary.value = Some(value),
+        Ignored, "`always` and `never`", "beta";
+    /// Requests whose header `canary-by-header` matches this regular expression go to the canary. Ignored if
+    /// `canary-by-header-value` is set. Lookaround and backreferences are not supported.
+    "canary-by-header-pattern": PATTERN => |stated, pattern| stated.canary.pattern = Some(pattern),
+        Ignored, "`always` and `never`", "^beta-[0-9]+$";
+    /// Cookie that selects the canary (`always`) or the main backend (`never`). With other values, `canary-weight`
+    /// applies.
+    "canary-by-cookie": COOKIE => |stated, name| stated.canary.cookie = Some(name),
+        Ignored, "no cookie", "canary";
+    /// Share of requests that go to the canary, relative to `canary-weight-total`. A canary without ready endpoints
+    /// gets none.
+    "canary-weight": NUMBER => |stated, weight| stated.canary.weight = weight,
+        Ignored, "0", "10";
+    /// Total for `canary-weight`, at least 100.
+    "canary-weight-total": NUMBER => |stated, total| stated.canary.total = total,
+        Ignored, "100", "1000";
+    /// For a main Ingress with `affinity`. `sticky`: a session stays with the canary or the main backend on which it
+    /// started; this precedes all other rules. `legacy`: the rules select the backend for each request, and the
+    /// canary uses its own `affinity` annotations.
+    "affinity-canary-behavior": LEGACY => |stated, is_legacy| stated.canary.is_legacy = is_legacy,
+        Ignored, "`sticky`", "legacy";
+};
+
+pub fn is_about_canaries(name: &str) -> bool {
+    name.starts_with("canary") || name.starts_with("affinity") || name.starts_with("session-cookie-")
+}

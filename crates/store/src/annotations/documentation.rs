@@ -1,0 +1,101 @@
+//! Generates `docs/annotations.md` from the rows.
+
+use std::fmt::Write;
+
+use portcullis_base::text::wrap_markdown;
+
+use super::health_check::{SERVICE_ANNOTATIONS, ServiceAnnotation};
+use super::row::{Annotation, CLOSES, OnInvalid};
+use super::without_effect::{Treatment, WITHOUT_EFFECT};
+use super::{NGINX_PREFIX, OWN_PREFIX, TOPICS};
+
+pub fn documentation() -> String {
+    let mut page = String::from(
+        "# Annotations\n\n\
+         <!-- Generated from crates/store/src/annotations; to update it: \
+         cargo xtask generate pages -->\n\n",
+    );
+    let _ = writeln!(
+        page,
+        "Annotations of an Ingress have the prefix `{NGINX_PREFIX}/`, like in ingress-nginx (setting \
+        `annotations-prefix`), or `{OWN_PREFIX}/`, which takes precedence. Empty values count as not set. \
+        Invalid values are ignored unless documented otherwise, and reported as `InvalidAnnotation`; unknown \
+        names are reported as `UnknownAnnotation`.\n"
+    );
+    for (heading, rows) in TOPICS {
+        let _ = writeln!(page, "## {heading}\n");
+        rows.iter().for_each(|row| section(&mut page, row));
+    }
+    let _ = writeln!(
+        page,
+        "## Annotations of Services\n\nThese annotations exist only under the prefix `{OWN_PREFIX}/`.\n"
+    );
+    for ServiceAnnotation { name, doc, expects, default, example } in &SERVICE_ANNOTATIONS {
+        let _ = writeln!(
+            page,
+            "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`\n",
+        );
+    }
+    page.push_str("## Unsupported annotations of ingress-nginx\n");
+    for (is_listed, introduction) in LISTS {
+        let _ = writeln!(page, "\n{introduction}\n");
+        for (name, _) in WITHOUT_EFFECT.iter().filter(|(_, treatment)| is_listed(treatment)) {
+            let _ = writeln!(page, "- `{name}`");
+        }
+    }
+    wrap_markdown(&page)
+}
+
+type List = (fn(&Treatment) -> bool, &'static str);
+
+const LISTS: [List; 6] = [
+    (
+        |treatment| matches!(treatment, Treatment::NoEffect),
+        "No effect, because they configure nginx internals. Not reported:",
+    ),
+    (
+        |treatment| matches!(treatment, Treatment::Removed),
+        "Removed from ingress-nginx. Reported as the warning `UnknownAnnotation`:",
+    ),
+    (
+        |treatment| matches!(treatment, Treatment::Unsupported | Treatment::Detection),
+        "Not supported. Reported as the warning `UnsupportedAnnotation`:",
+    ),
+    (
+        |treatment| matches!(treatment, Treatment::Protection { .. }),
+        "Not supported, and may restrict access: requests to the Ingress get **503**, because they would otherwise be\n\
+        served without this protection. Reported as the error `UnsupportedAnnotation`. Values that turn the feature off\n\
+        (empty, `off`, `false` or `0`) have no effect:",
+    ),
+    (
+        |treatment| matches!(treatment, Treatment::Code),
+        "Rules that are never executed. If they [can deny requests](snippets.md#modsecurity), requests to the Ingress get\n\
+        **503**, with the error `SnippetRefused`. Otherwise reported as the warning `UnsupportedAnnotation`:",
+    ),
+    (
+        |treatment| matches!(treatment, Treatment::UnrelatedCode),
+        "nginx configuration that does not affect routes. Never executed, and reported as the error `SnippetRefused`:",
+    ),
+];
+
+fn section(page: &mut String, annotation: &Annotation) {
+    let Annotation { name, doc, expects, default, example, on_invalid, apply: _ } = annotation;
+    let _ = writeln!(
+        page,
+        "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{name}: \"{example}\"`"
+    );
+    let consequence = match on_invalid {
+        OnInvalid::Ignored => None,
+        OnInvalid::Closes => Some(CLOSES),
+        OnInvalid::Narrows { consequence, .. } => Some(*consequence),
+    };
+    if let Some(consequence) = consequence {
+        let _ = writeln!(page, "- If invalid: {}", decapitalised(consequence));
+    }
+    page.push('\n');
+}
+
+fn decapitalised(text: &str) -> String {
+    let mut letters = text.chars();
+    letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect()
+}

@@ -1,0 +1,290 @@
+//! External authentication by a service such as oauth2-proxy or Authelia.
+
+use std::time::Duration;
+
+use http::{HeaderName, Method, StatusCode};
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
+use portcullis_settings::Settings;
+use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::redirects::Location;
+
+use super::readers::{CONFIG_MAP, SWITCH, TEXT, entries, location, token};
+use super::row::{
+    Annotation, AnnotationValue, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
+};
+use super::snippets;
+use super::stated::{Lifetimes, Stated};
+use crate::routes::ServiceBackend;
+use crate::routes::effects::{Login, LoginServer};
+
+/// Also returns the server, unless the host contains variables.
+pub(super) const AUTH_URL: Reader<(Location, LoginServer)> = Reader {
+    expects: "an `http` or `https` URL, with the variables of `permanent-redirect`",
+    read: |value| {
+        let text = &value.with_own_names();
+        let url = location(text, value.variables)?;
+        let host = text.split_once("://").map(|(_, rest)| rest).ok_or(Invalid::Value)?;
+        let authority = host.split(['/', '?', '#']).next().unwrap_or_default();
+        // The path may begin with a variable.
+        let authority = match authority.split_once('$') {
+            Some((host, "request_uri" | "uri")) if !host.is_empty() => host,
+            _ => authority,
+        };
+        if authority.contains('$') {
+            return Ok((url, LoginServer::default()));
+        }
+        let endpoint = endpoint_of(text, authority).ok_or(Invalid::Value)?;
+        Ok((url, LoginServer { service: service_of(&endpoint), endpoint: Some(endpoint) }))
+    },
+};
+
+fn endpoint_of(url: &str, authority: &str) -> Option<Endpoint> {
+    let authority: http::uri::Authority = authority.parse().ok()?;
+    let usual = if url.starts_with("https:") { 443 } else { 80 };
+    let port = authority.port_u16().unwrap_or(usual);
+    let host = authority.host();
+    let address = host.trim_start_matches('[').trim_end_matches(']').parse().ok();
+    Some(match address {
+        Some(address) => Endpoint::Address(std::net::SocketAddr::new(address, port)),
+        None => Endpoint::Name { host: host.to_ascii_lowercase().into(), port },
+    })
+}
+
+/// Parses the DNS name of a Service: `NAME.NAMESPACE.svc`, optionally followed by the cluster domain.
+fn service_of(endpoint: &Endpoint) -> Option<ServiceBackend> {
+    let Endpoint::Name { host, port } = endpoint else { return None };
+    let mut labels = host.split('.');
+    let (name, namespace, kind) = (labels.next()?, labels.next()?, labels.next()?);
+    let service = || ObjectName::new(namespace, name);
+    (kind == "svc").then(|| ServiceBackend { service: service(), port: ServicePortRef::Number(*port) })
+}
+
+/// The Service that the value of `auth-url` names, if any.
+pub fn service_of_url(url: &str) -> Option<ServiceBackend> {
+    // The rest can have variables of snippets.
+    let origin = url.trim().splitn(4, ['/', '?']).take(3).collect::<Vec<_>>().join("/");
+    (AUTH_URL.read)(&mut AnnotationValue::new(&origin, &ObjectName::new("", ""))).ok()?.1.service
+}
+
+/// The variables that a value which is parsed later can use.
+type Variables = Box<[Box<str>]>;
+
+const FIELD_MAP: Reader<(ObjectName, Variables)> = Reader {
+    expects: CONFIG_MAP.expects,
+    read: |value| Ok(((CONFIG_MAP.read)(value)?, value.variables.into())),
+};
+
+const SIGN_IN: Reader<(Box<str>, Variables)> = Reader {
+    expects: "an `http` or `https` URL or a path, with variables such as `$host` or `$escaped_request_uri`",
+    read: |value| {
+        let origin = if value.text.starts_with('/') { "$scheme://$http_host" } else { "" };
+        let url = format!("{origin}{}", value.text);
+        let is_url = ["http://", "https://", "$scheme://", "$pass_access_scheme://"]
+            .iter()
+            .any(|start| url.starts_with(start));
+        let is_plain = url.bytes().all(|byte| byte.is_ascii_graphic());
+        RequestText::parse_with_own(&url, value.variables)?;
+        if is_url && is_plain { Ok((url.into(), value.variables.into())) } else { Err(Invalid::Value) }
+    },
+};
+
+const PARAMETER: Reader<Box<str>> =
+    Reader { expects: "a query parameter name", read: |value| token(value.text).map(Into::into) };
+
+const METHOD: Reader<Method> = Reader {
+    expects: "`GET`, `HEAD`, `POST`, `PUT`, `PATCH`, `DELETE` or `OPTIONS`",
+    read: |value| match value.text.parse() {
+        Ok(method @ (Method::GET | Method::HEAD | Method::POST | Method::PUT)) => Ok(method),
+        Ok(method @ (Method::PATCH | Method::DELETE | Method::OPTIONS)) => Ok(method),
+        _ => Err(Invalid::Value),
+    },
+};
+
+/// Fields for framing, routing and the connection. The authentication service must not set them for the backend.
+const NOT_COPIED: [&str; 14] = [
+    "authority",
+    "connection",
+    "content-length",
+    "expect",
+    "host",
+    "http2-settings",
+    "keep-alive",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "proxy-connection",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
+const FIELDS: Reader<Box<[HeaderName]>> = Reader {
+    expects: "header names, separated by commas, except `Host` and those for framing and the connection",
+    read: |value| {
+        let name = |name| {
+            let name: HeaderName = token(name)?.parse().map_err(|_| Invalid::Value)?;
+            if NOT_COPIED.contains(&name.as_str()) { Err(Invalid::Value) } else { Ok(name) }
+        };
+        entries(value.text)?.map(name).collect()
+    },
+};
+
+const LIFETIMES: Reader<Lifetimes> = Reader {
+    expects: "status codes with a duration, such as `200 202 401 5m`, separated by commas",
+    read: |value| {
+        value
+            .text
+            .split(',')
+            .map(str::trim)
+            .filter(|group| !group.is_empty())
+            .map(lifetimes)
+            .collect::<Result<Vec<_>, _>>()
+            .map(|groups| groups.concat().into())
+    },
+};
+
+fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
+    let (statuses, time) = group.rsplit_once(' ').ok_or(Invalid::Value)?;
+    let unit = time.find(|char: char| !char.is_ascii_digit()).unwrap_or(time.len());
+    let (number, unit) = time.split_at(unit);
+    let seconds = match unit {
+        "" | "s" => 1,
+        "m" => 60,
+        "h" => 3600,
+        "d" => 24 * 3600,
+        _ => return Err(Invalid::Value),
+    };
+    let number: u32 = number.parse().map_err(|_| Invalid::Value)?;
+    let lifetime = Duration::from_secs(u64::from(number) * seconds);
+    let status = |status: &str| status.parse().map(|status| (status, lifetime)).map_err(|_| Invalid::Value);
+    statuses.split_whitespace().map(status).collect()
+}
+
+pub const ROWS: &[Annotation] = annotations! {
+    /// URL of a service that authenticates each request. It receives the request headers without the body. A 2xx
+    /// response allows the request. With 401, `auth-signin` applies; 403 is sent to the client. With any other status
+    /// or without a response, the request gets 500. See [external authentication](external-authentication.md).
+    "auth-url": AUTH_URL => |stated, (url, server)| {
+            stated.login.server = server;
+            stated.login.url = Some(url);
+        },
+        Closes, "no external authentication", "http://oauth2-proxy.auth.svc.cluster.local:4180/oauth2/auth";
+    /// Redirects clients that are not authenticated to this page (302) instead of responding with 401. Unless the URL
+    /// already contains it, the parameter `rd` with the URL of the request is added.
+    "auth-signin": SIGN_IN => |stated, (url, own)| (stated.login.sign_in, stated.login.variables) = (Some(url), own),
+        Ignored, "the response 401", "https://$host/oauth2/start?rd=$escaped_request_uri";
+    /// Parameter of `auth-signin` for the URL of the request.
+    "auth-signin-redirect-param": PARAMETER => |stated, name| stated.login.sign_in_parameter = Some(name),
+        Ignored, "`rd`", "redirect_to";
+    /// Method of requests to `auth-url`.
+    "auth-method": METHOD => |stated, method| stated.login.method = Some(method),
+        Ignored, "`GET`", "HEAD";
+    /// Headers from the response of `auth-url` that are sent to the backend. They replace those of the client.
+    /// `Host` and fields for framing and the connection are not allowed.
+    "auth-response-headers": FIELDS => |stated, fields| stated.login.response_fields = fields,
+        Closes, "none", "X-Auth-Request-User, X-Auth-Request-Email";
+    /// ConfigMap with headers for requests to `auth-url`. Values can contain [variables](snippets.md#variables).
+    "auth-proxy-set-headers":
+        FIELD_MAP => |stated, (name, own)| (stated.login.request_fields, stated.login.variables) = (Some(name), own),
+        Closes, "none", "auth-headers";
+    /// Value of `X-Auth-Request-Redirect`.
+    "auth-request-redirect": TEXT => |stated, text| stated.login.request_redirect = Some(text),
+        Ignored, "the path and query of the request", "https://$host$request_uri";
+    /// Caches the responses of `auth-url` under this key, for each host and route
+    /// ([cache](external-authentication.md#cache)).
+    "auth-cache-key": TEXT => |stated, key| stated.login.cache_key = Some(key),
+        Ignored, "no cache", "$remote_user$http_authorization";
+    /// Cache duration by response status.
+    "auth-cache-duration": LIFETIMES => |stated, lifetimes| stated.login.cache_lifetimes = Some(lifetimes),
+        Ignored, "`200 202 401 5m`", "200 202 401 5m, 403 1m";
+    /// Sends the cookies of `auth-url` to the client for all response statuses.
+    "auth-always-set-cookie": SWITCH => |stated, on| stated.login.always_set_cookie = on,
+        Ignored, "only with status 200, 201, 204, 206 or a redirect", "true";
+    /// Applies the setting `global-auth-url` to the routes.
+    "enable-global-auth": SWITCH => |stated, on| stated.route.global_login = Some(on),
+        Ignored, "`true`", "false";
+};
+
+/// External authentication for all routes, from the settings `global-auth-*`. Errors contain the invalid setting and
+/// the expected value.
+pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, String)> {
+    if settings.global_auth_url.is_none() {
+        return Ok(None);
+    }
+    let always_set_cookie = settings.global_auth_always_set_cookie.then(|| "true".to_owned());
+    let values = [
+        ("auth-url", &settings.global_auth_url),
+        ("auth-method", &settings.global_auth_method),
+        ("auth-signin", &settings.global_auth_signin),
+        ("auth-signin-redirect-param", &settings.global_auth_signin_redirect_param),
+        ("auth-response-headers", &settings.global_auth_response_headers),
+        ("auth-request-redirect", &settings.global_auth_request_redirect),
+        ("auth-snippet", &settings.global_auth_snippet),
+        ("auth-cache-key", &settings.global_auth_cache_key),
+        ("auth-cache-duration", &settings.global_auth_cache_duration),
+        ("auth-always-set-cookie", &always_set_cookie),
+    ];
+    let (owner, mut stated) = (ObjectName::new("", ""), Stated::default());
+    let of_settings = [settings.server_snippet.snippet(), settings.location_snippet.snippet()];
+    let mut variables =
+        snippets::variables_of("auth-snippet", settings.global_auth_snippet.as_deref().unwrap_or(""));
+    variables.extend(of_settings.iter().flatten().flat_map(|snippet| snippet.variables.iter().cloned()));
+    for row in ROWS.iter().chain(snippets::ROWS) {
+        let given = values.iter().find(|(name, _)| *name == row.name).and_then(|(_, value)| value.as_ref());
+        if let Some(text) = given {
+            let mut value =
+                AnnotationValue { variables: &variables, ..AnnotationValue::new(text.trim(), &owner) };
+            let applied = (row.apply)(&mut value, &mut stated);
+            let expected = |invalid| match invalid {
+                Invalid::Snippet(error) => format!("{}; {error}", row.expects),
+                _ => row.expects.to_owned(),
+            };
+            applied.map_err(|invalid| (format!("global-{}", row.name), expected(invalid)))?;
+        }
+    }
+    Ok(stated.login.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_dns_names_of_services() {
+        let service = |url: &str| {
+            let authority = url.split('/').nth(2).unwrap();
+            service_of(&endpoint_of(url, authority).unwrap())
+                .map(|backend| (backend.service.to_string(), backend.port))
+        };
+        let port = ServicePortRef::Number;
+        assert_eq!(
+            service("http://proxy.auth.svc.cluster.local:4180/x"),
+            Some(("auth/proxy".into(), port(4180)))
+        );
+        assert_eq!(service("https://proxy.auth.svc"), Some(("auth/proxy".into(), port(443))));
+        assert_eq!(service("http://auth.example.com/svc"), None);
+        assert_eq!(service("http://[::1]:81/"), None);
+    }
+
+    #[test]
+    fn the_namespace_can_be_part_of_the_host() {
+        let owner = ObjectName::new("shop", "web");
+        let read = |url| (AUTH_URL.read)(&mut AnnotationValue::new(url, &owner));
+        let service = read("http://login.$namespace.svc/$arg_a").unwrap().1.service;
+        assert_eq!(service.unwrap().service, ObjectName::new("shop", "login"));
+        assert_eq!(read("http://login.$arg_a.svc/").err(), Some(Invalid::Unsupported));
+    }
+
+    #[test]
+    fn parses_cache_durations() {
+        let read = |text: &str| {
+            lifetimes(text).map(|all| all.iter().map(|(s, t)| (s.as_u16(), t.as_secs())).collect::<Vec<_>>())
+        };
+        assert_eq!(read("200 401 5m"), Ok(vec![(200, 300), (401, 300)]));
+        assert_eq!(read("200 90"), Ok(vec![(200, 90)]));
+        for text in ["5m", "200 5w", "200 m", "ok 5m", ""] {
+            assert_eq!(read(text), Err(Invalid::Value), "{text}");
+        }
+    }
+}

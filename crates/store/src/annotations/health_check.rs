@@ -1,0 +1,146 @@
+//! Active health checks. These annotations belong to Services, because several Ingresses can use the same endpoints.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::uri::PathAndQuery;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
+
+use super::{OWN_PREFIX, readers};
+
+pub(super) struct ServiceAnnotation {
+    pub name: &'static str,
+    pub doc: &'static str,
+    pub expects: &'static str,
+    pub default: &'static str,
+    pub example: &'static str,
+}
+
+const PATH: &str = "health-check-path";
+const INTERVAL: &str = "health-check-interval";
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) const SERVICE_ANNOTATIONS: [ServiceAnnotation; 2] = [
+    ServiceAnnotation {
+        name: PATH,
+        doc: "Enables active health checks: the gateway sends `GET` requests for this path to each endpoint of the Service. A check succeeds with a 2xx or 3xx response within 5 seconds. After three consecutive failures, the endpoint gets no requests until a check succeeds. If all endpoints fail, all are used. Checks use HTTPS if the port of the Service has `appProtocol: https` or the Ingress has `backend-protocol: HTTPS`; gRPC backends are not checked. Only for manifests in a folder: in a cluster, the readiness of the pods applies, and the annotation is reported as `UnsupportedAnnotation`.",
+        expects: "a path that starts with `/`, optionally with a query",
+        default: "no health checks",
+        example: "/healthz",
+    },
+    ServiceAnnotation {
+        name: INTERVAL,
+        doc: "Interval between health checks, in seconds.",
+        expects: "a whole number of seconds, at least 1",
+        default: "`10`",
+        example: "5",
+    },
+];
+
+/// Returns path and interval, and diagnostics about annotations without effect.
+pub fn health_check(
+    service: &ObjectName,
+    annotations: &BTreeMap<String, String>,
+    settings: &Settings,
+) -> (Option<(PathAndQuery, Duration)>, Vec<Diagnostic>) {
+    let find = |name: &str| Some(annotations.get(&format!("{OWN_PREFIX}/{name}"))?.trim());
+    let mut problems = Vec::new();
+    let mut report = |severity, name: &str, reason, message: String| {
+        problems.push(problem(service, severity, name, reason, message));
+    };
+    let (path, interval) = (find(PATH), find(INTERVAL));
+    if settings.source.capabilities().readiness {
+        for (name, _) in [(PATH, path), (INTERVAL, interval)].iter().filter(|(_, value)| value.is_some()) {
+            let message = format!(
+                "{name} has no effect in a cluster: the readiness of the pods applies. Define a readinessProbe instead."
+            );
+            report(Severity::Warning, name, "UnsupportedAnnotation", message);
+        }
+        return (None, problems);
+    }
+    let invalid = |name: &str, value: &str, consequence: &str| {
+        let expects =
+            SERVICE_ANNOTATIONS.iter().find(|known| known.name == name).map_or("", |known| known.expects);
+        format!("{name} must be {expects}; {} is invalid. {consequence}.", quoted(value))
+    };
+    let checked = path.and_then(|value| {
+        let path =
+            PathAndQuery::try_from(value).ok().filter(|_| value.starts_with('/') && value.len() <= 1024);
+        if path.is_none() {
+            report(Severity::Error, PATH, "InvalidAnnotation", invalid(PATH, value, "Health checks are off"));
+        }
+        path
+    });
+    let every = interval.map_or(Some(DEFAULT_INTERVAL), |value| readers::seconds(value).ok());
+    if let (Some(value), None) = (interval, every) {
+        let message = invalid(INTERVAL, value, "Endpoints are checked every 10 seconds");
+        report(Severity::Error, INTERVAL, "InvalidAnnotation", message);
+    }
+    if interval.is_some() && path.is_none() {
+        let message = format!("{INTERVAL} has no effect without {PATH}.");
+        report(Severity::Warning, INTERVAL, "UnsupportedAnnotation", message);
+    }
+    (checked.map(|path| (path, every.unwrap_or(DEFAULT_INTERVAL))), problems)
+}
+
+pub fn health_check_of_grpc(service: &ObjectName) -> Diagnostic {
+    let message = format!("{PATH} has no effect: health checks do not support gRPC backends.");
+    problem(service, Severity::Warning, PATH, "UnsupportedAnnotation", message)
+}
+
+fn problem(
+    service: &ObjectName,
+    severity: Severity,
+    name: &str,
+    reason: &'static str,
+    message: String,
+) -> Diagnostic {
+    let field = format!("metadata.annotations[{}]", quoted(&format!("{OWN_PREFIX}/{name}")));
+    Diagnostic::new(severity, ObjectRef::new(Kind::Service, service), field, reason, message)
+}
+
+/// Returns a message if `name` is an annotation of Services.
+pub(super) fn misplaced(name: &str) -> Option<String> {
+    let known = SERVICE_ANNOTATIONS.iter().any(|known| known.name == name);
+    known.then(|| format!("{name} has no effect on an Ingress: set {OWN_PREFIX}/{name} on the Service."))
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_settings::choices::Source;
+
+    use super::*;
+
+    fn read(annotations: &[(&str, &str)], source: Source) -> (Option<(String, u64)>, Vec<&'static str>) {
+        let with_prefix = |(name, value): &(&str, &str)| (format!("{OWN_PREFIX}/{name}"), value.to_string());
+        let (service, annotations) =
+            (ObjectName::new("shop", "web"), annotations.iter().map(with_prefix).collect());
+        let settings = Settings { source, ..Settings::default() };
+        let (check, problems) = health_check(&service, &annotations, &settings);
+        let check = check.map(|(path, interval)| (path.to_string(), interval.as_secs()));
+        (check, problems.iter().map(|problem| problem.reason).collect())
+    }
+
+    #[test]
+    fn reads_health_checks_of_services() {
+        let (path, interval) = ((PATH, " /healthz?full=1 "), (INTERVAL, "3"));
+        let checked = |seconds| Some(("/healthz?full=1".to_owned(), seconds));
+        for (annotations, check, problems) in [
+            (&[][..], None, &[][..]),
+            (&[path], checked(10), &[]),
+            (&[path, interval], checked(3), &[]),
+            (&[path, (INTERVAL, "0")], checked(10), &["InvalidAnnotation"]),
+            (&[interval], None, &["UnsupportedAnnotation"]),
+            (&[(PATH, "healthz")], None, &["InvalidAnnotation"]),
+            (&[(PATH, "/a b")], None, &["InvalidAnnotation"]),
+            (&[(PATH, "")], None, &["InvalidAnnotation"]),
+        ] {
+            assert_eq!(read(annotations, Source::Directory), (check, problems.to_vec()), "{annotations:?}");
+        }
+        assert_eq!(read(&[path, interval], Source::Kubernetes), (None, vec!["UnsupportedAnnotation"; 2]));
+        assert_eq!(read(&[], Source::Kubernetes), (None, vec![]));
+    }
+}

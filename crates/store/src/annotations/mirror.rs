@@ -1,0 +1,36 @@
+//! Request mirroring and the access log.
+
+use portcullis_snapshot::redirects::Location;
+
+use super::external_auth::AUTH_URL;
+use super::readers::{ON_OFF, SWITCH, TEXT};
+use super::row::{Annotation, OnInvalid::Ignored, Reader, annotations};
+use crate::routes::effects::LoginServer;
+
+/// Like `auth-url`, but accepts the redundant slash before `$request_uri` that ingress-nginx documents.
+const TARGET: Reader<(Location, LoginServer)> = Reader {
+    expects: AUTH_URL.expects,
+    read: |value| {
+        let text = value.text.replace("/$request_uri", "$request_uri");
+        let mut changed = super::row::AnnotationValue::new(&text, value.owner);
+        changed.variables = value.variables;
+        (AUTH_URL.read)(&mut changed)
+    },
+};
+
+pub const ROWS: &[Annotation] = annotations! {
+    /// Sends a copy of each request to this URL, after access control. It is
+    /// [reached](external-authentication.md#reaching-the-service) like `auth-url`. Responses are ignored. Requests are
+    /// not mirrored [under load](limits.md#memory).
+    "mirror-target": TARGET => |stated, target| stated.mirror.target = Some(target),
+        Ignored, "none", "https://test.example.com$request_uri";
+    /// Includes the request body in copies. A copy is aborted if its server falls more than 1 MiB behind.
+    "mirror-request-body": ON_OFF => |stated, on| stated.mirror.is_without_body = !on,
+        Ignored, "`on`", "off";
+    /// The `Host` of copies.
+    "mirror-host": TEXT => |stated, host| stated.mirror.host = Some(host),
+        Ignored, "the host of `mirror-target`", "$host";
+    /// Writes the requests to the access log.
+    "enable-access-log": SWITCH => |stated, on| stated.route.policy.is_logged = Some(on),
+        Ignored, "`true`", "false";
+};

@@ -1,0 +1,33 @@
+//! The settings that determine how annotations are read.
+
+use portcullis_settings::Settings;
+
+/// Default prefix of ingress-nginx annotations (setting `annotations-prefix`).
+pub const NGINX_PREFIX: &str = "nginx.ingress.kubernetes.io";
+
+#[derive(Clone, Debug)]
+pub struct AnnotationOptions {
+    /// Read in addition to the prefix of Portcullis.
+    pub prefix: Box<str>,
+    /// Values may name Secrets and ConfigMaps of other namespaces.
+    pub allows_other_namespaces: bool,
+}
+
+impl AnnotationOptions {
+    pub fn new(settings: &Settings) -> Self {
+        Self {
+            prefix: settings.annotations_prefix.as_str().into(),
+            allows_other_namespaces: settings.allow_cross_namespace_resources,
+        }
+    }
+
+    pub fn with_prefix(prefix: &str) -> Self {
+        Self { prefix: prefix.into(), allows_other_namespaces: false }
+    }
+}
+
+impl Default for AnnotationOptions {
+    fn default() -> Self {
+        Self::with_prefix(NGINX_PREFIX)
+    }
+}

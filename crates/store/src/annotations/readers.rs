@@ -1,0 +1,203 @@
+//! Parsers for annotation values, and the readers that several topics share.
+
+use std::time::Duration;
+
+use http::HeaderValue;
+use ipnet::IpNet;
+use portcullis_base::names::HostName;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::field::Unit;
+use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_settings::value::Scalar;
+use portcullis_snapshot::cors::{OriginPattern, Origins};
+use portcullis_snapshot::redirects::{Location, LocationError};
+
+use super::row::{Invalid, Reader};
+use crate::routes::Reference;
+use crate::routes::references::{SecretNameError, Use, named_object};
+
+/// Accepts the same values as Go's `ParseBool`, like ingress-nginx.
+pub fn boolean(value: &str) -> Result<bool, Invalid> {
+    match value {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
+        _ => Err(Invalid::Value),
+    }
+}
+
+/// At least 1.
+pub fn seconds(value: &str) -> Result<Duration, Invalid> {
+    match digits(value)?.parse::<u32>() {
+        Ok(seconds @ 1..) => Ok(Duration::from_secs(seconds.into())),
+        _ => Err(Invalid::Value),
+    }
+}
+
+/// At least 1.
+pub fn count(value: &str) -> Result<usize, Invalid> {
+    match digits(value)?.parse() {
+        Ok(count @ 1..) => Ok(count),
+        _ => Err(Invalid::Value),
+    }
+}
+
+/// Negative numbers count as 0, like in ingress-nginx.
+pub fn whole(value: &str) -> Result<u32, Invalid> {
+    let (is_negative, number) = match value.strip_prefix('-') {
+        Some(number) => (true, number),
+        None => (false, value),
+    };
+    let number: u32 = digits(number)?.parse().map_err(|_| Invalid::Value)?;
+    Ok(if is_negative { 0 } else { number })
+}
+
+pub fn field_value(value: &str) -> Result<&str, Invalid> {
+    if !value.is_empty() && value.len() <= 1024 && HeaderValue::from_str(value).is_ok() {
+        Ok(value)
+    } else {
+        Err(Invalid::Value)
+    }
+}
+
+/// Valid name of a header or cookie (RFC 9110, section 5.6.2).
+pub fn token(value: &str) -> Result<&str, Invalid> {
+    let fits =
+        |byte| matches!(byte, b'!' | b'#'..=b'\'' | b'*' | b'+' | b'-' | b'.' | b'^'..=b'`' | b'|' | b'~');
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || fits(byte);
+    if !value.is_empty() && value.len() <= 128 && value.bytes().all(fits) {
+        Ok(value)
+    } else {
+        Err(Invalid::Value)
+    }
+}
+
+/// Valid `Path` of a cookie.
+pub fn cookie_path(value: &str) -> Result<&str, Invalid> {
+    let fits = |byte: u8| byte.is_ascii_graphic() && byte != b';';
+    if value.starts_with('/') && value.len() <= 1024 && value.bytes().all(fits) {
+        Ok(value)
+    } else {
+        Err(Invalid::Value)
+    }
+}
+
+/// Valid `Domain` of a cookie.
+pub fn cookie_domain(value: &str) -> Result<&str, Invalid> {
+    let bare = value.strip_prefix('.').unwrap_or(value);
+    match HostName::new(bare) {
+        Ok(name) if name.as_str().eq_ignore_ascii_case(bare) && !bare.starts_with('[') => Ok(value),
+        _ => Err(Invalid::Value),
+    }
+}
+
+/// Size in bytes, with the units of nginx: `k`, `m` and `g` are powers of 1024.
+pub fn size(value: &str) -> Result<u64, Invalid> {
+    let unit = value.trim_start_matches(|c: char| c.is_ascii_digit());
+    let factor = match unit {
+        "" | "b" | "B" => 1,
+        "k" | "K" => 1 << 10,
+        "m" | "M" => 1 << 20,
+        "g" | "G" => 1 << 30,
+        _ => return Err(Invalid::Value),
+    };
+    let number = digits(value.strip_suffix(unit).unwrap_or(value))?.parse::<u64>().ok();
+    number.and_then(|number| number.checked_mul(factor)).ok_or(Invalid::Value)
+}
+
+pub const SWITCH: Reader<bool> = Reader { expects: "`true` or `false`", read: |value| boolean(value.text) };
+
+pub const ON_OFF: Reader<bool> = Reader {
+    expects: "`on` or `off`",
+    read: |value| match value.text {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        text => boolean(text),
+    },
+};
+
+pub const TEXT: Reader<RequestText> = Reader {
+    expects: "text, with variables such as `$scheme`, `$host`, `$request_uri` or `$http_NAME`",
+    read: |value| Ok(RequestText::parse_with_own(value.text, value.variables)?),
+};
+
+/// `compile` reports invalid names and closes the routes.
+pub const ROUTE_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
+    expects: "the name of a Secret in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \
+              `allow-cross-namespace-resources`",
+    read: |value| {
+        let secret = named_object(&value.owner.namespace, value.text, value.allows_other_namespaces);
+        let reference =
+            |name: &ObjectName| Reference { kind: Kind::Secret, name: name.clone(), used_for: Use::Routes };
+        value.references.extend(secret.as_ref().ok().map(reference));
+        Ok(secret)
+    },
+};
+
+pub const CONFIG_MAP: Reader<ObjectName> = Reader {
+    expects: "the name of a ConfigMap in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \
+              `allow-cross-namespace-resources`",
+    read: |value| {
+        let name = named_object(&value.owner.namespace, value.text, value.allows_other_namespaces)
+            .map_err(|_| Invalid::Value)?;
+        value.references.push(Reference { kind: Kind::ConfigMap, name: name.clone(), used_for: Use::Routes });
+        Ok(name)
+    },
+};
+
+pub const NETWORKS: Reader<Vec<IpNet>> = Reader {
+    expects: "addresses or CIDRs such as `10.0.0.0/8, 2001:db8::1`, separated by commas",
+    read: |value| networks(value.text),
+};
+pub const NETWORKS_EXAMPLE: &str = "10.0.0.0/8, 192.0.2.7";
+
+/// Splits a list at commas and whitespace. Fails if it has no entries: an empty list of networks would allow every
+/// client.
+pub fn entries(value: &str) -> Result<impl Iterator<Item = &str> + Clone, Invalid> {
+    let entries = value.split([',', ' ', '\t', '\r', '\n']).filter(|entry| !entry.is_empty());
+    if entries.clone().next().is_none() {
+        return Err(Invalid::Value);
+    }
+    Ok(entries)
+}
+
+fn networks(value: &str) -> Result<Vec<IpNet>, Invalid> {
+    let networks: Option<_> = entries(value)?.map(|entry| IpNet::read(entry, Unit::None)).collect();
+    networks.ok_or(Invalid::Value)
+}
+
+pub fn origins(value: &str) -> Result<Origins, Invalid> {
+    let mut entries = entries(value)?;
+    if entries.clone().any(|entry| entry == "*") {
+        return Ok(Origins::Any);
+    }
+    let patterns: Option<_> = entries.by_ref().map(OriginPattern::parse).collect::<Option<Vec<_>>>();
+    Ok(Origins::These(patterns.ok_or(Invalid::Value)?.into()))
+}
+
+/// Parses a list of methods or header names. `*` is a valid name.
+pub fn tokens(value: &str) -> Result<HeaderValue, Invalid> {
+    let names: Vec<_> = entries(value)?.map(token).collect::<Result<_, _>>()?;
+    HeaderValue::from_str(&names.join(", ")).map_err(|_| Invalid::Value)
+}
+
+/// Each route and each request fills in the URL, and a variable can be as long as the request's target.
+pub fn location(value: &str, own: &[Box<str>]) -> Result<Location, Invalid> {
+    if value.len() > 8192 || value.matches('$').count() > 16 {
+        return Err(Invalid::Refused("a URL can have at most 8,192 characters and 16 variables"));
+    }
+    Location::parse_with_own(value, own).map_err(|error| match error {
+        LocationError::Malformed => Invalid::Value,
+        LocationError::UnknownVariable => Invalid::Unsupported,
+    })
+}
+
+/// Accepts no variables.
+pub fn path(value: &str) -> Result<Location, Invalid> {
+    if value.starts_with('/') && !value.contains('$') { location(value, &[]) } else { Err(Invalid::Value) }
+}
+
+/// Rejects signs, which `parse` would accept.
+fn digits(value: &str) -> Result<&str, Invalid> {
+    if value.bytes().all(|byte| byte.is_ascii_digit()) { Ok(value) } else { Err(Invalid::Value) }
+}

@@ -1,0 +1,168 @@
+//! Rows for annotations, with documentation, parser, effect and the handling of invalid values.
+
+use portcullis_base::diagnostics::quoted;
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::regex::RegexError;
+use portcullis_settings::snippets::SnippetError;
+use portcullis_settings::snippets::request_text::{UnknownVariable, replace_variables};
+
+use super::stated::Stated;
+use crate::routes::Reference;
+
+/// An annotation that has an effect.
+pub struct Annotation {
+    /// Without the prefix.
+    pub name: &'static str,
+    /// Markdown.
+    pub doc: &'static str,
+    /// Valid values, as continuation of "must be".
+    pub expects: &'static str,
+    /// Behavior without the annotation.
+    pub default: &'static str,
+    pub example: &'static str,
+    pub on_invalid: OnInvalid,
+    /// Applies a value. Changes nothing if it returns an error.
+    pub apply: fn(&mut AnnotationValue<'_>, &mut Stated) -> Result<(), Invalid>,
+}
+
+/// Syntax: documentation, `"name": READER => effect, on_invalid, default, example;`.
+macro_rules! annotations {
+    ($(
+        $(#[doc = $doc:literal])+
+        $name:literal: $reader:expr => $effect:expr,
+        $on_invalid:expr, $default:literal, $example:expr;
+    )+) => {
+        &[$($crate::annotations::row::Annotation {
+            name: $name,
+            doc: concat!($($doc),+).trim_ascii_start(),
+            expects: $reader.expects,
+            default: $default,
+            example: $example,
+            on_invalid: $on_invalid,
+            apply: |value, stated| $reader.apply(value, stated, $effect),
+        },)+]
+    };
+}
+pub(super) use annotations;
+
+/// Handling of an invalid value.
+#[derive(Clone, Copy)]
+pub enum OnInvalid {
+    /// The default applies.
+    Ignored,
+    /// The annotation restricts access, so the routes of the object respond with 503.
+    Closes,
+    /// `apply` sets a restrictive value.
+    Narrows { apply: fn(&mut Stated), consequence: &'static str },
+}
+
+/// Consequence of an invalid value for [`OnInvalid::Closes`].
+pub(super) const CLOSES: &str = "Requests get 503 until this is corrected";
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Invalid {
+    #[error("invalid")]
+    Value,
+    #[error("not supported")]
+    Unsupported,
+    /// No default can replace the value, so the routes respond with 503. Contains the alternative.
+    #[error("not supported: {0}")]
+    Refused(&'static str),
+    #[error("invalid: {0}")]
+    Regex(#[from] RegexError),
+    #[error(transparent)]
+    Snippet(#[from] SnippetError),
+}
+
+impl From<UnknownVariable> for Invalid {
+    fn from(_: UnknownVariable) -> Self {
+        Self::Unsupported
+    }
+}
+
+pub struct AnnotationValue<'a> {
+    /// Trimmed.
+    pub text: &'a str,
+    pub owner: &'a ObjectName,
+    /// The value may name an object outside the namespace of `owner`.
+    pub allows_other_namespaces: bool,
+    /// Objects that the value refers to.
+    pub references: Vec<Reference>,
+    /// Messages about parts of the value that have no effect.
+    pub without_effect: Vec<String>,
+    /// The variables that the snippets of the object assign.
+    pub variables: &'a [Box<str>],
+}
+
+impl<'a> AnnotationValue<'a> {
+    pub fn new(text: &'a str, owner: &'a ObjectName) -> Self {
+        Self {
+            text,
+            owner,
+            allows_other_namespaces: false,
+            references: Vec::new(),
+            without_effect: Vec::new(),
+            variables: &[],
+        }
+    }
+
+    /// The text with the values of `$namespace` and `$ingress_name`, which can then be part of a host name.
+    pub fn with_own_names(&self) -> String {
+        replace_variables(self.text, |name| {
+            let value = match name {
+                "namespace" => &self.owner.namespace,
+                "ingress_name" => &self.owner.name,
+                _ => return None,
+            };
+            let is_fixed = !value.is_empty() && self.variables.iter().all(|own| **own != *name);
+            is_fixed.then(|| value.to_string())
+        })
+    }
+}
+
+pub struct Reader<T: 'static> {
+    /// Valid values, as continuation of "must be".
+    pub expects: &'static str,
+    pub read: fn(&mut AnnotationValue<'_>) -> Result<T, Invalid>,
+}
+
+impl<T> Reader<T> {
+    /// Parses `value` and passes the result to `effect`.
+    pub fn apply(
+        &self,
+        value: &mut AnnotationValue<'_>,
+        stated: &mut Stated,
+        effect: fn(&mut Stated, T),
+    ) -> Result<(), Invalid> {
+        effect(stated, (self.read)(value)?);
+        Ok(())
+    }
+}
+
+impl Annotation {
+    /// Returns the message about an invalid value.
+    pub(super) fn complaint(&self, value: &str, invalid: &Invalid) -> String {
+        let consequence = match self.handling(invalid) {
+            OnInvalid::Ignored => format!("It is ignored. Default: {}", self.default),
+            OnInvalid::Closes => CLOSES.to_owned(),
+            OnInvalid::Narrows { consequence, .. } => consequence.to_owned(),
+        };
+        if let Invalid::Snippet(_) = invalid {
+            return format!("{} must be {}; {invalid}. {consequence}.", self.name, self.expects);
+        }
+        format!("{} must be {}; {} is {invalid}. {consequence}.", self.name, self.expects, quoted(value))
+    }
+
+    fn handling(&self, invalid: &Invalid) -> OnInvalid {
+        if let Invalid::Refused(_) = invalid { OnInvalid::Closes } else { self.on_invalid }
+    }
+
+    /// Applies the consequence of an invalid value.
+    pub(super) fn refuse(&self, invalid: &Invalid, stated: &mut Stated) {
+        match self.handling(invalid) {
+            OnInvalid::Ignored => {}
+            OnInvalid::Closes => stated.route.refusal = Some(self.name),
+            OnInvalid::Narrows { apply, .. } => apply(stated),
+        }
+    }
+}

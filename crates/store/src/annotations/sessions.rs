@@ -1,0 +1,115 @@
+//! Load balancing and session affinity.
+
+use portcullis_settings::choices::LoadBalance;
+use portcullis_settings::field::Unit;
+use portcullis_settings::value::Scalar;
+use portcullis_snapshot::affinity::{AffinityMode, SameSite};
+
+use super::readers::{SWITCH, TEXT, cookie_domain, cookie_path, count, token, whole};
+use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
+
+const SIZE: Reader<usize> = Reader { expects: "a whole number from 1", read: |value| count(value.text) };
+
+const COOKIE: Reader<()> = Reader {
+    expects: "`cookie`",
+    read: |value| if value.text == "cookie" { Ok(()) } else { Err(Invalid::Value) },
+};
+
+const ALGORITHM: Reader<LoadBalance> = Reader {
+    expects: "`round_robin`, `ewma` or `least_conn`",
+    read: |value| LoadBalance::read(value.text, Unit::None).ok_or(Invalid::Value),
+};
+
+const MODE: Reader<AffinityMode> = Reader {
+    expects: "`balanced` or `persistent`",
+    read: |value| match value.text {
+        "balanced" => Ok(AffinityMode::Balanced),
+        "persistent" => Ok(AffinityMode::Persistent),
+        _ => Err(Invalid::Value),
+    },
+};
+
+const NAME: Reader<Box<str>> = Reader {
+    expects: "a cookie name of at most 128 characters",
+    read: |value| token(value.text).map(Into::into),
+};
+
+const LIFETIME: Reader<u32> = Reader {
+    expects: "a number of seconds; `0` or less deletes the cookie",
+    read: |value| whole(value.text),
+};
+
+const PATH: Reader<Box<str>> = Reader {
+    expects: "a path of visible ASCII characters except `;`",
+    read: |value| cookie_path(value.text).map(Into::into),
+};
+
+const DOMAIN: Reader<Box<str>> = Reader {
+    expects: "a host name, optionally with a leading dot",
+    read: |value| cookie_domain(value.text).map(Into::into),
+};
+
+const SAME_SITE: Reader<SameSite> = Reader {
+    expects: "`None`, `Lax` or `Strict`",
+    read: |value| {
+        let mut known = [SameSite::None, SameSite::Lax, SameSite::Strict].into_iter();
+        known.find(|known| known.as_str().eq_ignore_ascii_case(value.text)).ok_or(Invalid::Value)
+    },
+};
+
+pub const ROWS: &[Annotation] = annotations! {
+    /// Sends requests with the same value to the same endpoint. If an endpoint is added or removed, as few requests
+    /// as possible move to another one. `affinity` takes precedence.
+    "upstream-hash-by": TEXT => |stated, key| stated.sessions.hash_by = Some(key),
+        Ignored, "round robin", "$http_x_tenant";
+    /// Maps each value of `upstream-hash-by` to several endpoints, and selects one of them at random.
+    "upstream-hash-by-subset": SWITCH => |stated, on| stated.sessions.has_subsets = on,
+        Ignored, "`false`", "true";
+    /// Number of endpoints for `upstream-hash-by-subset`.
+    "upstream-hash-by-subset-size": SIZE => |stated, size| stated.sessions.subset_size = Some(size),
+        Ignored, "`3`", "2";
+    /// Load balancing algorithm: `round_robin`; `ewma` selects the endpoint with the lower response time of two;
+    /// `least_conn` selects the one with the fewest open requests. `affinity` and `upstream-hash-by` take precedence.
+    "load-balance": ALGORITHM => |stated, algorithm| stated.route.policy.balance = Some(algorithm),
+        Ignored, "the setting `load-balance`", "ewma";
+    /// `cookie` enables session affinity (sticky sessions): a cookie identifies the endpoint. It contains no address,
+    /// and all replicas of the gateway interpret it in the same way. If the endpoint is removed, the session moves to
+    /// another one; if it is unreachable, another one responds.
+    "affinity": COOKIE => |stated, ()| stated.sessions.by_cookie = true,
+        Ignored, "round robin", "cookie";
+    /// `balanced`: a new endpoint takes over some of the sessions. `persistent`: a session stays with its endpoint
+    /// until that is removed. The cookie then contains a hash of the Service name and the endpoint address, so a
+    /// client that knows the name can find the address by trying all of them.
+    "affinity-mode": MODE => |stated, mode| stated.sessions.mode = mode,
+        Ignored, "`balanced`", "persistent";
+    /// Name of the session cookie. Services with the same host and cookie path need different names.
+    "session-cookie-name": NAME => |stated, name| stated.sessions.cookie.name = name,
+        Ignored, "`INGRESSCOOKIE`", "route";
+    /// Lifetime of the session cookie in seconds (`Max-Age`).
+    "session-cookie-max-age": LIFETIME => |stated, seconds| stated.sessions.cookie.max_age = Some(seconds),
+        Ignored, "`session-cookie-expires`, otherwise the end of the browser session", "172800";
+    /// Same as `session-cookie-max-age`, but as a date (`Expires`) for browsers that do not support `Max-Age`.
+    "session-cookie-expires": LIFETIME => |stated, seconds| stated.sessions.cookie.expires = Some(seconds),
+        Ignored, "`session-cookie-max-age`, otherwise the end of the browser session", "172800";
+    /// `Path` of the session cookie.
+    "session-cookie-path": PATH => |stated, path| stated.sessions.cookie.path = Some(path),
+        Ignored, "the path of the rule", "/shop";
+    /// `Domain` of the session cookie. Subdomains share the cookie.
+    "session-cookie-domain": DOMAIN => |stated, domain| stated.sessions.cookie.domain = Some(domain),
+        Ignored, "the host of the request only", "example.com";
+    /// `SameSite` of the session cookie. Browsers accept `None` only with `Secure`.
+    "session-cookie-samesite": SAME_SITE => |stated, same_site| stated.sessions.cookie.same_site = Some(same_site),
+        Ignored, "not set", "Lax";
+    /// Omits `SameSite=None` for browsers that do not support it and would reject the cookie or treat it as `Strict`:
+    /// Chrome 40 to 69, iOS 12, and Safari on macOS 10.14.
+    "session-cookie-conditional-samesite-none":
+        SWITCH => |stated, on| stated.sessions.cookie.conditional_same_site_none = on,
+        Ignored, "`false`", "true";
+    /// Sets the attribute `Secure` of the session cookie.
+    "session-cookie-secure": SWITCH => |stated, on| stated.sessions.cookie.secure = Some(on),
+        Ignored, "`true` if the client uses TLS, to the gateway or to a trusted load balancer", "true";
+    /// If the endpoint of a session does not respond and another one does: `true` moves the session to the other
+    /// endpoint, `false` tries the old one first for the next request.
+    "session-cookie-change-on-failure": SWITCH => |stated, on| stated.sessions.change_on_failure = on,
+        Ignored, "`false`", "true";
+};

@@ -1,0 +1,112 @@
+//! Snippets of nginx configuration, parsed by [`portcullis_settings::snippets`]. Unsupported ones close the routes, because they may
+//! restrict access.
+
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
+use portcullis_settings::snippets::proxying::ServicePort;
+use portcullis_settings::snippets::{Context, Origin, Snippet};
+use portcullis_snapshot::client_auth::VerifyClient;
+
+use super::row::{
+    Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, OnInvalid::Closes, Reader, annotations,
+};
+use super::stated::Stated;
+use super::{backend_tls, client_certificates};
+use crate::routes::ServiceBackend;
+use crate::routes::effects::PassedService;
+
+const EXPECTS: &str = "a list of supported nginx directives";
+
+/// With the name of its object.
+type Owned = (Snippet, ObjectName);
+
+const OF_SERVER: Reader<Owned> = Reader { expects: EXPECTS, read: |value| parse(value, Context::Server) };
+const OF_ROUTE: Reader<Owned> = Reader { expects: EXPECTS, read: |value| parse(value, Context::Route) };
+const OF_LOGIN: Reader<Owned> = Reader { expects: EXPECTS, read: |value| parse(value, Context::Login) };
+
+fn parse(value: &mut AnnotationValue<'_>, context: Context) -> Result<Owned, Invalid> {
+    let origin = Origin::Annotation { namespace: &value.owner.namespace, variables: value.variables };
+    let snippet = Snippet::parse(value.text, context, origin)?;
+    if !snippet.left_out.is_empty() {
+        let names = snippet.left_out.join(", ");
+        value.without_effect.push(format!("These directives are not supported and have no effect: {names}."));
+    }
+    Ok((snippet, value.owner.clone()))
+}
+
+/// The variables that an annotation assigns, if it is a snippet.
+pub(super) fn variables_of(name: &str, text: &str) -> Vec<Box<str>> {
+    if ROWS.iter().any(|row| row.name == name) { Snippet::variables_in(text) } else { Vec::new() }
+}
+
+/// The snippet may protect the routes of other objects on the hosts.
+const CLOSES_HOSTS: OnInvalid = OnInvalid::Narrows {
+    apply: |stated| {
+        stated.route.refusal = Some("server-snippet");
+        stated.host.refusal = Some("server-snippet");
+    },
+    consequence: CLOSES,
+};
+
+/// Applies the directives that stand for annotations. As there, an invalid list of versions or suites is ignored.
+fn apply_annotations((snippet, owner): &Owned, stated: &mut Stated) {
+    for (name, text) in &snippet.annotations {
+        let row = backend_tls::ROWS.iter().chain(client_certificates::ROWS).find(|row| row.name == *name);
+        _ = row.map(|row| (row.apply)(&mut AnnotationValue::new(text, owner), stated));
+    }
+}
+
+fn note(annotation: &'static str, (snippet, owner): &Owned, stated: &mut Stated) {
+    stated.route.snippet_annotation = Some(annotation);
+    let passed = |ServicePort { service, port }: &ServicePort| PassedService {
+        annotation,
+        backend: ServiceBackend { service: service.clone(), port: ServicePortRef::Number(*port) },
+        is_foreign: service.namespace != owner.namespace,
+    };
+    stated.route.passed.extend(snippet.services.iter().map(passed));
+}
+
+/// The location of each route has its own limits and timeouts, so those of a server only reach its own locations.
+fn for_server(stated: &mut Stated, owned: Owned) {
+    note("server-snippet", &owned, stated);
+    let mut inherited = Stated::default();
+    apply_annotations(&owned, &mut inherited);
+    if let Some(tls) = inherited.route.backend.tls {
+        stated.route.backend.tls = Some(tls.inherited_by(stated.route.backend.tls.as_deref()).into());
+        stated.host.backend_tls = Some(tls);
+    }
+    let (own, inherited) = (&mut stated.host.client_certificates, inherited.host.client_certificates);
+    own.needs_no_ca = own.verify.is_none() && inherited.verify == Some(VerifyClient::OptionalNoCa);
+    (own.verify, own.depth) = (own.verify.or(inherited.verify), own.depth.or(inherited.depth));
+    stated.host.snippet = Some(owned.0.into());
+}
+
+fn for_route(stated: &mut Stated, owned: Owned) {
+    note("configuration-snippet", &owned, stated);
+    apply_annotations(&owned, stated);
+    let (options, policy) = (owned.0.proxy, &mut stated.route.policy);
+    policy.max_body = options.max_body.map(|size| (size > 0).then_some(size)).or(policy.max_body);
+    policy.connect_timeout = options.connect_timeout.or(policy.connect_timeout);
+    policy.read_timeout = options.read_timeout.or(policy.read_timeout);
+    policy.send_timeout = options.send_timeout.or(policy.send_timeout);
+    stated.route.snippet = Some(owned.0.into());
+}
+
+pub const ROWS: &[Annotation] = annotations! {
+    /// nginx configuration for all routes of the hosts of the Ingress, also those of other Ingresses.
+    /// [snippets.md](snippets.md) lists the supported directives and variables. With any other that may restrict
+    /// access, requests get 503, and the diagnostic names each with an alternative. Does not apply to paths in the
+    /// setting `no-tls-redirect-locations`. On a host of [another namespace](shared-hosts.md), it applies only to the
+    /// paths of its own namespace. The setting `allow-snippet-annotations` can forbid all snippet annotations.
+    "server-snippet": OF_SERVER => for_server,
+        CLOSES_HOSTS, "none", "location = /internal { deny all; }";
+    /// nginx configuration for the routes of the Ingress, see [snippets.md](snippets.md).
+    "configuration-snippet": OF_ROUTE => for_route,
+        Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";";
+    /// nginx configuration for requests to `auth-url`: `proxy_set_header`, `set`, `auth_request_set`, `if`, and
+    /// `return`, whose status counts as that of the service.
+    "auth-snippet": OF_LOGIN => |stated, owned| {
+            note("auth-snippet", &owned, stated);
+            stated.login.snippet = Some(owned.0.into());
+        },
+        Closes, "none", "proxy_set_header X-Tenant $host;";
+};

@@ -1,0 +1,81 @@
+//! Values of all annotations of an object, before they are converted to effects on routes and hosts.
+
+mod canary;
+mod cors;
+mod login;
+mod mirror;
+mod password;
+mod redirects;
+mod replacements;
+mod sessions;
+
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::limits::{Limits, StatedLimits};
+use portcullis_tls::policy::CipherPreference;
+
+use self::canary::StatedCanary;
+use self::cors::StatedCors;
+pub use self::login::Lifetimes;
+use self::login::StatedLogin;
+use self::mirror::Mirroring;
+use self::password::Auth;
+use self::redirects::Redirects;
+use self::replacements::StatedReplacements;
+use self::sessions::Sessions;
+use crate::routes::Role;
+use crate::routes::effects::{Effects, HostEffects, StatedPassthrough};
+
+/// A row writes to `route` or `host`. The other fields collect values that only have an effect together.
+#[derive(Debug, Default, PartialEq)]
+pub struct Stated {
+    pub route: Effects,
+    pub host: HostEffects,
+    pub redirects: Redirects,
+    pub replacements: StatedReplacements,
+    pub auth: Auth,
+    pub login: StatedLogin,
+    pub limits: StatedLimits,
+    pub cors: StatedCors,
+    pub ciphers: CipherPreference,
+    pub is_passed_through: bool,
+    pub passthrough: StatedPassthrough,
+    pub sessions: Sessions,
+    pub mirror: Mirroring,
+    pub canary: StatedCanary,
+}
+
+impl Stated {
+    /// Returns the role of the object and its effects on routes and hosts. `hosts` are those in its rules.
+    pub fn finish(self, hosts: &[&HostPattern]) -> (Role, Effects, HostEffects) {
+        let effects = Effects {
+            redirect: self.redirects.of_all(),
+            replacements: self.replacements.finish(),
+            password: self.auth.finish(),
+            login: self.login.finish(),
+            limits: Limits::new(&self.limits),
+            cors: self.cors.finish(),
+            hash_by: self.sessions.hashing(),
+            affinity: self.sessions.finish(),
+            mirror: self.mirror.finish(),
+            ..self.route
+        };
+        let host_effects = HostEffects {
+            ciphers: Some(self.ciphers).filter(|ciphers| *ciphers != CipherPreference::default()),
+            passthrough: self.is_passed_through.then_some(self.passthrough),
+            app_root: self.redirects.of_root(),
+            redirected: if self.redirects.from_to_www { www_partners(hosts) } else { Box::default() },
+            ..self.host
+        };
+        (self.canary.finish(), effects, host_effects)
+    }
+}
+
+/// Adds or removes `www.` for each host. Excludes results that are in `hosts`.
+fn www_partners(hosts: &[&HostPattern]) -> Box<[HostPattern]> {
+    let known: ahash::HashSet<_> = hosts.iter().copied().collect();
+    let partner = |host: &&HostPattern| match host {
+        HostPattern::Exact(name) => name.with_or_without_www().map(HostPattern::Exact),
+        HostPattern::Wildcard(_) | HostPattern::Any => None,
+    };
+    hosts.iter().filter_map(partner).filter(|partner| !known.contains(partner)).collect()
+}

@@ -1,0 +1,46 @@
+//! Values of the canary annotations.
+
+use std::sync::Arc;
+
+use http::HeaderName;
+use portcullis_base::regex::BoundedRegex;
+use portcullis_snapshot::canary::{CanaryRules, HeaderRule, HeaderValues};
+
+use crate::routes::Role;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedCanary {
+    pub is_enabled: bool,
+    pub is_unreadable: bool,
+    pub is_legacy: bool,
+    pub header: Option<HeaderName>,
+    /// Takes precedence over `pattern`.
+    pub value: Option<Box<str>>,
+    pub pattern: Option<BoundedRegex>,
+    pub cookie: Option<Box<str>>,
+    pub weight: u32,
+    pub total: u32,
+}
+
+impl StatedCanary {
+    pub fn finish(self) -> Role {
+        if self.is_unreadable {
+            return Role::Unreadable;
+        }
+        if !self.is_enabled {
+            return Role::Main;
+        }
+        let values = match (self.value, self.pattern) {
+            (Some(value), _) => HeaderValues::Exactly(value),
+            (None, Some(pattern)) => HeaderValues::Matching(pattern),
+            (None, None) => HeaderValues::Words,
+        };
+        Role::Canary(Arc::new(CanaryRules {
+            sticky: !self.is_legacy,
+            header: self.header.map(|name| HeaderRule { name, values }),
+            cookie: self.cookie,
+            weight: self.weight,
+            total: self.total.max(100),
+        }))
+    }
+}

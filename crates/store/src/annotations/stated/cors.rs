@@ -1,0 +1,23 @@
+//! Values of the CORS annotations.
+
+use std::sync::Arc;
+
+use portcullis_snapshot::cors::{Cors, Origins};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedCors {
+    pub is_enabled: bool,
+    pub is_unreadable: bool,
+    pub rules: Cors,
+}
+
+impl StatedCors {
+    /// Returns `None` if CORS is off.
+    pub fn finish(self) -> Option<Arc<Cors>> {
+        let mut rules = self.rules;
+        if self.is_unreadable {
+            rules.origins = Origins::These(Box::default());
+        }
+        self.is_enabled.then(|| Arc::new(rules))
+    }
+}

@@ -1,0 +1,21 @@
+//! Values of the mirror annotations.
+
+use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snapshot::redirects::Location;
+
+use crate::routes::effects::{LoginServer, StatedMirror};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Mirroring {
+    pub target: Option<(Location, LoginServer)>,
+    pub is_without_body: bool,
+    pub host: Option<RequestText>,
+}
+
+impl Mirroring {
+    /// `None` without `mirror-target`.
+    pub fn finish(self) -> Option<Box<StatedMirror>> {
+        let (url, server) = self.target?;
+        Some(Box::new(StatedMirror { url, server, host: self.host, gets_body: !self.is_without_body }))
+    }
+}

@@ -1,0 +1,127 @@
+//! Annotations of ingress-nginx that have no effect.
+
+use portcullis_base::diagnostics::Severity;
+use portcullis_settings::modsecurity;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Treatment {
+    /// Configures internals of nginx. Not reported.
+    NoEffect,
+    /// Removed from ingress-nginx.
+    Removed,
+    /// Not supported.
+    Unsupported,
+    /// Not supported, and may restrict access: the routes of the Ingress respond with 503, unless the value is empty
+    /// or `off`.
+    Protection { off: &'static str, instead: &'static str },
+    /// Turns on ModSecurity or its core rules, which only detect by default.
+    Detection,
+    /// ModSecurity rules, which are never executed. If they can deny requests, the routes respond with 503.
+    Code,
+    /// nginx configuration that does not affect routes.
+    UnrelatedCode,
+}
+
+impl Treatment {
+    /// Returns severity, reason and message, or `None` if the annotation can be ignored safely.
+    pub(super) fn diagnostic(self, name: &str, value: &str) -> Option<(Severity, &'static str, String)> {
+        match self {
+            Self::NoEffect => None,
+            Self::Removed => Some((
+                Severity::Warning,
+                "UnknownAnnotation",
+                format!("{name} has no effect: it was removed from ingress-nginx."),
+            )),
+            // The value is the default behavior.
+            Self::Unsupported | Self::Detection
+                if ["false", "off"].iter().any(|off| value.eq_ignore_ascii_case(off)) =>
+            {
+                None
+            }
+            Self::Protection { .. } if !self.closes_routes(value) => None,
+            Self::Detection | Self::Code if !self.closes_routes(value) => Some((
+                Severity::Warning,
+                "UnsupportedAnnotation",
+                format!(
+                    "{name} has no effect: attacks are not detected or logged. The routes are served, because these \
+                    rules deny no request. If the controller has a changed modsecurity.conf that does, {FIREWALL}."
+                ),
+            )),
+            Self::Detection => None,
+            Self::Unsupported => Some((
+                Severity::Warning,
+                "UnsupportedAnnotation",
+                format!("{name} is not supported and has no effect."),
+            )),
+            Self::Protection { instead, .. } => Some((
+                Severity::Error,
+                "UnsupportedAnnotation",
+                format!(
+                    "{name} is not supported. Requests get 503, because they would otherwise be served without this \
+                    protection: {instead}."
+                ),
+            )),
+            Self::Code => Some((
+                Severity::Error,
+                "SnippetRefused",
+                format!(
+                    "{name} has rules that can deny requests, and they are never executed. Requests get 503: \
+                    {FIREWALL}."
+                ),
+            )),
+            Self::UnrelatedCode => Some((
+                Severity::Error,
+                "SnippetRefused",
+                format!("{name} is nginx configuration, which is never executed."),
+            )),
+        }
+    }
+
+    /// Whether the routes of the Ingress must be closed.
+    pub(super) fn closes_routes(self, value: &str) -> bool {
+        match self {
+            Self::Protection { off, .. } => !value.is_empty() && !value.eq_ignore_ascii_case(off),
+            Self::Code => !modsecurity::only_detects(value),
+            Self::NoEffect | Self::Removed | Self::Unsupported | Self::Detection | Self::UnrelatedCode => {
+                false
+            }
+        }
+    }
+}
+
+const FIREWALL: &str =
+    "use a web application firewall in front of the gateway, or as the service of auth-url";
+const RATE_LIMIT: &str = "use limit-rps or limit-rpm, which each replica counts separately";
+
+/// Sorted by name.
+pub const WITHOUT_EFFECT: &[(&str, Treatment)] = &[
+    ("add-base-url", Treatment::Removed),
+    ("auth-keepalive", Treatment::NoEffect),
+    ("auth-keepalive-requests", Treatment::NoEffect),
+    ("auth-keepalive-share-vars", Treatment::NoEffect),
+    ("auth-keepalive-timeout", Treatment::NoEffect),
+    ("base-url-scheme", Treatment::Removed),
+    ("client-body-buffer-size", Treatment::NoEffect),
+    ("enable-modsecurity", Treatment::Detection),
+    ("enable-opentracing", Treatment::Unsupported),
+    ("enable-owasp-core-rules", Treatment::Detection),
+    ("enable-rewrite-log", Treatment::Unsupported),
+    ("fastcgi-index", Treatment::Unsupported),
+    ("fastcgi-params-configmap", Treatment::Unsupported),
+    ("global-rate-limit", Treatment::Protection { off: "0", instead: RATE_LIMIT }),
+    ("global-rate-limit-ignored-cidrs", Treatment::Unsupported),
+    ("global-rate-limit-key", Treatment::Unsupported),
+    ("global-rate-limit-window", Treatment::Unsupported),
+    ("grpc-backend", Treatment::Removed),
+    ("http2-push-preload", Treatment::Unsupported),
+    ("modsecurity-snippet", Treatment::Code),
+    ("modsecurity-transaction-id", Treatment::Unsupported),
+    ("proxy-buffer-size", Treatment::NoEffect),
+    ("proxy-buffering", Treatment::NoEffect),
+    ("proxy-buffers-number", Treatment::NoEffect),
+    ("proxy-busy-buffers-size", Treatment::NoEffect),
+    ("proxy-max-temp-file-size", Treatment::NoEffect),
+    ("secure-backends", Treatment::Removed),
+    ("secure-verify-ca-secret", Treatment::Removed),
+    ("stream-snippet", Treatment::UnrelatedCode),
+];

@@ -1,0 +1,131 @@
+//! The closed form of a refused object. It claims at least the requests of the object, with the same precedence, and
+//! answers them with 503. It needs no budget.
+
+use std::sync::Arc;
+
+use portcullis_base::regex::RegexError;
+use portcullis_snapshot::conditions::ValueMatch;
+use portcullis_snapshot::hosts::REFUSED_OBJECT;
+use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::paths::patterns::PathPattern;
+
+use crate::routes::effects::{Effects, HostEffects, PathSyntax};
+use crate::routes::gateway::{GatewayRoute, GatewayRule, RuleMatch};
+use crate::routes::path_patterns::PathPatterns;
+use crate::routes::{Class, HostRules, Role, RouteSet, Rule, RuleAction, RuleIndex};
+
+/// In bytes. A larger `auth-tls-match-cn` denies all clients.
+const MAX_SUBJECT_SIZE: usize = 8 << 10;
+/// Hosts of `from-to-www-redirect`. Further ones are not served.
+const MAX_REDIRECTED: usize = 1000;
+
+pub(super) fn ingress(set: &RouteSet) -> RouteSet {
+    let effects = effects();
+    let rule = |rule: &Rule| Rule { answer: RuleAction::Refuse, effects: effects.clone(), ..rule.clone() };
+    let host = |rules: &HostRules| HostRules {
+        host: rules.host.clone(),
+        written_at: rules.written_at,
+        rules: rules.rules.iter().map(rule).collect(),
+    };
+    let covering = |text: &str| (text.into(), Ok(Arc::new(PathPattern::covering(text))));
+    // The requests of a canary stay with the main Ingress, under the same protection.
+    let (role, hosts, default): (_, Box<[_]>, _) = match set.role {
+        Role::Canary(_) => (Role::Canary(Arc::default()), Box::default(), None),
+        _ => (set.role.clone(), set.hosts.iter().map(host).collect(), set.default.as_ref().map(rule)),
+    };
+    RouteSet {
+        owner: set.owner.clone(),
+        class: set.class.clone(),
+        role,
+        index: RuleIndex::new(&hosts, default.as_ref()),
+        hosts,
+        default,
+        host_effects: host_effects(set).into(),
+        effects,
+        tls: set.tls.clone(),
+        references: set.references.clone(),
+        diagnostics: Box::default(),
+        own_annotations: set.own_annotations.clone(),
+        patterns: PathPatterns(set.automaton_paths().into_iter().map(covering).collect()),
+    }
+}
+
+pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
+    let rule = |rule: &GatewayRule| GatewayRule {
+        matches: rule.matches.iter().map(widened).collect(),
+        ..GatewayRule::default()
+    };
+    let annotated = route.annotated.as_deref().map(ingress).unwrap_or_else(|| RouteSet {
+        owner: route.owner.clone(),
+        class: Class::None,
+        role: Role::Main,
+        hosts: Box::default(),
+        default: None,
+        index: RuleIndex::default(),
+        effects: effects(),
+        host_effects: Arc::default(),
+        tls: Default::default(),
+        references: Box::default(),
+        diagnostics: Box::default(),
+        own_annotations: Box::default(),
+        patterns: PathPatterns::default(),
+    });
+    GatewayRoute {
+        owner: route.owner.clone(),
+        generation: route.generation,
+        parents: route.parents.clone(),
+        hosts: route.hosts.clone(),
+        rules: route.rules.iter().map(rule).collect(),
+        annotated: Some(annotated.into()),
+        pattern_text: 0,
+    }
+}
+
+/// For a route whose matches are too many to be closed one by one.
+pub fn all_paths(refused: &GatewayRoute) -> GatewayRoute {
+    let rule =
+        GatewayRule { matches: [RuleMatch::new(PathMatch::Prefix, "/")].into(), ..GatewayRule::default() };
+    GatewayRoute { rules: [rule].into(), ..route(refused) }
+}
+
+fn effects() -> Arc<Effects> {
+    Arc::new(Effects { refusal: Some(REFUSED_OBJECT), ..Effects::default() })
+}
+
+/// Keeps what the paths of other objects on the hosts rely on.
+fn host_effects(set: &RouteSet) -> HostEffects {
+    let (host, rewriting) = (&set.host_effects, &set.effects.rewriting);
+    let mut client_certificates = host.client_certificates.clone();
+    if let Some(Ok(subject)) = &client_certificates.subject
+        && subject.size() > MAX_SUBJECT_SIZE
+    {
+        client_certificates.subject = Some(Err(RegexError::TooLarge(MAX_SUBJECT_SIZE)));
+    }
+    let is_rewritten = |rule: &Rule| rewriting.target.as_ref().is_some_and(|it| it.as_str() != &*rule.path);
+    let makes_patterns = rewriting.redirect.is_some() || set.rules().any(is_rewritten);
+    HostEffects {
+        refusal: host.refusal.or(host.snippet.as_ref().map(|_| "server-snippet")),
+        snippet: None,
+        backend_tls: None,
+        client_certificates,
+        ciphers: host.ciphers.clone(),
+        passthrough: None,
+        app_root: None,
+        paths: if makes_patterns { PathSyntax::Patterns } else { host.paths },
+        aliases: host.aliases.clone(),
+        redirected: host.redirected.iter().take(MAX_REDIRECTED).cloned().collect(),
+        prefers_gateway_api: host.prefers_gateway_api,
+    }
+}
+
+fn widened(matched: &RuleMatch) -> RuleMatch {
+    let mut wider = matched.clone();
+    wider.pattern = matched.pattern.as_ref().map(|pattern| pattern.widened().into());
+    let (headers, query) = (wider.conditions.headers.iter_mut(), wider.conditions.query.iter_mut());
+    for value in headers.map(|(_, value)| value).chain(query.map(|(_, value)| value)) {
+        if matches!(value, ValueMatch::Pattern(_)) {
+            *value = ValueMatch::Any;
+        }
+    }
+    wider
+}

@@ -1,0 +1,134 @@
+//! What is counted, and the limits. A new measure needs a row here, and its count in `Version::measure`.
+
+use std::ops::{Index, IndexMut};
+
+use super::{MAX_ROUTES, OVER_BUDGET, Refusal};
+use crate::routes::path_patterns::MAX_PATTERN_TEXT;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measure {
+    /// Bytes of regular expressions, which determine the time to parse them.
+    PatternText,
+    /// Bytes of their automata, which determine the time to build them.
+    PatternMemory,
+    /// Copies of rules, for aliases, hostnames and backends, and redirected hosts.
+    Routes,
+    /// Ports of one Service, each of which has a copy of its endpoints.
+    ServicePorts,
+}
+
+pub struct Limit {
+    pub object: usize,
+    /// For the sum of the versions in use. `None` if there is no such limit.
+    pub namespace: Option<usize>,
+    /// The amount that messages count as 1, and the words after that number.
+    unit: (usize, &'static str),
+    field: &'static str,
+    repair: &'static str,
+}
+
+impl Measure {
+    const ALL: [Self; 4] = [Self::PatternText, Self::PatternMemory, Self::Routes, Self::ServicePorts];
+
+    pub const fn limit(self) -> Limit {
+        match self {
+            Self::PatternText => Limit {
+                object: MAX_PATTERN_TEXT,
+                namespace: Some(1 << 20),
+                unit: (1 << 10, "KiB of regular expressions"),
+                field: "spec.rules",
+                repair: "Use fewer or shorter expressions in paths, matches and annotations.",
+            },
+            Self::Routes => Limit {
+                object: MAX_ROUTES,
+                namespace: Some(75_000),
+                unit: (
+                    1,
+                    "routes (paths times aliases, 2 for each redirected host, or matches times hostnames times backends)",
+                ),
+                field: "spec.rules",
+                repair: "Use a wildcard instead of many names, or fewer paths.",
+            },
+            Self::ServicePorts => Limit {
+                object: 100,
+                namespace: None,
+                unit: (1, "ports of one Service"),
+                field: "spec.rules",
+                repair: "Move some of the rules to another object.",
+            },
+            Self::PatternMemory => Limit {
+                object: 48 << 20,
+                namespace: Some(80 << 20),
+                unit: (1 << 20, "MiB for compiled regular expressions"),
+                field: "spec.rules",
+                repair: "Use fewer expressions in paths, matches and annotations, and + or * instead of {n,m}.",
+            },
+        }
+    }
+}
+
+impl Limit {
+    fn refusal(&self, subject: &str, limit: usize) -> Refusal {
+        let (number, unit) = (limit / self.unit.0, self.unit.1);
+        let message = format!("{subject} exceeds the limit of {number} {unit}. {}", self.repair);
+        Refusal { reason: OVER_BUDGET, field: self.field, message }
+    }
+}
+
+/// An amount of each measure.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Cost([usize; Measure::ALL.len()]);
+
+impl Cost {
+    pub fn check_object(self) -> Result<(), Refusal> {
+        let excess = Measure::ALL.into_iter().find(|measure| self[*measure] > measure.limit().object);
+        excess.map(Measure::limit).map_or(Ok(()), |limit| Err(limit.refusal("The object", limit.object)))
+    }
+
+    pub fn check_namespace(self) -> Result<(), Refusal> {
+        self.check_sum("With this object, its namespace", |amount| amount)
+    }
+
+    /// A budget is a fifth more than that of a namespace, so that one namespace cannot use it up.
+    pub fn check_file(self, budgets: usize) -> Result<(), Refusal> {
+        self.check_sum("With this object, its file", |amount| budgets * (amount + amount / 5))
+    }
+
+    fn check_sum(self, subject: &str, scale: impl Fn(usize) -> usize) -> Result<(), Refusal> {
+        for (measure, limit) in Measure::ALL.map(|measure| (measure, measure.limit())) {
+            if let Some(amount) = limit.namespace.map(&scale).filter(|amount| self[measure] > *amount) {
+                return Err(limit.refusal(subject, amount));
+            }
+        }
+        Ok(())
+    }
+
+    /// Without the measures that have no limit for a namespace.
+    pub fn of_namespace(self) -> Self {
+        Self(Measure::ALL.map(|measure| measure.limit().namespace.map_or(0, |_| self[measure])))
+    }
+
+    /// Whether any amount is greater.
+    pub fn exceeds(self, other: Self) -> bool {
+        Measure::ALL.into_iter().any(|measure| self[measure] > other[measure])
+    }
+
+    /// This sum, with `new` in place of its part `old`.
+    pub fn replacing(self, old: Self, new: Self) -> Self {
+        Self(Measure::ALL.map(|measure| self[measure] - old[measure] + new[measure]))
+    }
+}
+
+impl Index<Measure> for Cost {
+    type Output = usize;
+
+    fn index(&self, measure: Measure) -> &usize {
+        &self.0[measure as usize]
+    }
+}
+
+impl IndexMut<Measure> for Cost {
+    fn index_mut(&mut self, measure: Measure) -> &mut usize {
+        &mut self.0[measure as usize]
+    }
+}

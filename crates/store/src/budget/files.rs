@@ -1,0 +1,113 @@
+//! The accounts of files with objects of several namespaces, which would otherwise have the budgets of all of them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ahash::HashMap;
+
+use super::Refusal;
+use super::cost::Cost;
+use crate::objects::Kind;
+use crate::routes::gateway::ObjectKey;
+
+/// A file has one budget for each this many bytes: the largest object of the API server.
+const BYTES_PER_BUDGET: usize = 1_500_000;
+
+/// Objects that share the budget of a file.
+#[derive(Clone, Debug)]
+pub struct SharedFile {
+    /// Those of the previous version of the file.
+    former: Vec<ObjectKey>,
+    objects: Vec<ObjectKey>,
+    bytes: usize,
+}
+
+impl SharedFile {
+    /// For a file that had the `former` objects. `None` if the budget of a namespace covers both versions.
+    pub fn new<'a>(
+        former: impl Iterator<Item = &'a ObjectKey> + Clone,
+        objects: impl Iterator<Item = &'a ObjectKey> + Clone,
+        bytes: usize,
+    ) -> Option<Self> {
+        let (former, objects) = (sharing(former), sharing(objects));
+        (!former.is_empty() || !objects.is_empty()).then_some(Self { former, objects, bytes })
+    }
+}
+
+fn sharing<'a>(all: impl Iterator<Item = &'a ObjectKey> + Clone) -> Vec<ObjectKey> {
+    let keys = all.filter(|(kind, _)| *kind == Kind::Ingress || kind.is_route());
+    let first = keys.clone().next().map(|(_, name)| &name.namespace);
+    let is_shared = keys.clone().any(|(_, name)| Some(&name.namespace) != first);
+    if is_shared { keys.cloned().collect() } else { Vec::new() }
+}
+
+#[derive(Default)]
+pub(super) struct Files {
+    numbers: HashMap<ObjectKey, u64>,
+    accounts: HashMap<u64, Account>,
+    last_number: u64,
+}
+
+struct Account {
+    budgets: usize,
+    total: Cost,
+    objects: usize,
+    namespaces: BTreeSet<Arc<str>>,
+}
+
+impl Files {
+    /// `in_use` is the cost of an object. Returns the namespaces whose room may have changed.
+    pub fn set(&mut self, file: SharedFile, in_use: impl Fn(&ObjectKey) -> Cost) -> BTreeSet<Arc<str>> {
+        let affected = || file.former.iter().chain(&file.objects);
+        for key in affected() {
+            self.replace(key, in_use(key), Cost::default());
+            self.forget(key);
+        }
+        self.last_number += 1;
+        for key in &file.objects {
+            if self.numbers.insert(key.clone(), self.last_number).is_some() {
+                continue;
+            }
+            let account = self.accounts.entry(self.last_number).or_insert_with(|| Account {
+                budgets: file.bytes.div_ceil(BYTES_PER_BUDGET).max(1),
+                total: Cost::default(),
+                objects: 0,
+                namespaces: BTreeSet::new(),
+            });
+            account.objects += 1;
+            account.namespaces.insert(key.1.namespace.clone());
+            self.replace(key, Cost::default(), in_use(key));
+        }
+        affected().map(|key| key.1.namespace.clone()).collect()
+    }
+
+    /// For an object that costs nothing any more.
+    pub fn forget(&mut self, key: &ObjectKey) {
+        let Some(number) = self.numbers.remove(key) else { return };
+        let Some(account) = self.accounts.get_mut(&number) else { return };
+        account.objects -= 1;
+        if account.objects == 0 {
+            self.accounts.remove(&number);
+        }
+    }
+
+    pub fn replace(&mut self, key: &ObjectKey, old: Cost, new: Cost) {
+        if let Some(account) = self.numbers.get(key).and_then(|number| self.accounts.get_mut(number)) {
+            account.total = account.total.replacing(old, new);
+        }
+    }
+
+    pub fn check(&self, key: &ObjectKey, old: Cost, new: Cost) -> Result<(), Refusal> {
+        self.account(key)
+            .map_or(Ok(()), |account| account.total.replacing(old, new).check_file(account.budgets))
+    }
+
+    /// The namespaces of the file of an object.
+    pub fn namespaces(&self, key: &ObjectKey) -> impl Iterator<Item = &Arc<str>> + use<'_> {
+        self.account(key).into_iter().flat_map(|account| &account.namespaces)
+    }
+
+    fn account(&self, key: &ObjectKey) -> Option<&Account> {
+        self.accounts.get(self.numbers.get(key)?)
+    }
+}

@@ -1,0 +1,69 @@
+//! Parts of a snapshot that must be rebuilt. The store records them while it applies events; `compile` takes them and
+//! rebuilds nothing else.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ahash::HashSet;
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::clusters::ClusterKey;
+
+use super::objects::{Kind, ObjectName};
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Changes {
+    /// A change affects all hosts.
+    pub all_hosts: bool,
+    /// Hosts whose routes changed.
+    pub hosts: HashSet<HostPattern>,
+    /// Hosts of which only the certificates may have changed.
+    pub certificates: HashSet<HostPattern>,
+    pub clusters: HashSet<ClusterKey>,
+    /// Ingresses whose diagnostics must be updated.
+    pub ingresses: HashSet<ObjectName>,
+    /// Changed Secrets; one of them may be the default certificate.
+    pub secrets: HashSet<ObjectName>,
+    /// A policy changed, or the policies that a pod lists.
+    pub policies: bool,
+    /// Addresses of changed pods.
+    pub pods: HashSet<IpAddr>,
+    /// Addresses of changed Services.
+    pub services: HashSet<IpAddr>,
+    /// Services that changed, or whose endpoints did. Only the HBONE port serves Services without a
+    /// route, so [`Self::is_empty`] ignores them.
+    pub mesh_services: HashSet<ObjectName>,
+    /// Changed Namespaces, which can name a waypoint; also ignored by [`Self::is_empty`].
+    pub namespaces: HashSet<Arc<str>>,
+    /// A ConfigMap with root certificates changed.
+    pub trust: bool,
+    /// The listeners of all Gateways must be checked again.
+    pub gateways: bool,
+    /// Changed routes, BackendTLSPolicies and Namespaces, and parents whose certificates may have changed.
+    pub gateway_objects: HashSet<(Kind, ObjectName)>,
+    /// Objects of other kinds than Ingresses and routes that are refused, or no longer are.
+    pub refusals: HashSet<(Kind, ObjectName)>,
+    /// TCP or UDP services were added, removed or changed.
+    pub streams: bool,
+    /// Fingerprints of leaf certificates whose OCSP status changed.
+    pub staples: HashSet<[u8; 32]>,
+}
+
+impl Changes {
+    pub fn is_empty(&self) -> bool {
+        !self.all_hosts
+            && self.hosts.is_empty()
+            && self.certificates.is_empty()
+            && self.clusters.is_empty()
+            && self.ingresses.is_empty()
+            && self.secrets.is_empty()
+            && !self.policies
+            && self.pods.is_empty()
+            && self.services.is_empty()
+            && !self.trust
+            && !self.gateways
+            && self.gateway_objects.is_empty()
+            && self.refusals.is_empty()
+            && !self.streams
+            && self.staples.is_empty()
+    }
+}

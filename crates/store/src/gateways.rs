@@ -1,0 +1,263 @@
+//! Objects of the Gateway API, with an index of the objects that each change affects.
+
+mod dependencies;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_snapshot::clusters::ClusterKey;
+
+use super::changes::Changes;
+use super::index::Index;
+use super::objects::reference_grant::{Referent, Referrer};
+use super::objects::{
+    BackendTlsPolicy, Gateway, GatewayClass, Kind, ListenerSet, Object, ObjectName, PortProtocol,
+    ReferenceGrant,
+};
+use super::table::{IndexUpdate, Table};
+use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
+pub use dependencies::named_objects;
+use dependencies::{Dependent, clusters_of, grants_beside};
+
+/// Label of the Services that the leader creates for Gateways. Its value is the name in `publish-service`.
+pub const SERVICE_LABEL: &str = "portcullis.dev/gateway-of";
+
+/// A port that is opened for a Gateway.
+pub type GatewayPort = (PortProtocol, SocketAddr);
+
+#[derive(Default)]
+pub struct GatewayObjects {
+    classes: BTreeMap<ObjectName, GatewayClass>,
+    gateways: Table<Gateway>,
+    routes: BTreeMap<Kind, Table<GatewayRoute>>,
+    sets: Table<ListenerSet>,
+    tls_policies: Table<BackendTlsPolicy>,
+    grants: BTreeMap<ObjectName, ReferenceGrant>,
+    /// By dependency and kind of the dependent object.
+    dependents: Index<(ObjectKey, Kind)>,
+    /// Backends of routes, with the number of routes.
+    clusters: BTreeMap<ClusterKey, usize>,
+    listening: HashMap<GatewayPort, Result<(), Arc<str>>>,
+}
+
+impl GatewayObjects {
+    pub(super) fn put(&mut self, object: Object, changes: &mut Changes) {
+        let key = (object.kind(), object.metadata().name.clone());
+        match object {
+            Object::GatewayClass(class) => {
+                self.classes.insert(key.1, class);
+                changes.gateways = true;
+            }
+            Object::ReferenceGrant(grant) => {
+                self.touch(grants_beside(&key.1), changes);
+                self.grants.insert(key.1, grant);
+            }
+            Object::Gateway(gateway) => self.set_gateway(&key, Some(gateway.into()), changes),
+            Object::ListenerSet(set) => self.set_listener_set(&key, Some(set.into()), changes),
+            Object::BackendTlsPolicy(policy) => self.set_tls_policy(&key, Some(policy.into()), changes),
+            _ => {}
+        }
+    }
+
+    pub(super) fn remove(&mut self, kind: Kind, name: &ObjectName, changes: &mut Changes) {
+        let key = (kind, name.clone());
+        match kind {
+            Kind::GatewayClass => changes.gateways |= self.classes.remove(name).is_some(),
+            Kind::ReferenceGrant => {
+                self.touch(grants_beside(name), changes);
+                self.grants.remove(name);
+            }
+            Kind::Gateway => self.set_gateway(&key, None, changes),
+            Kind::ListenerSet => self.set_listener_set(&key, None, changes),
+            Kind::BackendTlsPolicy => self.set_tls_policy(&key, None, changes),
+            _ => self.set_route(&key, None, changes),
+        }
+    }
+
+    fn set_gateway(&mut self, key: &ObjectKey, new: Option<Arc<Gateway>>, changes: &mut Changes) {
+        for (gateway, entry) in self.gateways.replace(&key.1, new) {
+            self.index(key, &*gateway, entry);
+            changes.gateways = true;
+        }
+    }
+
+    fn set_listener_set(&mut self, key: &ObjectKey, new: Option<Arc<ListenerSet>>, changes: &mut Changes) {
+        for (set, entry) in self.sets.replace(&key.1, new) {
+            self.index(key, &*set, entry);
+            changes.gateways = true;
+        }
+    }
+
+    fn set_tls_policy(&mut self, key: &ObjectKey, new: Option<Arc<BackendTlsPolicy>>, changes: &mut Changes) {
+        for (policy, entry) in self.tls_policies.replace(&key.1, new) {
+            self.index(key, &*policy, entry);
+            self.touch_targets(&policy, changes);
+            changes.gateway_objects.insert(key.clone());
+        }
+    }
+
+    pub(super) fn set_route(
+        &mut self,
+        key: &ObjectKey,
+        new: Option<Arc<GatewayRoute>>,
+        changes: &mut Changes,
+    ) {
+        for (route, entry) in self.routes.entry(key.0).or_default().replace(&key.1, new) {
+            self.index(key, &*route, entry);
+            for cluster in clusters_of(&route) {
+                let count = self.clusters.entry(cluster.clone()).or_default();
+                match entry {
+                    IndexUpdate::In => *count += 1,
+                    IndexUpdate::Out if *count > 1 => *count -= 1,
+                    IndexUpdate::Out => _ = self.clusters.remove(&cluster),
+                }
+                changes.clusters.insert(cluster);
+            }
+            changes.gateway_objects.insert(key.clone());
+        }
+    }
+
+    fn index(&mut self, (kind, name): &ObjectKey, object: &impl Dependent, entry: IndexUpdate) {
+        for dependency in object.dependencies() {
+            self.dependents.file((dependency, *kind), name, entry);
+        }
+    }
+
+    /// Records the objects that depend on `changed`.
+    pub(super) fn touch(&self, changed: ObjectKey, changes: &mut Changes) {
+        if changed.0 == Kind::Namespace && self.gateways.values().next().is_some() {
+            changes.gateway_objects.insert(changed.clone());
+        }
+        changes.gateway_objects.extend(self.routes_using(&changed));
+        for key in self.dependents(&changed, [Kind::BackendTlsPolicy]) {
+            if let (Kind::ConfigMap, Some(policy)) = (changed.0, self.tls_policies.get(&key.1)) {
+                self.touch_targets(policy, changes);
+            }
+            changes.gateway_objects.insert(key);
+        }
+        for key in self.dependents(&changed, [Kind::Gateway, Kind::ListenerSet]) {
+            let client = self.gateways.get(&key.1).and_then(|gateway| gateway.client_certificate.as_ref());
+            // The certificate of a listener affects no other object.
+            if changed.0 == Kind::Secret && client.is_none_or(|client| client.name != changed.1) {
+                changes.gateway_objects.insert(key);
+            } else {
+                changes.gateways = true;
+            }
+        }
+    }
+
+    fn touch_targets(&self, policy: &BackendTlsPolicy, changes: &mut Changes) {
+        for name in policy.services().map(|target| &target.object.name).collect::<BTreeSet<_>>() {
+            self.touch((Kind::Service, name.clone()), changes);
+        }
+    }
+
+    fn dependents(&self, of: &ObjectKey, kinds: impl IntoIterator<Item = Kind>) -> Vec<ObjectKey> {
+        let mut keys = Vec::new();
+        for kind in kinds {
+            keys.extend(self.dependents.get(&(of.clone(), kind)).map(|name| (kind, name.clone())));
+        }
+        keys
+    }
+
+    /// Whether there is an equal object: often only its status changed.
+    pub(super) fn has(&self, object: &Object) -> bool {
+        let name = &object.metadata().name;
+        match object {
+            Object::GatewayClass(new) => self.classes.get(name) == Some(new),
+            Object::Gateway(new) => self.gateways.holds(name, new),
+            Object::ListenerSet(new) => self.sets.holds(name, new),
+            Object::BackendTlsPolicy(new) => self.tls_policies.holds(name, new),
+            Object::ReferenceGrant(new) => self.grants.get(name) == Some(new),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the outcome changed.
+    pub(super) fn set_listening(
+        &mut self,
+        socket: GatewayPort,
+        outcome: Option<Result<(), Arc<str>>>,
+    ) -> bool {
+        let before = match outcome.clone() {
+            Some(outcome) => self.listening.insert(socket, outcome),
+            None => self.listening.remove(&socket),
+        };
+        before != outcome
+    }
+
+    pub fn classes(&self) -> impl Iterator<Item = &GatewayClass> {
+        self.classes.values()
+    }
+
+    /// The oldest first.
+    pub fn gateways(&self) -> Vec<&Arc<Gateway>> {
+        oldest_first(self.gateways.values(), |it| it.metadata.age_order())
+    }
+
+    /// The oldest first.
+    pub fn sets_of(&self, gateway: &ObjectName) -> Vec<&Arc<ListenerSet>> {
+        let keys = self.dependents(&(Kind::Gateway, gateway.clone()), [Kind::ListenerSet]);
+        oldest_first(keys.iter().filter_map(|(_, name)| self.sets.get(name)), |it| it.metadata.age_order())
+    }
+
+    pub fn tls_policy(&self, name: &ObjectName) -> Option<&Arc<BackendTlsPolicy>> {
+        self.tls_policies.get(name)
+    }
+
+    /// The oldest first.
+    pub fn tls_policies_of(&self, service: &ObjectName) -> Vec<&Arc<BackendTlsPolicy>> {
+        let keys = self.dependents(&(Kind::Service, service.clone()), [Kind::BackendTlsPolicy]);
+        oldest_first(keys.iter().filter_map(|(_, name)| self.tls_policy(name)), |it| it.metadata.age_order())
+    }
+
+    pub fn route(&self, (kind, name): &ObjectKey) -> Option<&Arc<GatewayRoute>> {
+        self.routes.get(kind)?.get(name)
+    }
+
+    /// Routes that refer to a parent, a Service or another object.
+    pub fn routes_using(&self, object: &ObjectKey) -> Vec<ObjectKey> {
+        self.dependents(object, Kind::routes())
+    }
+
+    /// Whether `from` may refer to `to`. References within a namespace need no grant.
+    pub fn permits(&self, (kind, from): &ObjectKey, to: &Referent) -> bool {
+        if from.namespace == to.name.namespace {
+            return true;
+        }
+        let from =
+            Referrer { group: GROUP.into(), kind: kind.as_str().into(), namespace: from.namespace.clone() };
+        let grants = self.grants.range(grants_beside(&to.name).1..);
+        let mut grants = grants.take_while(|(name, _)| name.namespace == to.name.namespace);
+        grants.any(|(_, grant)| grant.permits(&from, to))
+    }
+
+    /// The outcome of opening a port; `None` until it is known.
+    pub fn listening(&self, socket: &GatewayPort) -> Option<&Result<(), Arc<str>>> {
+        self.listening.get(socket)
+    }
+
+    pub fn clusters(&self) -> impl Iterator<Item = &ClusterKey> {
+        self.clusters.keys()
+    }
+
+    pub fn uses(&self, cluster: &ClusterKey) -> bool {
+        self.clusters.contains_key(cluster)
+    }
+
+    pub(super) fn clusters_of<'a>(&'a self, service: &'a ObjectName) -> impl Iterator<Item = &'a ClusterKey> {
+        let from = self.clusters.range(ClusterKey::first_of(service)..).map(|(key, _)| key);
+        from.take_while(move |key| key.service == *service)
+    }
+}
+
+fn oldest_first<'a, T, K: Ord>(
+    objects: impl Iterator<Item = &'a Arc<T>>,
+    age_order: impl Fn(&'a T) -> K,
+) -> Vec<&'a Arc<T>> {
+    let mut objects: Vec<_> = objects.collect();
+    objects.sort_by_key(|object| age_order(object));
+    objects
+}

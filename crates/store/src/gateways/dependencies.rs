@@ -1,0 +1,103 @@
+//! Dependencies of Gateway API objects. They are a function of the object alone, because the store computes them again
+//! when it removes the object.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_snapshot::clusters::ClusterKey;
+
+use crate::objects::gateway::ListenerSpec;
+use crate::objects::{BackendTlsPolicy, Gateway, Kind, ListenerSet, Object, ObjectName};
+use crate::routes::gateway::{GatewayRoute, ObjectKey};
+
+pub(super) trait Dependent {
+    /// Objects whose changes affect this one.
+    fn dependencies(&self) -> BTreeSet<ObjectKey>;
+}
+
+/// Secrets and ConfigMaps that an object refers to. `None` for kinds without such references.
+pub fn named_objects(object: &Object) -> Option<BTreeSet<ObjectKey>> {
+    let mut named = match object {
+        Object::Gateway(gateway) => gateway.dependencies(),
+        Object::ListenerSet(set) => set.dependencies(),
+        Object::BackendTlsPolicy(policy) => policy.dependencies(),
+        Object::GatewayRoute(object) => object.route.dependencies(),
+        _ => return None,
+    };
+    named.retain(|(kind, _)| matches!(kind, Kind::Secret | Kind::ConfigMap));
+    Some(named)
+}
+
+/// Key for all ReferenceGrants in the namespace of `object`.
+pub(super) fn grants_beside(object: &ObjectName) -> ObjectKey {
+    (Kind::ReferenceGrant, ObjectName::new(object.namespace.clone(), ""))
+}
+
+fn namespace_of(object: &ObjectName) -> ObjectKey {
+    (Kind::Namespace, ObjectName::new("", object.namespace.clone()))
+}
+
+/// Adds the ReferenceGrants for targets in other namespaces.
+fn with_grants(owner: &ObjectName, targets: impl Iterator<Item = ObjectKey>) -> BTreeSet<ObjectKey> {
+    let grants = |target: &ObjectName| (target.namespace != owner.namespace).then(|| grants_beside(target));
+    targets.flat_map(|target| grants(&target.1).into_iter().chain([target])).collect()
+}
+
+fn secrets_of(listeners: &[Arc<ListenerSpec>]) -> impl Iterator<Item = ObjectKey> {
+    listeners.iter().flat_map(|it| it.certificates()).map(|secret| (Kind::Secret, secret.name.clone()))
+}
+
+impl Dependent for Gateway {
+    fn dependencies(&self) -> BTreeSet<ObjectKey> {
+        let client = self.client_certificate.iter().map(|secret| (Kind::Secret, secret.name.clone()));
+        let authorities = self.frontend.all().flat_map(|validation| &validation.authorities);
+        let authorities = authorities.map(|map| (Kind::ConfigMap, map.name.clone()));
+        with_grants(&self.metadata.name, secrets_of(&self.listeners).chain(client).chain(authorities))
+    }
+}
+
+impl Dependent for ListenerSet {
+    fn dependencies(&self) -> BTreeSet<ObjectKey> {
+        let mut all = with_grants(&self.metadata.name, secrets_of(&self.listeners));
+        all.extend([namespace_of(&self.metadata.name), (Kind::Gateway, self.parent.name.clone())]);
+        all
+    }
+}
+
+impl Dependent for BackendTlsPolicy {
+    fn dependencies(&self) -> BTreeSet<ObjectKey> {
+        let services = self.services().map(|target| (Kind::Service, target.object.name.clone()));
+        services.chain(self.authorities.iter().map(|map| (Kind::ConfigMap, map.name.clone()))).collect()
+    }
+}
+
+impl Dependent for GatewayRoute {
+    fn dependencies(&self) -> BTreeSet<ObjectKey> {
+        let backends = |kind| self.backends().map(move |backend| (kind, backend.name.clone()));
+        let mut all = with_grants(&self.owner.name, backends(Kind::Service));
+        if self.owner.kind == Kind::UdpRoute {
+            // UDP endpoints are compiled with the route. The key stands for all slices of the Service.
+            all.extend(backends(Kind::EndpointSlice));
+        }
+        let references = self.annotated.iter().flat_map(|set| &set.references);
+        all.extend(references.map(|reference| (reference.kind, reference.name.clone())));
+        all.extend(self.parents.iter().filter_map(|parent| self.parent_key(parent)));
+        all.insert(namespace_of(&self.owner.name));
+        all
+    }
+}
+
+/// TCP backends of a route, including those of its annotations.
+pub(super) fn clusters_of(route: &GatewayRoute) -> BTreeSet<ClusterKey> {
+    if route.owner.kind == Kind::UdpRoute {
+        return BTreeSet::new();
+    }
+    let effects = route.effects();
+    let others = effects.other_services().map(|(_, backend)| ClusterKey {
+        service: backend.service.clone(),
+        port: backend.port.clone(),
+        by_service: false,
+    });
+    let fallback = effects.backend.fallback.as_ref().map(ClusterKey::default_of);
+    route.backends().filter_map(|backend| route.cluster(backend)).chain(others).chain(fallback).collect()
+}

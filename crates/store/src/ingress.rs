@@ -1,0 +1,209 @@
+//! Translation of an Ingress into the route model. `compile` decides whether the routes are served and resolves
+//! conflicts with other objects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, LazyLock};
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+
+use super::objects::{self, Ingress, IngressPath, Kind, PathType};
+use crate::annotations::{self, AnnotationOptions};
+use crate::routes::effects::{Effects, HostEffects};
+use crate::routes::references::{Reference, Use};
+use crate::routes::{
+    Class, HostRules, Owner, RouteSet, Rule, RuleAction, RuleField, RuleIndex, ServiceBackend, TlsBinding,
+    TlsBindings, TlsSecret,
+};
+
+const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+
+/// Shared by all Ingresses without effective annotations, which are most of them.
+static PLAIN: LazyLock<(Arc<Effects>, Arc<HostEffects>)> = LazyLock::new(Default::default);
+
+/// Paths of one host, each with the index of its rule.
+type Paths<'a> = Vec<(usize, &'a IngressPath)>;
+
+pub fn translate(ingress: &Ingress, options: &AnnotationOptions) -> RouteSet {
+    let metadata = &ingress.metadata;
+    let object = ObjectRef::new(Kind::Ingress, &metadata.name);
+    let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
+        annotations::read(&object, &metadata.annotations, options);
+    diagnostics.extend(annotations::misplaced::wrong_prefix(&object, &metadata.annotations, &options.prefix));
+
+    let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
+    for (position, rule) in ingress.rules.iter().enumerate() {
+        // The decoder has reported invalid hosts.
+        let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or("")) else { continue };
+        let (_, paths) = written.entry(host).or_insert_with(|| (position, Vec::new()));
+        paths.extend(rule.paths.iter().map(|path| (rule.index, path)));
+    }
+    if ingress.rules.is_empty() {
+        written.insert(HostPattern::Any, (0, Vec::new()));
+    }
+
+    let (role, effects, host_effects) = stated.finish(&written.keys().collect::<Vec<_>>());
+    let (plain_effects, plain_host_effects) = &*PLAIN;
+    let effects = if effects == **plain_effects { plain_effects.clone() } else { Arc::new(effects) };
+    let host_effects = if host_effects == **plain_host_effects {
+        plain_host_effects.clone()
+    } else {
+        Arc::new(host_effects)
+    };
+
+    let answer = |backend: &objects::IngressBackend| answer(backend, &metadata.name);
+    let rule = |(rule, path): &(usize, &IngressPath)| Rule {
+        field: RuleField::Path { rule: *rule, path: path.index },
+        path: if path.path.is_empty() { "/".into() } else { path.path.as_str().into() },
+        path_type: path.kind,
+        answer: answer(&path.backend),
+        effects: effects.clone(),
+    };
+    let hosts = written.into_iter().map(|(host, (written_at, paths))| HostRules {
+        host,
+        written_at,
+        rules: paths.iter().map(rule).collect(),
+    });
+    let default = ingress.default_backend.as_ref().map(|backend| Rule {
+        field: RuleField::DefaultBackend,
+        path: "/".into(),
+        path_type: PathType::Prefix,
+        answer: answer(backend),
+        effects: effects.clone(),
+    });
+    let tls: TlsBindings = ingress.tls.iter().map(|entry| binding(entry, &metadata.name)).collect();
+    references.extend(tls.iter().filter_map(|entry| entry.secret.name()).map(|secret| Reference {
+        kind: Kind::Secret,
+        name: secret.clone(),
+        used_for: Use::Certificates,
+    }));
+    references.sort();
+    references.dedup();
+
+    let hosts: Box<[_]> = hosts.collect();
+    let mut set = RouteSet {
+        owner: Owner { kind: Kind::Ingress, name: metadata.name.clone(), created: metadata.created },
+        class: class(ingress),
+        role,
+        index: RuleIndex::new(&hosts, default.as_ref()),
+        hosts,
+        default,
+        effects,
+        host_effects,
+        tls,
+        references: references.into(),
+        diagnostics: Box::default(),
+        own_annotations: own.into(),
+        patterns: Default::default(),
+    };
+    diagnostics.extend(about_rules(ingress, &set));
+    if !set.is_canary() {
+        diagnostics.extend(about_tls(ingress, &set));
+    }
+    set.diagnostics = diagnostics.into();
+    set
+}
+
+/// Objects that an Ingress refers to, except Services.
+pub fn named_objects(ingress: &Ingress, options: &AnnotationOptions) -> BTreeSet<(Kind, ObjectName)> {
+    let references = translate(ingress, options).references.into_iter();
+    references.map(|reference| (reference.kind, reference.name)).collect()
+}
+
+fn class(ingress: &Ingress) -> Class {
+    match (&ingress.class, ingress.metadata.annotations.get(CLASS_ANNOTATION)) {
+        (Some(class), _) => Class::Named(class.as_str().into()),
+        (None, Some(class)) => Class::Annotated(class.as_str().into()),
+        (None, None) => Class::None,
+    }
+}
+
+fn answer(backend: &objects::IngressBackend, owner: &ObjectName) -> RuleAction {
+    match backend {
+        objects::IngressBackend::Service { name, port } => RuleAction::Forward(ServiceBackend {
+            service: ObjectName::new(owner.namespace.clone(), name.as_str()),
+            port: port.clone(),
+        }),
+        objects::IngressBackend::Resource => RuleAction::NotFound,
+        objects::IngressBackend::Invalid => RuleAction::Refuse,
+    }
+}
+
+fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
+    let mut hosts: Box<[_]> =
+        entry.hosts.iter().filter_map(|written| HostPattern::parse(&written.host).ok()).collect();
+    hosts.sort_unstable();
+    TlsBinding {
+        index: entry.index,
+        hosts,
+        secret: match &entry.secret {
+            objects::TlsSecretName::Default => TlsSecret::Default,
+            objects::TlsSecretName::Named(name) => {
+                TlsSecret::Named(ObjectName::new(owner.namespace.clone(), name.as_str()))
+            }
+            objects::TlsSecretName::Unusable => TlsSecret::Invalid,
+        },
+    }
+}
+
+fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    let mut warn = |field: String, reason, message: &str| {
+        found.push(Diagnostic::new(Severity::Warning, set.object(), field, reason, message));
+    };
+    for rule in ingress.rules.iter().filter(|rule| rule.paths.is_empty() && set.default.is_none()) {
+        let field = format!("spec.rules[{}].http.paths", rule.index);
+        warn(
+            field,
+            "EmptyRule",
+            "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend.",
+        );
+    }
+    for rule in set.rules().filter(|rule| rule.answer == RuleAction::NotFound) {
+        let field = match rule.field {
+            RuleField::Path { .. } => format!("{}.backend.resource", rule.field),
+            RuleField::DefaultBackend => format!("{}.resource", rule.field),
+        };
+        warn(
+            field,
+            "ResourceBackend",
+            "Resource backends are not supported, so requests get 404. Use a Service.",
+        );
+    }
+    found
+}
+
+/// Problems in `spec.tls` that do not depend on other objects.
+fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    if set.tls.is_empty() {
+        return Vec::new();
+    }
+    if set.named_hosts().next().is_none() {
+        let names_secret = set.tls.iter().any(|entry| entry.secret.name().is_some());
+        let message = "rules without a host are served with the default certificate: add a host to the rules to use this Secret";
+        let ignored = || Diagnostic::new(Severity::Warning, set.object(), "spec.tls", "TlsIgnored", message);
+        return names_secret.then(ignored).into_iter().collect();
+    }
+    let effects = &set.host_effects;
+    let own = set.hosts.iter().map(|rules| &rules.host);
+    let served = own.chain(&*effects.redirected).chain(&*effects.aliases);
+    let useful: BTreeSet<_> =
+        served.clone().cloned().chain(served.filter_map(HostPattern::wildcard)).collect();
+    let mut found = Vec::new();
+    for entry in &ingress.tls {
+        for written in &entry.hosts {
+            let Ok(host) = HostPattern::parse(&written.host) else { continue };
+            if useful.contains(&host) {
+                continue;
+            }
+            let field = format!("spec.tls[{}].hosts[{}]", entry.index, written.index);
+            let message =
+                "no rule has this host, so the certificate is not used for it: add a rule or remove the host";
+            let warning =
+                Diagnostic::new(Severity::Warning, set.object(), field, "TlsHostWithoutRule", message);
+            found.push(warning);
+        }
+    }
+    found
+}

@@ -1,0 +1,366 @@
+//! Store of all objects, with the indexes that `compile` needs.
+//!
+//! Sources send [`Event`]s. For each, the store records the affected hosts and backends in [`Changes`], so that the
+//! cost of a compile depends on the size of the change, not on the number of objects.
+
+pub mod annotations;
+pub mod budget;
+mod changes;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
+pub mod gateways;
+mod index;
+pub mod ingress;
+pub mod manifest;
+pub mod objects;
+mod policies;
+mod references;
+pub mod routes;
+mod table;
+#[cfg(test)]
+mod tests;
+mod updates;
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_certs::ocsp::OcspStatus;
+use portcullis_certs::stapler::StapleEvent;
+use portcullis_snapshot::clusters::ClusterKey;
+
+use crate::annotations::AnnotationOptions;
+use crate::routes::streams::StreamServices;
+use crate::routes::{Reference, RouteSet};
+use budget::Ledger;
+pub use changes::Changes;
+use gateways::GatewayObjects;
+use index::Index;
+use ingress::translate;
+use objects::{
+    AuthorizationPolicy, ConfigMap, EndpointSlice, Ingress, IngressClass, Kind, Namespace, Object,
+    ObjectName, PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, Secret,
+    Service,
+};
+pub use policies::PolicyTable;
+use table::Table;
+
+/// ConfigMap key with the root certificates of a mesh, as istiod writes it.
+pub const ROOT_CERTIFICATES: &str = "root-cert.pem";
+/// ConfigMap key with the revocation lists.
+pub const REVOCATION_LISTS: &str = "ca-crl.pem";
+
+/// A change that a source reports to the store.
+#[derive(Debug)]
+pub enum Event {
+    /// The object is new or changed.
+    Apply(Object),
+    /// Stands in for a version that a source has refused and reported. Its requests get 503.
+    Close(Object),
+    Delete(Kind, ObjectName),
+    /// Precedes the changes of the objects of that file.
+    File(budget::SharedFile),
+    /// A new OCSP status of a leaf certificate.
+    Staple(Arc<OcspStatus>),
+    /// The OCSP source no longer tracks the leaf certificate with this fingerprint.
+    StapleGone([u8; 32]),
+    /// The result of opening a port of a Gateway. `None` if it was closed.
+    Listening(gateways::GatewayPort, Option<Result<(), Arc<str>>>),
+}
+
+impl From<StapleEvent> for Event {
+    fn from(event: StapleEvent) -> Self {
+        match event {
+            StapleEvent::Status(status) => Self::Staple(status),
+            StapleEvent::Gone(fingerprint) => Self::StapleGone(fingerprint),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Streams {
+    tcp: Listed,
+    udp: Listed,
+    by_cluster: Index<ClusterKey>,
+}
+
+/// The services of one protocol, and the ConfigMap that has them.
+#[derive(Default)]
+struct Listed {
+    config_map: Option<ObjectName>,
+    services: Option<Arc<StreamServices>>,
+}
+
+/// Ingresses are stored as [`RouteSet`]s.
+#[derive(Default)]
+pub struct Store {
+    annotation_options: AnnotationOptions,
+    /// From the settings.
+    backends_of_settings: Vec<ClusterKey>,
+    /// ConfigMaps with header fields for all routes, from the settings.
+    header_maps: [Option<ObjectName>; 2],
+    streams: Streams,
+    gateways: GatewayObjects,
+    authorization_policies: PolicyTable<AuthorizationPolicy>,
+    config_maps: Table<ConfigMap>,
+    endpoint_slices: Table<EndpointSlice>,
+    routes: Table<RouteSet>,
+    /// Number of those with `service-upstream`.
+    routes_by_service: usize,
+    ingress_classes: Table<IngressClass>,
+    plain: PlainObjects,
+    peer_authentications: PolicyTable<PeerAuthentication>,
+    pods: Table<Pod>,
+    ready_policies: PolicyTable<ReadyPolicy>,
+    secrets: Table<Secret>,
+    services: Table<Service>,
+    staples: HashMap<[u8; 32], Arc<OcspStatus>>,
+
+    routes_by_host: Index<HostPattern>,
+    /// By the host that is redirected.
+    routes_by_redirected_host: Index<HostPattern>,
+    routes_by_alias: Index<HostPattern>,
+    /// Route sets with aliases, by their own hosts.
+    aliasing_by_host: Index<HostPattern>,
+    routes_by_reference: Index<Reference>,
+    routes_by_cluster: Index<ClusterKey>,
+    slices_by_service: Index<ObjectName>,
+    pem_pairs_by_name: Index<HostPattern>,
+    pods_by_address: Index<IpAddr>,
+    /// Pods that refer to policies.
+    listing_pods: BTreeSet<ObjectName>,
+    services_by_address: Index<IpAddr>,
+    /// Only Secrets whose certificate names an OCSP responder.
+    secrets_by_leaf: Index<[u8; 32]>,
+
+    ledger: Ledger,
+    changes: Changes,
+}
+
+impl Store {
+    /// Reads the annotations of ingress-nginx.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    pub fn with_annotation_options(annotation_options: AnnotationOptions) -> Self {
+        Self { annotation_options, ..Self::default() }
+    }
+
+    /// Tracks changes of these backends even if no route refers to them.
+    pub fn set_backends_of_settings(&mut self, backends: Vec<ClusterKey>) {
+        self.backends_of_settings = backends;
+    }
+
+    /// Changes of these ConfigMaps affect all routes.
+    pub fn set_header_maps(&mut self, names: [Option<&ObjectName>; 2]) {
+        self.header_maps = names.map(Option::<&ObjectName>::cloned);
+    }
+
+    /// Sets the ConfigMaps that list TCP and UDP services.
+    #[must_use]
+    pub fn with_services(mut self, tcp: Option<ObjectName>, udp: Option<ObjectName>) -> Self {
+        self.streams.tcp.config_map = tcp;
+        self.streams.udp.config_map = udp;
+        self
+    }
+
+    pub fn apply(&mut self, event: Event) {
+        match event {
+            Event::Apply(object) => self.put(object),
+            Event::Close(object) => self.put_closed(object),
+            Event::Delete(kind, name) => self.remove(kind, &name),
+            Event::File(file) => self.ledger.set_file(file),
+            Event::Staple(status) => self.put_staple(status),
+            Event::StapleGone(leaf) => {
+                if self.staples.remove(&leaf).is_some() {
+                    self.changes.staples.insert(leaf);
+                }
+            }
+            Event::Listening(address, outcome) => {
+                self.changes.gateways |= self.gateways.set_listening(address, outcome);
+            }
+        }
+    }
+
+    pub fn translate(&self, ingress: &Ingress) -> RouteSet {
+        translate(ingress, &self.annotation_options)
+    }
+
+    /// Calls `inspect` with a store that contains `routes`, and with the resulting changes. Restores the previous state
+    /// afterwards.
+    pub fn with_candidate<R>(&mut self, routes: RouteSet, inspect: impl FnOnce(&Self, &Changes) -> R) -> R {
+        let name = routes.name().clone();
+        self.settle();
+        let pending = std::mem::take(&mut self.changes);
+        let before = self.routes.get(&name).cloned();
+        // Even if the store has an equal one: `inspect` needs the changes.
+        let refusal = self.try_candidate(routes);
+        let changes = std::mem::take(&mut self.changes);
+        let result = inspect(self, &changes);
+        self.set_routes(&name, before);
+        self.ledger.set_refusal(&(Kind::Ingress, name), refusal);
+        self.changes = pending;
+        result
+    }
+
+    /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their namespace only take
+    /// effect now.
+    pub fn take_changes(&mut self) -> Changes {
+        self.settle();
+        std::mem::take(&mut self.changes)
+    }
+
+    pub fn authorization_policies(&self) -> &PolicyTable<AuthorizationPolicy> {
+        &self.authorization_policies
+    }
+
+    pub fn peer_authentications(&self) -> &PolicyTable<PeerAuthentication> {
+        &self.peer_authentications
+    }
+
+    pub fn ready_policies(&self) -> &PolicyTable<ReadyPolicy> {
+        &self.ready_policies
+    }
+
+    /// Pods that refer to policies, sorted by name.
+    pub fn listing_pods(&self) -> impl Iterator<Item = &Arc<Pod>> {
+        self.listing_pods.iter().filter_map(|name| self.pods.get(name))
+    }
+
+    /// Sorted by name. Several pods if they use the address of their node.
+    pub fn pods_at(&self, address: &IpAddr) -> impl Iterator<Item = &Arc<Pod>> {
+        self.pods_by_address.get(address).filter_map(|name| self.pods.get(name))
+    }
+
+    pub fn pod_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.pods_by_address.keys().copied()
+    }
+
+    /// Names of the Services with this ClusterIP: at most one in a cluster, but files can have duplicates.
+    pub fn services_at(&self, address: &IpAddr) -> impl Iterator<Item = &ObjectName> {
+        self.services_by_address.get(address)
+    }
+
+    /// Whether any Ingress enables the annotation `service-upstream`.
+    pub fn has_service_upstream(&self) -> bool {
+        self.routes_by_service > 0
+    }
+
+    pub fn plain(&self) -> &PlainObjects {
+        &self.plain
+    }
+
+    pub fn gateways(&self) -> &GatewayObjects {
+        &self.gateways
+    }
+
+    pub fn config_map(&self, name: &ObjectName) -> Option<&Arc<ConfigMap>> {
+        self.config_maps.get(name)
+    }
+
+    /// Routes of an Ingress.
+    pub fn routes_of(&self, ingress: &ObjectName) -> Option<&Arc<RouteSet>> {
+        self.routes.get(ingress)
+    }
+
+    pub fn routes(&self) -> impl Iterator<Item = &Arc<RouteSet>> {
+        self.routes.values()
+    }
+
+    pub fn ingress_class(&self, name: &str) -> Option<&Arc<IngressClass>> {
+        self.ingress_classes.get(&ObjectName::new("", name))
+    }
+
+    pub fn ingress_classes(&self) -> impl Iterator<Item = &Arc<IngressClass>> {
+        self.ingress_classes.values()
+    }
+
+    pub fn namespace(&self, name: &str) -> Option<&Arc<Namespace>> {
+        self.plain().namespace.get(&ObjectName::new("", name))
+    }
+
+    pub fn secret(&self, name: &ObjectName) -> Option<&Arc<Secret>> {
+        self.secrets.get(name)
+    }
+
+    /// Field of a Secret with the certificate, for diagnostics. The default one if the Secret is missing.
+    pub fn certificate_field(&self, secret: &ObjectName) -> &'static str {
+        self.secret(secret).map_or_else(PairFields::default, |secret| secret.fields).certificate
+    }
+
+    pub fn service(&self, name: &ObjectName) -> Option<&Arc<Service>> {
+        self.services.get(name)
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = &ObjectName> {
+        self.services.values().map(|service| &service.metadata.name)
+    }
+
+    /// OCSP status of the leaf certificate with this fingerprint.
+    pub fn staple(&self, leaf: &[u8; 32]) -> Option<&Arc<OcspStatus>> {
+        self.staples.get(leaf)
+    }
+
+    /// Route sets with rules for exactly this pattern, the oldest first, whether or not their class is served.
+    pub fn routes_for(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
+        self.oldest_first(self.routes_by_host.get(host))
+    }
+
+    /// Route sets that redirect `host` to one of their hosts (`from-to-www-redirect`), the oldest first.
+    pub fn routes_redirecting(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
+        self.oldest_first(self.routes_by_redirected_host.get(host))
+    }
+
+    /// Route sets with `host` as an alias, the oldest first.
+    pub fn routes_with_alias(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
+        self.oldest_first(self.routes_by_alias.get(host))
+    }
+
+    /// Route sets with rules for `host` that have aliases, the oldest first.
+    pub fn routes_aliasing(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
+        self.oldest_first(self.aliasing_by_host.get(host))
+    }
+
+    fn oldest_first<'a>(&'a self, names: impl Iterator<Item = &'a ObjectName>) -> Vec<&'a Arc<RouteSet>> {
+        let mut found: Vec<_> = names.filter_map(|name| self.routes.get(name)).collect();
+        found.sort_by(|a, b| a.owner.age_order().cmp(&b.owner.age_order()));
+        found
+    }
+
+    /// Route sets with a rule for this backend.
+    pub fn routes_to(&self, cluster: &ClusterKey) -> impl Iterator<Item = &Arc<RouteSet>> {
+        self.routes_by_cluster.get(cluster).filter_map(|name| self.routes.get(name))
+    }
+
+    /// The TCP or UDP services, if there is a ConfigMap with them.
+    pub fn stream_services(&self, protocol: PortProtocol) -> Option<&Arc<StreamServices>> {
+        match protocol {
+            PortProtocol::Tcp => self.streams.tcp.services.as_ref(),
+            PortProtocol::Udp => self.streams.udp.services.as_ref(),
+        }
+    }
+
+    /// Sorted by name.
+    pub fn endpoint_slices_of(&self, service: &ObjectName) -> impl Iterator<Item = &Arc<EndpointSlice>> {
+        self.slices_by_service.get(service).filter_map(|name| self.endpoint_slices.get(name))
+    }
+
+    /// PEM files with this pattern among their DNS names, sorted by name.
+    pub fn pem_pairs_of(&self, host: &HostPattern) -> impl Iterator<Item = &Arc<Secret>> {
+        self.pem_pairs_by_name.get(host).filter_map(|name| self.secrets.get(name))
+    }
+
+    /// All hosts of route sets and PEM files.
+    pub fn hosts(&self) -> BTreeSet<HostPattern> {
+        let of_routes = self.routes_by_host.keys().chain(self.routes_by_redirected_host.keys());
+        let of_routes = of_routes.chain(self.routes_by_alias.keys());
+        of_routes.chain(self.pem_pairs_by_name.keys()).cloned().collect()
+    }
+
+    /// All backends of rules and of TCP and UDP services.
+    pub fn clusters(&self) -> impl Iterator<Item = &ClusterKey> {
+        self.routes_by_cluster.keys().chain(self.streams.by_cluster.keys()).chain(self.gateways.clusters())
+    }
+}

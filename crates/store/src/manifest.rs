@@ -1,0 +1,164 @@
+//! Parser for the documents of a manifest. An invalid document does not affect the others.
+//!
+//! Messages of the YAML parser can quote Secrets, so errors have texts of their own.
+
+mod expansion;
+
+use std::path::Path;
+
+use portcullis_base::document::Element;
+use serde_saphyr::Error;
+use serde_saphyr::budget::BudgetBreach;
+
+pub use expansion::Expansion;
+
+/// A document with its first line, starting at 1.
+pub struct Document<'a> {
+    pub line: u64,
+    pub content: Result<Element<'a>, ManifestError>,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {problem}")]
+pub struct ManifestError {
+    pub line: u64,
+    pub reason: &'static str,
+    pub problem: &'static str,
+}
+
+pub fn has_manifest_extension(file: &Path) -> bool {
+    file.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|it| end.eq_ignore_ascii_case(it)))
+}
+
+/// Documents of a YAML or JSON text, without empty ones. Each is parsed when it is requested.
+pub fn documents(text: &str) -> impl Iterator<Item = Document<'_>> {
+    documents_if(text, |_, _| Some(()))
+}
+
+/// Parses only the parts for which `guard` returns a value, and keeps that meanwhile. It gets first line and text.
+pub fn documents_if<'a, G>(
+    text: &'a str,
+    mut guard: impl FnMut(u64, &'a str) -> Option<G>,
+) -> impl Iterator<Item = Document<'a>> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let expansion = Expansion::default();
+    chunks(text).into_iter().filter(|(_, chunk)| !is_blank(chunk)).flat_map(move |(line, chunk)| {
+        let mut documents = Vec::new();
+        let Some(_guard) = guard(line, chunk) else { return documents };
+        if !(starts_like_json(chunk) && parse_json(line, chunk, &mut documents)) {
+            match parse_yaml(line, chunk, &expansion) {
+                Ok(Element::Null) => {}
+                content => documents.push(Document { line, content }),
+            }
+        }
+        documents
+    })
+}
+
+/// Splits at lines with `---` or `...`, which YAML does not allow inside a document, not even in a quoted or block
+/// scalar. A `---` line belongs to the document that follows, because it can contain a part of it.
+fn chunks(text: &str) -> Vec<(u64, &str)> {
+    let mut chunks = Vec::new();
+    let (mut start, mut start_line) = (0, 1);
+    let mut offset = 0;
+    let line_end = if text.contains('\n') { '\n' } else { '\r' };
+    for (line, content) in (1..).zip(text.split_inclusive(line_end)) {
+        let end = offset + content.len();
+        if is_marker(content, "---") {
+            chunks.push((start_line, text.get(start..offset).unwrap_or_default()));
+            (start, start_line) = (offset, line);
+        } else if is_marker(content, "...") {
+            chunks.push((start_line, text.get(start..offset).unwrap_or_default()));
+            (start, start_line) = (end, line + 1);
+        }
+        offset = end;
+    }
+    chunks.push((start_line, text.get(start..).unwrap_or_default()));
+    chunks
+}
+
+fn is_marker(line: &str, marker: &str) -> bool {
+    line.strip_prefix(marker).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
+}
+
+/// Whether there are only comments, directives and white space.
+fn is_blank(chunk: &str) -> bool {
+    let body = chunk.strip_prefix("---").unwrap_or(chunk);
+    body.split(['\n', '\r']).map(str::trim_start).all(|line| line.is_empty() || line.starts_with(['#', '%']))
+}
+
+fn starts_like_json(chunk: &str) -> bool {
+    chunk.strip_prefix("---").unwrap_or(chunk).trim_start().starts_with('{')
+}
+
+/// Parses one or more JSON values; `false` if the text is not JSON, but possibly YAML.
+fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) -> bool {
+    let body = chunk.strip_prefix("---").unwrap_or(chunk);
+    let mut elements = Vec::new();
+    let mut values = serde_json::Deserializer::from_str(body).into_iter::<Element>();
+    let (mut at, mut counted) = (line, 0);
+    loop {
+        at += body.get(counted..values.byte_offset()).unwrap_or_default().matches('\n').count() as u64;
+        counted = values.byte_offset();
+        match values.next() {
+            Some(Ok(element)) => elements.push(Document { line: at, content: Ok(element) }),
+            None => break,
+            Some(Err(error)) if elements.is_empty() && !error.is_eof() => return false,
+            Some(Err(error)) => {
+                let line = line + (error.line() as u64).saturating_sub(1);
+                let problem = if error.is_eof() { "unexpected end of the JSON text" } else { "invalid JSON" };
+                elements.push(Document {
+                    line,
+                    content: Err(ManifestError { line, reason: "InvalidJson", problem }),
+                });
+                break;
+            }
+        }
+    }
+    documents.append(&mut elements);
+    true
+}
+
+fn parse_yaml<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Result<Element<'a>, ManifestError> {
+    let mut options = expansion.options(chunk.len());
+    // A snippet would quote the text.
+    options.with_snippet = false;
+    serde_saphyr::from_str_with_options(chunk, options).map_err(|error| fault(line, chunk, &error))
+}
+
+fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
+    let within = error.location().map_or(1, |location| location.line()).max(1);
+    let mut inner = error;
+    while let Error::AliasError { error, .. } = inner {
+        inner = error;
+    }
+    let (reason, problem) = match inner {
+        Error::Eof { .. } => ("InvalidYaml", "unexpected end of the YAML text"),
+        Error::DuplicateMappingKey { .. } => ("DuplicateKey", "duplicate key in a mapping"),
+        Error::UnknownAnchor { .. } => ("InvalidYaml", "an alias refers to an unknown anchor"),
+        Error::Budget { breach: BudgetBreach::Depth { .. }, .. }
+        | Error::AliasReplayStackDepthExceeded { .. } => ("TooComplex", expansion::TOO_DEEP),
+        Error::Budget { breach: BudgetBreach::RecordedAnchorEvents { .. }, .. } => {
+            ("TooComplex", expansion::LARGE_ANCHORS)
+        }
+        Error::Budget { .. }
+        | Error::AliasReplayLimitExceeded { .. }
+        | Error::AliasExpansionLimitExceeded { .. }
+        | Error::AliasReplayCounterOverflow { .. } => ("TooComplex", expansion::TOO_LARGE),
+        Error::NonFiniteFloat { .. } => ("InvalidYaml", "a number is infinite or not a number"),
+        _ => match tab_near(chunk, within) {
+            Some(line) => {
+                let problem = "the line is indented with a tab: YAML requires spaces";
+                return ManifestError { line: first + line - 1, reason: "InvalidYaml", problem };
+            }
+            None => ("InvalidYaml", "invalid YAML: check indentation, quotes and tabs"),
+        },
+    };
+    ManifestError { line: first + within - 1, reason, problem }
+}
+
+/// The parser reports a tab either in its own line or at the value before it.
+fn tab_near(chunk: &str, reported: u64) -> Option<u64> {
+    let mut near = (1..).zip(chunk.lines()).skip_while(|(number, _)| *number < reported).take(2);
+    near.find(|(_, line)| line.trim_start_matches(' ').starts_with('\t')).map(|(number, _)| number)
+}

@@ -1,0 +1,108 @@
+//! Types for the Kubernetes objects that Portcullis reads, one file for each kind.
+//!
+//! They contain only what `compile` needs: full API types would take far too much memory for 10,000 Secrets. An
+//! invalid field is reported and the rest of the object is used, except for policies, which are decoded strictly.
+
+mod authorization_policy;
+pub mod backend_tls_policy;
+mod config_map;
+mod declare;
+mod endpoint_slice;
+pub mod entries;
+mod field;
+pub mod gateway;
+mod gateway_fields;
+mod gateway_route;
+mod ingress;
+mod ingress_class;
+mod kinds;
+mod label_selector;
+mod metadata;
+mod namespace;
+mod peer_authentication;
+mod pod;
+pub mod policy_document;
+pub mod raw;
+mod ready_policy;
+pub mod reference_grant;
+mod secret;
+mod selector;
+mod service;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use portcullis_base::diagnostics::quoted;
+use portcullis_base::with_kinds;
+
+use super::table::Table;
+pub use crate::routes::PathType;
+pub use authorization_policy::{
+    AuthorizationPolicy, Clause, ClauseValues, HttpValues, PolicyAction, PolicyRule, Term,
+};
+pub use backend_tls_policy::BackendTlsPolicy;
+pub use config_map::ConfigMap;
+use declare::objects;
+pub use endpoint_slice::{EndpointPort, EndpointSlice, SliceEndpoint};
+pub use field::{Diagnostics, Field};
+pub use gateway::{Gateway, GatewayClass, ListenerSet};
+pub use gateway_route::RouteObject;
+pub use ingress::{Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, TlsHost, TlsSecretName};
+pub use ingress_class::IngressClass;
+pub use kinds::{Decoded, Unknown};
+pub use namespace::Namespace;
+pub use peer_authentication::{MtlsMode, PeerAuthentication};
+pub use pod::Pod;
+pub use portcullis_base::document::Element;
+pub use portcullis_base::names::kind::Kind;
+pub use portcullis_base::names::object::{ObjectName, PortProtocol, ServicePortRef, is_label, is_subdomain};
+pub use ready_policy::ReadyPolicy;
+pub use reference_grant::ReferenceGrant;
+pub use secret::{Authorities, PairFields, Secret, SecretOrigin, TICKET_KEYS_TYPE, UserLists};
+pub use service::{Service, ServiceKind, ServicePort};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Metadata {
+    pub name: ObjectName,
+    /// `metadata.creationTimestamp` in seconds since the Unix epoch. Objects without one sort as the youngest.
+    pub created: Option<i64>,
+    pub labels: BTreeMap<String, String>,
+    /// Empty for Secrets.
+    pub annotations: BTreeMap<String, String>,
+}
+
+impl Metadata {
+    /// Sort key for conflicts: the oldest object first, then by namespace and name.
+    pub fn age_order(&self) -> (i64, &str, &str) {
+        (self.created.unwrap_or(i64::MAX), &self.name.namespace, &self.name.name)
+    }
+}
+
+// Each of these has a setter in `store::updates` that maintains its indexes.
+with_kinds!(objects {
+    AuthorizationPolicy(AuthorizationPolicy),
+    BackendTlsPolicy(BackendTlsPolicy),
+    ConfigMap(ConfigMap),
+    EndpointSlice(EndpointSlice),
+    Gateway(Box<Gateway>),
+    GatewayClass(GatewayClass),
+    Ingress(Ingress),
+    IngressClass(IngressClass),
+    ListenerSet(ListenerSet),
+    PeerAuthentication(PeerAuthentication),
+    Pod(Pod),
+    ReferenceGrant(ReferenceGrant),
+    Secret(Secret),
+    Service(Service),
+});
+
+impl Object {
+    pub fn kind(&self) -> Kind {
+        self.identity().0
+    }
+
+    pub fn metadata(&self) -> &Metadata {
+        self.identity().1
+    }
+}

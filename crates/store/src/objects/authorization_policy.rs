@@ -1,0 +1,441 @@
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use http::HeaderName;
+use ipnet::IpNet;
+use portcullis_snapshot::policies::PathTemplate;
+
+use super::peer_authentication::port_number;
+use super::reference_grant::{Referent, decode_referent};
+use super::{Diagnostics, Element, Field, Metadata, quoted, selector};
+
+const DRY_RUN: &str = "istio.io/dry-run";
+const HEADERS: &str = "request.headers[";
+
+/// `security.istio.io AuthorizationPolicy` (v1, v1beta1).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuthorizationPolicy {
+    pub metadata: Metadata,
+    /// Labels of the workloads. If empty, the policy applies to the whole namespace or mesh.
+    pub selector: BTreeMap<String, String>,
+    pub action: PolicyAction,
+    pub rules: Vec<PolicyRule>,
+    /// `targetRef` or `targetRefs`: the policy then applies at a waypoint, not to connections.
+    pub targets: Option<Vec<Referent>>,
+    /// `istio.io/dry-run`.
+    pub dry_run: bool,
+    /// The policy is invalid. It has no rules and denies all connections.
+    pub refused: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum PolicyAction {
+    #[default]
+    Allow,
+    Deny,
+    Audit,
+    Custom,
+}
+
+/// Matches if any term of `from`, any term of `to` and all terms of `when` match; empty lists always match.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PolicyRule {
+    pub from: Vec<Term>,
+    pub to: Vec<Term>,
+    pub when: Vec<Term>,
+}
+
+/// All clauses must match.
+pub type Term = Vec<Clause>;
+
+/// Compares an attribute with some values. `negated` requires that none matches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Clause {
+    pub negated: bool,
+    pub values: ClauseValues,
+}
+
+/// An attribute and its values. Texts can have a `*` at the start or end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClauseValues {
+    SourceIps(Vec<IpNet>),
+    DestinationIps(Vec<IpNet>),
+    DestinationPorts(Vec<u16>),
+    Namespaces(Vec<String>),
+    Principals(Vec<String>),
+    /// Namespace and name.
+    ServiceAccounts(Vec<(String, String)>),
+    TrustDomains(Vec<String>),
+    /// An attribute that only a waypoint can evaluate, with its name as written.
+    Http(String, HttpValues),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HttpValues {
+    Hosts(Vec<String>),
+    Methods(Vec<String>),
+    Paths(Vec<String>),
+    Header(HeaderName, Vec<String>),
+    RemoteIps(Vec<IpNet>),
+    /// Claims of tokens, SNI and the metadata of Envoy.
+    Unsupported,
+}
+
+/// Attribute of a connection, which determines the type of its values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attribute {
+    SourceIp,
+    DestinationIp,
+    DestinationPort,
+    Namespace,
+    Principal,
+    ServiceAccount,
+    TrustDomain,
+    Host,
+    Method,
+    Path,
+    Header,
+    RemoteIp,
+    Unsupported,
+}
+
+/// Schema of `from` or `to`.
+struct Side {
+    list: &'static str,
+    term: &'static str,
+    /// With their negated names.
+    fields: &'static [(&'static str, &'static str, Attribute)],
+}
+
+const FROM: Side = Side {
+    list: "from",
+    term: "source",
+    fields: &[
+        ("principals", "notPrincipals", Attribute::Principal),
+        ("requestPrincipals", "notRequestPrincipals", Attribute::Unsupported),
+        ("namespaces", "notNamespaces", Attribute::Namespace),
+        ("ipBlocks", "notIpBlocks", Attribute::SourceIp),
+        ("remoteIpBlocks", "notRemoteIpBlocks", Attribute::RemoteIp),
+        ("serviceAccounts", "notServiceAccounts", Attribute::ServiceAccount),
+        ("trustDomains", "notTrustDomains", Attribute::TrustDomain),
+    ],
+};
+
+const TO: Side = Side {
+    list: "to",
+    term: "operation",
+    fields: &[
+        ("hosts", "notHosts", Attribute::Host),
+        ("ports", "notPorts", Attribute::DestinationPort),
+        ("methods", "notMethods", Attribute::Method),
+        ("paths", "notPaths", Attribute::Path),
+    ],
+};
+
+/// Supported keys of `when`.
+fn attribute_of_key(key: &str) -> Option<Attribute> {
+    Some(match key {
+        "source.ip" => Attribute::SourceIp,
+        "source.namespace" => Attribute::Namespace,
+        "source.principal" => Attribute::Principal,
+        "source.serviceAccount" => Attribute::ServiceAccount,
+        "source.trustDomain" => Attribute::TrustDomain,
+        "destination.ip" => Attribute::DestinationIp,
+        "destination.port" => Attribute::DestinationPort,
+        "remote.ip" => Attribute::RemoteIp,
+        "request.auth.principal" | "request.auth.audiences" | "request.auth.presenter" | "connection.sni" => {
+            Attribute::Unsupported
+        }
+        _ if key.starts_with(HEADERS) => Attribute::Header,
+        _ if key.starts_with("request.auth.claims[") || key.starts_with("experimental.envoy.filters.") => {
+            Attribute::Unsupported
+        }
+        _ => return None,
+    })
+}
+
+impl AuthorizationPolicy {
+    /// `None` if the selector is invalid.
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        diagnostics.be_strict();
+        let spec = object.member("spec");
+        let selector = selector::decode(&spec, diagnostics)?;
+        spec.only(&["selector", "targetRef", "targetRefs", "action", "provider", "rules"], diagnostics);
+        let targets = decode_targets(&spec, &metadata.name.namespace, !selector.is_empty(), diagnostics);
+        let action = PolicyAction::decode(&spec, diagnostics);
+        let namespace = &metadata.name.namespace;
+        let rules = spec.get("rules").map(|rules| {
+            rules
+                .list(diagnostics, |rule, diagnostics| Some(PolicyRule::decode(rule, namespace, diagnostics)))
+        });
+        let mut rules = rules.unwrap_or_default();
+        if rules.is_empty() && action == PolicyAction::Deny {
+            let message = "a DENY policy without rules has no effect";
+            diagnostics.warning(&spec.member("rules"), "NoRules", message);
+        }
+        let dry_run = is_dry_run(object, diagnostics);
+        let refused = diagnostics.is_refused();
+        if refused {
+            rules.clear();
+        }
+        Some(Self { metadata, selector, action, rules, targets, dry_run, refused })
+    }
+}
+
+fn decode_targets(
+    spec: &Field<'_>,
+    namespace: &str,
+    is_selected: bool,
+    diagnostics: &mut Diagnostics,
+) -> Option<Vec<Referent>> {
+    let (one, several) = (spec.get("targetRef"), spec.get("targetRefs"));
+    let has_one = one.is_some();
+    let has_several = several.as_ref().is_some_and(|list| list.items(diagnostics).len() > 0);
+    if [is_selected, has_one, has_several].into_iter().filter(|is_given| *is_given).count() > 1 {
+        let message = "only one of selector, targetRef and targetRefs is allowed";
+        diagnostics.error(spec, "ConflictingTargets", message);
+    }
+    let decode =
+        |item: &Field<'_>, diagnostics: &mut Diagnostics| decode_referent(item, "", namespace, diagnostics);
+    match one {
+        Some(one) => Some(decode(&one, diagnostics).into_iter().collect()),
+        None => several.filter(|_| has_several).map(|list| list.list(diagnostics, decode)),
+    }
+}
+
+impl PolicyAction {
+    fn decode(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
+        let field = spec.member("action");
+        let text = if field.is_null() { None } else { field.some_text(diagnostics) };
+        let action = match text {
+            None | Some("ALLOW") => Self::Allow,
+            Some("DENY") => Self::Deny,
+            Some("AUDIT") => Self::Audit,
+            Some("CUSTOM") => Self::Custom,
+            Some(other) => {
+                let message = format!("{} is not one of ALLOW, DENY, AUDIT and CUSTOM", quoted(other));
+                diagnostics.error(&field, "InvalidAction", message);
+                // A misspelt DENY must not become ALLOW.
+                Self::Deny
+            }
+        };
+        if spec.get("provider").is_some() != (action == Self::Custom) {
+            let message = "provider is required for the action CUSTOM and not allowed for others";
+            diagnostics.error(&spec.member("provider"), "InvalidProvider", message);
+        }
+        action
+    }
+}
+
+/// Manifests may have the value without quotes.
+fn is_dry_run(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
+    let metadata = object.member("metadata");
+    let annotations = metadata.member("annotations");
+    let field = annotations.member(DRY_RUN);
+    match field.element() {
+        Element::Bool(value) => *value,
+        Element::Integer(1) => true,
+        Element::Null | Element::Integer(0) => false,
+        Element::String(text) => match &**text {
+            "1" | "t" | "T" | "true" | "TRUE" | "True" => true,
+            "" | "0" | "f" | "F" | "false" | "FALSE" | "False" => false,
+            other => {
+                let message =
+                    format!("expected true or false, found {}: the policy is enforced", quoted(other));
+                diagnostics.warning(&field, "InvalidValue", message);
+                false
+            }
+        },
+        other => {
+            let message = format!("expected true or false, found {}: the policy is enforced", other.shape());
+            diagnostics.warning(&field, "InvalidValue", message);
+            false
+        }
+    }
+}
+
+impl PolicyRule {
+    fn decode(rule: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Self {
+        rule.only(&["from", "to", "when"], diagnostics);
+        let when = rule.get("when");
+        Self {
+            from: FROM.decode(rule, namespace, diagnostics),
+            to: TO.decode(rule, namespace, diagnostics),
+            when: when
+                .map(|when| {
+                    when.list(diagnostics, |entry, diagnostics| {
+                        Some(decode_when(entry, namespace, diagnostics))
+                    })
+                })
+                .unwrap_or_default(),
+        }
+    }
+}
+
+impl Side {
+    fn decode(&self, rule: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Vec<Term> {
+        let Some(field) = rule.get(self.list) else { return Vec::new() };
+        let terms = field
+            .list(diagnostics, |entry, diagnostics| Some(self.decode_term(entry, namespace, diagnostics)));
+        if terms.is_empty() {
+            diagnostics.error(&field, "EmptyList", format!("the list must have at least one {}", self.term));
+        }
+        terms
+    }
+
+    fn decode_term(&self, entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Term {
+        entry.only(&[self.term], diagnostics);
+        let field = entry.member(self.term);
+        let names: Vec<_> = self.fields.iter().flat_map(|(name, not_name, _)| [*name, *not_name]).collect();
+        field.only(&names, diagnostics);
+        let mut term = Term::new();
+        for &(positive, negative, attribute) in self.fields {
+            for (negated, name) in [(false, positive), (true, negative)] {
+                let clause = field.get(name).and_then(|values| {
+                    Some(Clause { negated, values: attribute.decode(&values, name, namespace, diagnostics)? })
+                });
+                term.extend(clause);
+            }
+        }
+        if term.is_empty() {
+            diagnostics.error(
+                &field,
+                "EmptyMatch",
+                format!("the {} must have at least one field", self.term),
+            );
+        }
+        let is_named = |clause: &Clause| {
+            matches!(clause.values, ClauseValues::Namespaces(_) | ClauseValues::Principals(_))
+        };
+        let is_account = |clause: &Clause| matches!(clause.values, ClauseValues::ServiceAccounts(_));
+        if term.iter().any(is_account) && term.iter().any(is_named) {
+            let message = "serviceAccounts cannot be combined with namespaces or principals";
+            diagnostics.error(&field, "ConflictingFields", message);
+        }
+        term
+    }
+}
+
+fn decode_when(entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Term {
+    entry.only(&["key", "values", "notValues"], diagnostics);
+    let field = entry.member("key");
+    let key = if field.is_null() { None } else { field.some_text(diagnostics) };
+    let key = key.unwrap_or_default();
+    let Some(attribute) = attribute_of_key(key) else {
+        diagnostics.error(&field, "UnknownKey", format!("unknown condition {}", quoted(key)));
+        return Term::new();
+    };
+    let mut term = Term::new();
+    for (negated, name) in [(false, "values"), (true, "notValues")] {
+        let clause = entry.get(name).and_then(|values| {
+            Some(Clause { negated, values: attribute.decode(&values, key, namespace, diagnostics)? })
+        });
+        term.extend(clause);
+    }
+    if term.is_empty() {
+        diagnostics.error(&field, "EmptyMatch", format!("{} needs values or notValues", quoted(key)));
+    }
+    term
+}
+
+impl Attribute {
+    /// `name` is the name of the field. `None` if it has no values.
+    fn decode(
+        self,
+        field: &Field<'_>,
+        name: &str,
+        namespace: &str,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<ClauseValues> {
+        if field.items(diagnostics).len() == 0 {
+            return None;
+        }
+        let text = |text: &str| Ok(text.to_owned());
+        let account = |text: &str| service_account(text, namespace);
+        Some(match self {
+            Self::SourceIp => ClauseValues::SourceIps(values(field, diagnostics, "InvalidAddress", network)),
+            Self::DestinationIp => {
+                ClauseValues::DestinationIps(values(field, diagnostics, "InvalidAddress", network))
+            }
+            Self::DestinationPort => {
+                ClauseValues::DestinationPorts(values(field, diagnostics, "InvalidPort", port))
+            }
+            Self::Namespace => ClauseValues::Namespaces(values(field, diagnostics, "InvalidValue", text)),
+            Self::Principal => {
+                ClauseValues::Principals(values(field, diagnostics, "InvalidPrincipal", principal))
+            }
+            Self::ServiceAccount => {
+                ClauseValues::ServiceAccounts(values(field, diagnostics, "InvalidServiceAccount", account))
+            }
+            Self::TrustDomain => ClauseValues::TrustDomains(values(field, diagnostics, "InvalidValue", text)),
+            Self::Host | Self::Method | Self::Path | Self::Header | Self::RemoteIp | Self::Unsupported => {
+                let texts = values(field, diagnostics, "InvalidValue", text);
+                ClauseValues::Http(
+                    name.into(),
+                    self.http_values(name, texts).unwrap_or(HttpValues::Unsupported),
+                )
+            }
+        })
+    }
+
+    /// `None` if a waypoint cannot evaluate the attribute or one of its values.
+    fn http_values(self, name: &str, texts: Vec<String>) -> Option<HttpValues> {
+        let is_path = |text: &String| !text.contains(['{', '}']) || PathTemplate::parse(text).is_some();
+        Some(match self {
+            Self::Host => HttpValues::Hosts(texts),
+            Self::Method => HttpValues::Methods(texts),
+            Self::Path if texts.iter().all(is_path) => HttpValues::Paths(texts),
+            Self::Header => match name.strip_prefix(HEADERS)?.strip_suffix(']')? {
+                ":authority" => HttpValues::Hosts(texts),
+                ":method" => HttpValues::Methods(texts),
+                header => HttpValues::Header(header.parse().ok()?, texts),
+            },
+            Self::RemoteIp => {
+                HttpValues::RemoteIps(texts.iter().map(|text| network(text).ok()).collect::<Option<_>>()?)
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// Parses the items of a list. Errors are reported with `reason`.
+fn values<T>(
+    list: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+    reason: &'static str,
+    parse: impl Fn(&str) -> Result<T, &'static str>,
+) -> Vec<T> {
+    list.list(diagnostics, |item, diagnostics| {
+        let text = item.some_text(diagnostics)?;
+        let refuse = |why| diagnostics.error(item, reason, format!("{} {why}", quoted(text)));
+        parse(text).map_err(refuse).ok()
+    })
+}
+
+/// An IP address, or a CIDR block with any host bits.
+fn network(text: &str) -> Result<IpNet, &'static str> {
+    let address = text.parse::<IpAddr>().map(IpNet::from);
+    text.parse().or(address).map_err(|_| "is not an IP address or CIDR block")
+}
+
+fn port(text: &str) -> Result<u16, &'static str> {
+    port_number(text).ok_or("is not a port number from 0 to 65535")
+}
+
+fn principal(text: &str) -> Result<String, &'static str> {
+    if text.contains("spiffe://") { Err("would never match: remove 'spiffe://'") } else { Ok(text.into()) }
+}
+
+/// `NAMESPACE/NAME`, or `NAME` in the namespace of the policy.
+fn service_account(text: &str, namespace: &str) -> Result<(String, String), &'static str> {
+    let (namespace, name) = text.split_once('/').unwrap_or((namespace, text));
+    if name.is_empty() || namespace.contains('*') || name.contains(['/', '*']) || text.starts_with('/') {
+        Err("is not of the form NAME or NAMESPACE/NAME")
+    } else {
+        Ok((namespace.into(), name.into()))
+    }
+}

@@ -1,0 +1,78 @@
+use portcullis_tls::client::ExpectedName;
+
+use super::gateway_fields::{BACKEND_TLS_POLICY, check_object};
+use super::reference_grant::{Referent, decode_referent};
+use super::{Diagnostics, Field, Kind, Metadata};
+
+/// `gateway.networking.k8s.io/v1 BackendTLSPolicy`: how backends with TLS are verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackendTlsPolicy {
+    pub metadata: Metadata,
+    pub generation: i64,
+    pub targets: Vec<PolicyTarget>,
+    /// For SNI, and for verification without `names`.
+    pub host: String,
+    /// ConfigMaps with `ca.crt`.
+    pub authorities: Vec<Referent>,
+    /// `wellKnownCACertificates: System`.
+    pub uses_public_roots: bool,
+    /// `subjectAltNames`: one of them must be in the certificate.
+    pub names: Vec<ExpectedName>,
+    /// Description of fields that could restrict access.
+    pub not_understood: Option<Box<str>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PolicyTarget {
+    pub object: Referent,
+    /// Name of a Service port; `None` for all.
+    pub section: Option<String>,
+}
+
+impl BackendTlsPolicy {
+    /// Targets are local: a policy never applies to another namespace.
+    pub fn services(&self) -> impl Iterator<Item = &PolicyTarget> {
+        let is_local = |target: &&PolicyTarget| target.object.name.namespace == self.metadata.name.namespace;
+        self.targets.iter().filter(is_local).filter(|target| target.object.is(Kind::Service))
+    }
+
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let spec = object.member("spec");
+        let namespace = metadata.name.namespace.clone();
+        let targets = spec.get("targetRefs").map_or_else(Vec::new, |list| {
+            list.list(diagnostics, |item, diagnostics| {
+                let object = decode_referent(item, "Service", &namespace, diagnostics)?;
+                let section = item.get("sectionName").and_then(|section| section.text(diagnostics));
+                Some(PolicyTarget { object, section: section.map(str::to_owned) })
+            })
+        });
+        let validation = spec.member("validation");
+        let authorities = validation.get("caCertificateRefs").map_or_else(Vec::new, |list| {
+            list.list(diagnostics, |item, diagnostics| {
+                decode_referent(item, "ConfigMap", &namespace, diagnostics)
+            })
+        });
+        let names = validation.get("subjectAltNames").map_or_else(Vec::new, |list| {
+            list.list(diagnostics, |item, diagnostics| {
+                let is_uri = item.get("type").and_then(|kind| kind.text(diagnostics)) == Some("URI");
+                let value = item.member(if is_uri { "uri" } else { "hostname" }).some_text(diagnostics)?;
+                Some(if is_uri { ExpectedName::Uri(value.into()) } else { ExpectedName::Host(value.into()) })
+            })
+        });
+        let known = validation.get("wellKnownCACertificates").and_then(|known| known.text(diagnostics));
+        Some(Self {
+            generation: super::gateway::generation(object),
+            metadata,
+            targets,
+            host: validation.member("hostname").some_text(diagnostics)?.to_owned(),
+            authorities,
+            uses_public_roots: known == Some("System"),
+            names,
+            not_understood: check_object(object, &BACKEND_TLS_POLICY),
+        })
+    }
+}

@@ -1,0 +1,32 @@
+//! A limit on the lists of an Ingress or a route. An entry such as `{}` takes three bytes, and hundreds when decoded.
+
+use super::{Element, Kind};
+
+/// For each [`BYTES`] of the object.
+const MAX_ENTRIES: usize = 100_000;
+const BYTES: usize = 1_500_000;
+/// The Gateway API allows 32.
+pub const MAX_PARENTS: usize = 256;
+
+/// The message about an object whose lists are too long to be decoded.
+pub fn excess(kind: Kind, object: &Element<'_>) -> Option<String> {
+    let spec = object.get("spec").filter(|_| kind == Kind::Ingress || kind.is_route())?;
+    if spec.items_at(["parentRefs"]).len() > MAX_PARENTS {
+        return Some(format!("the route exceeds the limit of {MAX_PARENTS} parentRefs: split it"));
+    }
+    let entries = entries(spec);
+    let limit = (entries > MAX_ENTRIES).then(|| MAX_ENTRIES * spec.size().div_ceil(BYTES))?;
+    (entries > limit)
+        .then(|| format!("the object exceeds the limit of {limit} entries in its lists: split it"))
+}
+
+/// The items of all lists, except strings.
+fn entries(element: &Element<'_>) -> usize {
+    match element {
+        Element::List(items) => {
+            items.iter().map(|item| usize::from(!matches!(item, Element::String(_))) + entries(item)).sum()
+        }
+        Element::Map(fields) => fields.iter().map(|(_, value)| entries(value)).sum(),
+        _ => 0,
+    }
+}

@@ -1,0 +1,314 @@
+//! Decoding of [`Element`]s. Each [`Field`] knows its path; problems are added to [`Diagnostics`]. An invalid value
+//! counts as missing. Messages quote at most a short, escaped part of the input.
+//!
+//! Policies are decoded strictly ([`Diagnostics::be_strict`]): an unknown or invalid field could be one that narrows
+//! the policy, so it makes the whole object invalid.
+
+use std::fmt;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+
+use super::{Element, Kind, ObjectName};
+pub(super) use portcullis_base::diagnostics::{Short, quoted};
+
+/// A value in a document, with its path.
+#[derive(Clone, Copy)]
+pub struct Field<'a> {
+    element: &'a Element<'a>,
+    step: Step<'a>,
+    parent: Option<&'a Field<'a>>,
+}
+
+#[derive(Clone, Copy)]
+enum Step<'a> {
+    Root,
+    Key(&'a str),
+    Item(usize),
+}
+
+impl<'a> Field<'a> {
+    pub fn root(element: &'a Element<'a>) -> Self {
+        Self { element, step: Step::Root, parent: None }
+    }
+
+    /// `None` if the value is missing or null.
+    pub fn get(&'a self, key: &'a str) -> Option<Field<'a>> {
+        self.element.get(key).map(|element| Field { element, step: Step::Key(key), parent: Some(self) })
+    }
+
+    /// Null if the value is missing. For diagnostics about a missing field.
+    pub fn member(&'a self, key: &'a str) -> Field<'a> {
+        const MISSING: &Element<'static> = &Element::Null;
+        Field { element: self.element.get(key).unwrap_or(MISSING), step: Step::Key(key), parent: Some(self) }
+    }
+
+    /// For fields with several allowed types.
+    pub(super) fn element(&self) -> &'a Element<'a> {
+        self.element
+    }
+
+    /// Entries of a mapping. Reports other types except null. Null values are skipped, except in strict mode.
+    pub fn entries(
+        &'a self,
+        diagnostics: &mut Diagnostics,
+    ) -> impl Iterator<Item = (&'a str, Field<'a>)> + use<'a> {
+        let with_null = diagnostics.is_strict;
+        let entries = match self.element {
+            Element::Map(entries) => entries.as_slice(),
+            Element::Null => &[],
+            _ => {
+                diagnostics.wrong_type(self, "a mapping");
+                &[]
+            }
+        };
+        entries
+            .iter()
+            .map(|(key, element)| (&**key, Field { element, step: Step::Key(key), parent: Some(self) }))
+            .filter(move |(_, field)| with_null || *field.element != Element::Null)
+    }
+
+    /// Items of a list. Reports other types.
+    pub fn items(
+        &'a self,
+        diagnostics: &mut Diagnostics,
+    ) -> impl ExactSizeIterator<Item = Field<'a>> + use<'a> {
+        let items = match self.element {
+            Element::List(items) => items.as_slice(),
+            _ => {
+                diagnostics.wrong_type(self, "a list");
+                &[]
+            }
+        };
+        items.iter().enumerate().map(|(at, element)| Field {
+            element,
+            step: Step::Item(at),
+            parent: Some(self),
+        })
+    }
+
+    /// Decodes the items of a list, without those that `decode` rejects. In strict mode, null items are errors: an
+    /// empty rule would match everything.
+    pub fn list<T>(
+        &'a self,
+        diagnostics: &mut Diagnostics,
+        decode: impl Fn(&Field<'a>, &mut Diagnostics) -> Option<T>,
+    ) -> Vec<T> {
+        let items = self.items(diagnostics);
+        // `collect` over-allocates for short lists, of which there are thousands.
+        let mut decoded = Vec::with_capacity(items.len());
+        for item in items {
+            if diagnostics.is_strict && item.is_null() {
+                diagnostics.error(&item, "InvalidValue", "the item must not be null")
+            } else {
+                decoded.extend(decode(&item, diagnostics))
+            }
+        }
+        decoded
+    }
+
+    pub fn text(&self, diagnostics: &mut Diagnostics) -> Option<&'a str> {
+        match self.element {
+            Element::String(text) => Some(text),
+            Element::Integer(number) => {
+                diagnostics.wrong_type(self, &format!("a string (\"{number}\" in quotes)"));
+                None
+            }
+            _ => {
+                diagnostics.wrong_type(self, "a string");
+                None
+            }
+        }
+    }
+
+    /// Reports an empty string as an error.
+    pub fn some_text(&self, diagnostics: &mut Diagnostics) -> Option<&'a str> {
+        let text = self.text(diagnostics)?;
+        if text.is_empty() {
+            diagnostics.error(self, "InvalidValue", "the value must not be empty");
+        }
+        Some(text).filter(|text| !text.is_empty())
+    }
+
+    pub fn bool(&self, diagnostics: &mut Diagnostics) -> Option<bool> {
+        match self.element {
+            Element::Bool(value) => Some(*value),
+            _ => {
+                diagnostics.wrong_type(self, "true or false");
+                None
+            }
+        }
+    }
+
+    /// From 1 to 65535.
+    pub fn port(&self, diagnostics: &mut Diagnostics) -> Option<u16> {
+        match self.element {
+            Element::Integer(number) => {
+                let port = u16::try_from(*number).ok().filter(|port| *port != 0);
+                if port.is_none() {
+                    diagnostics.error(
+                        self,
+                        "InvalidPort",
+                        format!("port {number} is not in the range 1 to 65535"),
+                    );
+                }
+                port
+            }
+            _ => {
+                diagnostics.wrong_type(self, "a number from 1 to 65535");
+                None
+            }
+        }
+    }
+
+    /// Index in the list that contains it.
+    pub fn index(&self) -> usize {
+        match self.step {
+            Step::Item(at) => at,
+            Step::Root | Step::Key(_) => 0,
+        }
+    }
+
+    /// Also `true` if the value is missing.
+    pub fn is_null(&self) -> bool {
+        *self.element == Element::Null
+    }
+
+    pub fn is_list(&self) -> bool {
+        matches!(self.element, Element::List(_))
+    }
+
+    /// Reports other types.
+    pub fn is_mapping(&self, diagnostics: &mut Diagnostics) -> bool {
+        let mapping = matches!(self.element, Element::Map(_));
+        if !mapping {
+            diagnostics.wrong_type(self, "a mapping");
+        }
+        mapping
+    }
+
+    pub fn is_number(&self) -> bool {
+        matches!(self.element, Element::Integer(_) | Element::Number(_))
+    }
+
+    /// Reports unknown keys, which are mostly typing errors.
+    pub fn only(&'a self, known: &[&str], diagnostics: &mut Diagnostics) {
+        for (key, field) in self.entries(diagnostics) {
+            if !known.contains(&key) {
+                let known = known.join(", ");
+                if diagnostics.is_strict {
+                    diagnostics.error(
+                        &field,
+                        "UnknownField",
+                        format!("unknown field; expected one of {known}"),
+                    )
+                } else {
+                    diagnostics.warning(
+                        &field,
+                        "UnknownField",
+                        format!("unknown field, which is ignored; expected one of {known}"),
+                    )
+                }
+            }
+        }
+    }
+}
+
+/// The path, for example `spec.rules[0].http.paths[1].path`.
+impl fmt::Display for Field<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(parent) = self.parent {
+            parent.fmt(f)?;
+        }
+        match self.step {
+            Step::Root => Ok(()),
+            Step::Item(at) => write!(f, "[{at}]"),
+            Step::Key(key) if key.contains('/') => write!(f, "[{}]", Short(key)),
+            Step::Key(key) => {
+                let root = self.parent.is_none_or(|parent| matches!(parent.step, Step::Root));
+                write!(f, "{}{}", if root { "" } else { "." }, Short(key))
+            }
+        }
+    }
+}
+
+/// Problems found by a decoder.
+#[derive(Default)]
+pub struct Diagnostics {
+    list: Vec<Diagnostic>,
+    object: Option<ObjectRef>,
+    /// Errors make the whole object invalid.
+    is_strict: bool,
+    /// There was an error in strict mode.
+    is_refused: bool,
+}
+
+impl Diagnostics {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Further problems belong to this object.
+    pub fn enter(&mut self, kind: Kind, name: &ObjectName) {
+        self.object = Some(ObjectRef::new(kind, name));
+    }
+
+    /// Further problems belong to no object.
+    pub fn leave(&mut self) {
+        (self.object, self.is_strict, self.is_refused) = (None, false, false);
+    }
+
+    /// From now on, an error in any field makes the object invalid.
+    pub fn be_strict(&mut self) {
+        self.is_strict = true;
+    }
+
+    /// Whether an error in strict mode made the object invalid.
+    pub fn is_refused(&self) -> bool {
+        self.is_refused
+    }
+
+    pub fn error(&mut self, field: &Field<'_>, reason: &'static str, message: impl Into<String>) {
+        self.is_refused |= self.is_strict;
+        self.add(Severity::Error, field, reason, message.into());
+    }
+
+    pub fn warning(&mut self, field: &Field<'_>, reason: &'static str, message: impl Into<String>) {
+        self.add(Severity::Warning, field, reason, message.into());
+    }
+
+    /// Adds to the last error that the whole object is unusable.
+    pub(super) fn object_stays(&mut self) {
+        let about = self.object.as_ref();
+        let last =
+            self.list.last_mut().filter(|it| it.severity == Severity::Error && it.object.as_ref() == about);
+        if let Some(last) = last {
+            last.message.push_str("; the last valid version of the object stays in use, if there is one");
+        }
+    }
+
+    fn wrong_type(&mut self, field: &Field<'_>, expected: &str) {
+        let message = format!("expected {expected}, found {}", field.element.shape());
+        let reason = if self.is_strict { "InvalidValue" } else { "WrongType" };
+        self.error(field, reason, message);
+    }
+
+    fn add(&mut self, severity: Severity, field: &Field<'_>, reason: &'static str, message: String) {
+        // A malicious document could cause millions of errors.
+        if self.list.len() < MAX_PER_DOCUMENT {
+            let object = self.object.clone();
+            let field = field.to_string();
+            self.list.push(Diagnostic { severity, file: None, object, field, reason, message });
+        }
+    }
+
+    pub fn extend(&mut self, diagnostics: Vec<Diagnostic>) {
+        self.list.extend(diagnostics);
+    }
+
+    pub fn into_list(self) -> Vec<Diagnostic> {
+        self.list
+    }
+}
+
+/// Limit for the problems of one document.
+const MAX_PER_DOCUMENT: usize = 200;

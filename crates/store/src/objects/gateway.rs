@@ -1,0 +1,339 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+
+pub use super::gateway_fields::DEFAULT_CERTIFICATE;
+use super::gateway_fields::{self as fields, check, check_object};
+use super::label_selector::LabelSelector;
+use super::metadata::decode_map;
+use super::reference_grant::{Referent, decode_referent};
+use super::{Diagnostics, Element, Field, Metadata};
+use crate::routes::gateway::GROUP;
+
+/// `gateway.networking.k8s.io/v1 GatewayClass`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GatewayClass {
+    pub metadata: Metadata,
+    pub generation: i64,
+    pub controller: String,
+    /// `spec.parametersRef`, which is not supported.
+    pub has_parameters: bool,
+    /// Description of fields that could restrict access.
+    pub not_understood: Option<Box<str>>,
+}
+
+/// `gateway.networking.k8s.io/v1 Gateway`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gateway {
+    pub metadata: Metadata,
+    pub generation: i64,
+    pub class: String,
+    pub listeners: Box<[Arc<ListenerSpec>]>,
+    pub requested: Vec<RequestedAddress>,
+    /// `status.addresses`.
+    pub assigned: Vec<IpAddr>,
+    /// `spec.infrastructure.parametersRef`, which is not supported.
+    pub has_parameters: bool,
+    /// Namespaces whose ListenerSets it accepts.
+    pub sets: AllowedNamespaces,
+    pub frontend: FrontendTls,
+    /// `spec.tls.backend.clientCertificateRef`.
+    pub client_certificate: Option<Referent>,
+    /// `spec.infrastructure.labels`.
+    pub service_labels: BTreeMap<String, String>,
+    /// `spec.infrastructure.annotations`.
+    pub service_annotations: BTreeMap<String, String>,
+    /// Description of fields that could restrict access, outside of listeners.
+    pub not_understood: Option<Box<str>>,
+}
+
+/// `spec.tls.frontend`: client certificate validation of HTTPS listeners.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FrontendTls {
+    default: Option<ClientValidation>,
+    per_port: BTreeMap<u16, Option<ClientValidation>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientValidation {
+    pub authorities: Vec<Referent>,
+    /// `mode: AllowInsecureFallback`.
+    pub is_optional: bool,
+}
+
+/// `gateway.networking.k8s.io/v1 ListenerSet`: more listeners for a Gateway.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenerSet {
+    pub metadata: Metadata,
+    pub generation: i64,
+    /// The Gateway.
+    pub parent: Referent,
+    pub listeners: Box<[Arc<ListenerSpec>]>,
+}
+
+/// Entry of `spec.addresses`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestedAddress {
+    pub kind: String,
+    pub value: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenerSpec {
+    pub name: String,
+    pub host: HostPattern,
+    pub port: u16,
+    pub protocol: String,
+    pub tls: Option<ListenerTls>,
+    pub namespaces: AllowedNamespaces,
+    /// `allowedRoutes.kinds` as group and kind; empty for all that the protocol supports.
+    pub kinds: Vec<(String, String)>,
+    /// Description of fields that could restrict access, in the listener or its ListenerSet.
+    pub not_understood: Option<Box<str>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenerTls {
+    pub is_passthrough: bool,
+    pub certificates: Vec<Referent>,
+    /// The option [`DEFAULT_CERTIFICATE`].
+    pub allows_default: bool,
+}
+
+/// Namespaces whose routes a listener accepts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AllowedNamespaces {
+    All,
+    Same,
+    Selected(LabelSelector),
+    None,
+}
+
+/// `metadata.generation`: counts the versions of the spec.
+pub(super) fn generation(object: &Field<'_>) -> i64 {
+    match object.element().at(["metadata", "generation"]) {
+        Some(Element::Integer(generation)) => *generation,
+        _ => 0,
+    }
+}
+
+impl GatewayClass {
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let spec = object.member("spec");
+        let controller = spec.member("controllerName").some_text(diagnostics)?.to_owned();
+        Some(Self {
+            metadata,
+            generation: generation(object),
+            controller,
+            has_parameters: spec.get("parametersRef").is_some(),
+            not_understood: check_object(object, &fields::GATEWAY_CLASS),
+        })
+    }
+}
+
+impl Gateway {
+    pub fn requested_addresses(&self) -> impl Iterator<Item = &str> {
+        self.requested.iter().filter_map(|address| address.value.as_deref())
+    }
+
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let spec = object.member("spec");
+        let class = spec.member("gatewayClassName").some_text(diagnostics)?.to_owned();
+        let namespace = metadata.name.namespace.clone();
+        let listeners = decode_listeners(&spec, &namespace, None, diagnostics);
+        let requested = spec.get("addresses").map_or_else(Vec::new, |list| {
+            list.list(diagnostics, |item, diagnostics| {
+                let kind = item.get("type").and_then(|kind| kind.text(diagnostics)).unwrap_or("IPAddress");
+                let value = item.get("value").and_then(|value| value.text(diagnostics));
+                let value = value.filter(|value| !value.is_empty()).map(str::to_owned);
+                Some(RequestedAddress { kind: kind.to_owned(), value })
+            })
+        });
+        let status = object.member("status");
+        let assigned = status.get("addresses").map_or_else(Vec::new, |list| {
+            list.list(diagnostics, |item, _| item.element().text_at(["value"])?.parse().ok())
+        });
+        let infrastructure = spec.member("infrastructure");
+        let has_parameters = infrastructure.get("parametersRef").is_some();
+        let sets = spec.get("allowedListeners");
+        let sets = sets.map_or(AllowedNamespaces::None, |sets| decode_namespaces(&sets, "None", diagnostics));
+        let tls = spec.member("tls");
+        let backend = tls.member("backend");
+        let client_certificate = backend.get("clientCertificateRef");
+        Some(Self {
+            metadata,
+            generation: generation(object),
+            class,
+            listeners,
+            requested,
+            assigned,
+            has_parameters,
+            sets,
+            frontend: FrontendTls::decode(&tls.member("frontend"), &namespace, diagnostics)?,
+            client_certificate: client_certificate
+                .and_then(|field| decode_referent(&field, "Secret", &namespace, diagnostics)),
+            service_labels: decode_map(&infrastructure, "labels", diagnostics),
+            service_annotations: decode_map(&infrastructure, "annotations", diagnostics),
+            not_understood: check_object(object, &fields::GATEWAY),
+        })
+    }
+}
+
+impl ListenerSet {
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let spec = object.member("spec");
+        let namespace = metadata.name.namespace.clone();
+        let parent = decode_referent(&spec.member("parentRef"), "Gateway", &namespace, diagnostics)?;
+        let not_understood = check_object(object, &fields::LISTENER_SET);
+        let listeners = decode_listeners(&spec, &namespace, not_understood.as_deref(), diagnostics);
+        Some(Self { metadata, generation: generation(object), parent, listeners })
+    }
+}
+
+impl ListenerSpec {
+    pub fn certificates(&self) -> &[Referent] {
+        self.tls.as_ref().map_or(&[], |tls| &tls.certificates)
+    }
+
+    /// Whether it has the default certificate of the gateway instead of its own.
+    pub fn uses_default_certificate(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.allows_default && tls.certificates.is_empty())
+    }
+
+    fn decode(item: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Option<Self> {
+        let name = item.member("name").some_text(diagnostics)?.to_owned();
+        let port = item.member("port").port(diagnostics)?;
+        let protocol = item.member("protocol").some_text(diagnostics)?.to_owned();
+        let host = match item.get("hostname").filter(|_| !matches!(&*protocol, "TCP" | "UDP")) {
+            Some(field) => decode_host(&field, diagnostics)?,
+            None => HostPattern::Any,
+        };
+        let tls = item.get("tls").map(|tls| ListenerTls {
+            is_passthrough: tls.get("mode").and_then(|mode| mode.text(diagnostics)) == Some("Passthrough"),
+            certificates: tls.get("certificateRefs").map_or_else(Vec::new, |list| {
+                list.list(diagnostics, |item, diagnostics| {
+                    decode_referent(item, "Secret", namespace, diagnostics)
+                })
+            }),
+            allows_default: tls.member("options").element().get_str(DEFAULT_CERTIFICATE) == Some("true"),
+        });
+        let allowed = item.member("allowedRoutes");
+        let kinds = allowed.get("kinds").map_or_else(Vec::new, |list| {
+            list.list(diagnostics, |item, diagnostics| {
+                let group = item.get("group").and_then(|group| group.text(diagnostics)).unwrap_or(GROUP);
+                Some((group.to_owned(), item.member("kind").some_text(diagnostics)?.to_owned()))
+            })
+        });
+        let namespaces = decode_namespaces(&allowed, "Same", diagnostics);
+        Some(Self {
+            name,
+            host,
+            port,
+            protocol,
+            tls,
+            namespaces,
+            kinds,
+            not_understood: check(item, &fields::LISTENER),
+        })
+    }
+}
+
+/// `not_understood` closes all of them.
+fn decode_listeners(
+    spec: &Field<'_>,
+    namespace: &str,
+    not_understood: Option<&str>,
+    diagnostics: &mut Diagnostics,
+) -> Box<[Arc<ListenerSpec>]> {
+    let Some(list) = spec.get("listeners") else { return Box::default() };
+    let mut names = BTreeSet::new();
+    list.items(diagnostics)
+        .filter_map(|item| {
+            let mut listener = ListenerSpec::decode(&item, namespace, diagnostics)?;
+            listener.not_understood = listener.not_understood.or(not_understood.map(Into::into));
+            if !names.insert(listener.name.clone()) {
+                diagnostics.error(
+                    &item,
+                    "InvalidName",
+                    "another listener has the same name: rename this one",
+                );
+                return None;
+            }
+            Some(Arc::new(listener))
+        })
+        .collect()
+}
+
+impl FrontendTls {
+    pub fn of_port(&self, port: u16) -> Option<&ClientValidation> {
+        self.per_port.get(&port).unwrap_or(&self.default).as_ref()
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &ClientValidation> {
+        self.per_port.values().flatten().chain(&self.default)
+    }
+
+    /// `None` if an entry has no valid port: ignoring it would allow clients without a certificate.
+    fn decode(frontend: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Option<Self> {
+        let validation = |tls: Field<'_>, diagnostics: &mut Diagnostics| {
+            let validation = tls.get("validation")?;
+            let authorities = validation.get("caCertificateRefs").map_or_else(Vec::new, |list| {
+                list.list(diagnostics, |item, diagnostics| {
+                    decode_referent(item, "ConfigMap", namespace, diagnostics)
+                })
+            });
+            let is_optional = validation.element().text_at(["mode"]) == Some("AllowInsecureFallback");
+            Some(ClientValidation { authorities, is_optional })
+        };
+        let mut per_port = BTreeMap::new();
+        if let Some(list) = frontend.get("perPort") {
+            for item in list.items(diagnostics) {
+                per_port.insert(
+                    item.member("port").port(diagnostics)?,
+                    validation(item.member("tls"), diagnostics),
+                );
+            }
+        }
+        Some(Self { default: validation(frontend.member("default"), diagnostics), per_port })
+    }
+}
+
+fn decode_namespaces(allowed: &Field<'_>, default: &str, diagnostics: &mut Diagnostics) -> AllowedNamespaces {
+    let namespaces = allowed.member("namespaces");
+    match namespaces.get("from").and_then(|from| from.text(diagnostics)).unwrap_or(default) {
+        "Same" => AllowedNamespaces::Same,
+        "All" => AllowedNamespaces::All,
+        "Selector" => {
+            let selector = namespaces.get("selector");
+            let selector = selector.and_then(|selector| LabelSelector::decode(&selector, diagnostics));
+            selector.map_or(AllowedNamespaces::None, AllowedNamespaces::Selected)
+        }
+        _ => AllowedNamespaces::None,
+    }
+}
+
+/// Reports an invalid name.
+pub(super) fn decode_host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<HostPattern> {
+    let text = field.text(diagnostics)?;
+    match HostPattern::parse(text) {
+        Ok(pattern) => Some(pattern),
+        Err(error) => {
+            diagnostics.error(field, "InvalidHost", format!("{}: {error}", super::quoted(text)));
+            None
+        }
+    }
+}

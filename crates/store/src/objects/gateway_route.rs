@@ -1,0 +1,153 @@
+//! All kinds of routes of the Gateway API, decoded into one type.
+//!
+//! An unsupported value or an unknown field closes its rule, because ignoring a condition or a filter could expose a
+//! backend. An unknown field outside of rules closes all of them.
+
+mod annotated;
+mod attempts;
+mod filters;
+mod ineffective;
+mod matches;
+mod values;
+
+use portcullis_snapshot::paths::PathMatch;
+
+use super::gateway::{decode_host, generation};
+use super::gateway_fields::{self as fields, check, check_object};
+use super::{Diagnostics, Element, Field, Kind, Metadata};
+use crate::routes::Owner;
+use crate::routes::gateway::{GatewayRoute, GatewayRule, ParentRef, RuleMatch};
+use filters::{FilterContext, decode_backend, decode_filters};
+use matches::PatternText;
+use values::list;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RouteObject {
+    pub metadata: Metadata,
+    pub route: GatewayRoute,
+}
+
+impl RouteObject {
+    pub(super) fn decode(
+        kind: Kind,
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let spec = object.member("spec");
+        let hosts = items(&spec, "hostnames", diagnostics, decode_host);
+        let has_hosts = spec.get("hostnames").is_some_and(|list| !is_empty(&list));
+        if has_hosts && hosts.is_empty() {
+            return None;
+        }
+        let parents = items(&spec, "parentRefs", diagnostics, decode_parent);
+        let namespace = &metadata.name.namespace;
+        let patterns = PatternText::default();
+        let rule = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
+            Some(decode_rule(kind, item, namespace, &patterns, diagnostics))
+        };
+        let mut rules = spec.get("rules").map_or_else(Vec::new, |list| list.list(diagnostics, rule));
+        if let Some(problems) = check_object(object, fields::route(kind)) {
+            let message = format!("{problems}; all requests of the route get 500");
+            diagnostics.error(&spec, "UnsupportedValue", message);
+            // The requests would otherwise go to a route with a wider hostname.
+            if rules.is_empty() {
+                rules.push(GatewayRule { matches: all_paths(), ..GatewayRule::default() });
+            }
+            rules.iter_mut().for_each(|rule| rule.unsupported = Some(problems.clone()));
+        }
+        if let Some(field) = spec
+            .get("useDefaultGateways")
+            .filter(|_| spec.element().get_str("useDefaultGateways") != Some("None"))
+        {
+            diagnostics.warning(
+                &field,
+                "UnsupportedValue",
+                "useDefaultGateways has no effect: use parentRefs",
+            );
+        }
+        let owner = Owner { kind, name: metadata.name.clone(), created: metadata.created };
+        let route = GatewayRoute {
+            annotated: annotated::read(&owner, &metadata),
+            owner,
+            generation: generation(object),
+            parents: parents.into_iter().map(Into::into).collect(),
+            hosts: hosts.into(),
+            rules: rules.into(),
+            pattern_text: patterns.length(),
+        };
+        Some(Self { metadata, route })
+    }
+}
+
+/// A single item in place of the list closes the route, but still tells which requests that covers.
+fn items<T>(
+    spec: &Field<'_>,
+    key: &'static str,
+    diagnostics: &mut Diagnostics,
+    decode: fn(&Field<'_>, &mut Diagnostics) -> Option<T>,
+) -> Vec<T> {
+    match spec.get(key) {
+        Some(list) if matches!(list.element(), Element::List(_)) => list.list(diagnostics, decode),
+        single => single.and_then(|item| decode(&item, diagnostics)).into_iter().collect(),
+    }
+}
+
+fn all_paths() -> Box<[RuleMatch]> {
+    [RuleMatch::new(PathMatch::Prefix, "/")].into()
+}
+
+fn is_empty(list: &Field<'_>) -> bool {
+    matches!(list.element(), Element::List(items) if items.is_empty())
+}
+
+fn decode_parent(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ParentRef> {
+    let text = |key, diagnostics: &mut Diagnostics| -> Option<Box<str>> {
+        item.get(key).and_then(|field| field.text(diagnostics)).map(Into::into)
+    };
+    Some(ParentRef {
+        group: text("group", diagnostics),
+        kind: text("kind", diagnostics),
+        namespace: text("namespace", diagnostics),
+        name: item.member("name").some_text(diagnostics)?.into(),
+        section: text("sectionName", diagnostics),
+        port: item.get("port").and_then(|port| port.port(diagnostics)),
+    })
+}
+
+fn decode_rule(
+    kind: Kind,
+    item: &Field<'_>,
+    namespace: &str,
+    patterns: &PatternText,
+    diagnostics: &mut Diagnostics,
+) -> GatewayRule {
+    let mut rule = GatewayRule::default();
+    let listed = item.member("matches");
+    rule.matches =
+        list(&listed).map(|item| matches::decode(kind, &item, patterns, &mut rule.unsupported)).collect();
+    if rule.matches.is_empty() {
+        rule.matches = all_paths();
+    }
+    let has_pattern = rule.matches.iter().any(|matched| matched.kind == PathMatch::Pattern);
+    let context = FilterContext { namespace, has_pattern };
+    if let Some(list) = item.get("backendRefs") {
+        rule.backends =
+            list.list(diagnostics, |item, diagnostics| decode_backend(item, context, diagnostics)).into();
+    }
+    match decode_filters(item, context, &mut rule.filters).and_then(|()| attempts::decode(item)) {
+        Ok(attempts) => rule.attempts = attempts,
+        Err(unsupported) => rule.unsupported = Some(unsupported),
+    }
+    rule.unsupported = rule.unsupported.or_else(|| check(item, fields::rule(kind)));
+    if let Some(unsupported) = &rule.unsupported {
+        diagnostics.error(item, "UnsupportedValue", format!("{unsupported}; its requests get 500"));
+    } else {
+        ineffective::report(item, diagnostics);
+    }
+    if let Some(field) = item.get("sessionPersistence") {
+        let message = "sessionPersistence has no effect: use the annotation portcullis.dev/affinity";
+        diagnostics.warning(&field, "UnsupportedValue", message);
+    }
+    rule
+}

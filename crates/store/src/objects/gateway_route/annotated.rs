@@ -1,0 +1,64 @@
+//! Annotations of routes. They are those of Ingresses, under the prefix of Portcullis only.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+
+use crate::annotations::{self, AnnotationOptions, NGINX_PREFIX, OWN_PREFIX};
+use crate::objects::{Kind, Metadata};
+use crate::routes::gateway::alternative_to;
+use crate::routes::{Class, Owner, Role, RouteSet};
+
+/// Returns `None` for a route without such annotations.
+pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> {
+    let object = ObjectRef::new(owner.kind, &owner.name);
+    let mut others = metadata.annotations.clone();
+    // Those have their own hints.
+    others.retain(|key, _| key.split_once('/').is_none_or(|(prefix, _)| prefix != NGINX_PREFIX));
+    let mut ignored = annotations::misplaced::wrong_prefix(&object, &others, OWN_PREFIX);
+    let mut supported = metadata.annotations.clone();
+    supported.retain(|key, _| {
+        let hint = match key.split_once('/').map(|(prefix, name)| (prefix, alternative_to(name))) {
+            Some((OWN_PREFIX, None)) => return true,
+            Some((OWN_PREFIX | NGINX_PREFIX, Some(alternative))) => alternative,
+            Some((NGINX_PREFIX, None)) => "use the prefix portcullis.dev",
+            _ => return false,
+        };
+        let field = format!("metadata.annotations[{}]", quoted(key));
+        let message = format!("The annotation has no effect on {}s: {hint}.", owner.kind);
+        ignored.push(Diagnostic::new(
+            Severity::Warning,
+            object.clone(),
+            field,
+            "UnsupportedAnnotation",
+            message,
+        ));
+        false
+    });
+    if supported.is_empty() && ignored.is_empty() {
+        return None;
+    }
+    let mut read = annotations::read(&object, &supported, &AnnotationOptions::with_prefix(OWN_PREFIX));
+    // Enables `proxy-protocol`.
+    read.stated.is_passed_through = matches!(owner.kind, Kind::TlsRoute | Kind::TcpRoute);
+    let (_, mut effects, host_effects) = read.stated.finish(&[]);
+    // An HTTP listener does not know whether another listener has a certificate for the host.
+    if effects.https.redirect == Some(true) {
+        effects.https.force_redirect = Some(true);
+    }
+    Some(Arc::new(RouteSet {
+        owner: owner.clone(),
+        class: Class::None,
+        role: Role::Main,
+        hosts: Box::default(),
+        default: None,
+        index: Default::default(),
+        effects: effects.into(),
+        host_effects: host_effects.into(),
+        tls: Default::default(),
+        references: read.references.into(),
+        diagnostics: read.diagnostics.into_iter().chain(ignored).collect(),
+        own_annotations: read.own.into(),
+        patterns: Default::default(),
+    }))
+}

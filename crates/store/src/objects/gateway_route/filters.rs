@@ -1,0 +1,261 @@
+//! `filters` and `backendRefs` of a rule.
+
+use std::sync::Arc;
+
+use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_base::diagnostics::quoted;
+use portcullis_base::names::HostPattern;
+use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
+use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snapshot::cors::{Cors, OriginPattern, Origins};
+use portcullis_snapshot::mirror::Fraction;
+use portcullis_snapshot::paths::configured_path;
+
+use super::values::{Unsupported, header_name, list, number, text};
+use crate::objects::reference_grant::decode_referent;
+use crate::objects::{Diagnostics, Element, Field};
+use crate::routes::gateway::{BackendRef, Filters, MirrorFilter, PathFilter, RedirectFilter};
+
+/// The types of filters, each with the field for its values.
+const FILTER_FIELDS: [(&str, &str); 8] = [
+    ("CORS", "cors"),
+    ("ExtensionRef", "extensionRef"),
+    ("ExternalAuth", "externalAuth"),
+    ("RequestHeaderModifier", "requestHeaderModifier"),
+    ("RequestMirror", "requestMirror"),
+    ("RequestRedirect", "requestRedirect"),
+    ("ResponseHeaderModifier", "responseHeaderModifier"),
+    ("URLRewrite", "urlRewrite"),
+];
+
+/// The rule of a filter.
+#[derive(Clone, Copy)]
+pub(super) struct FilterContext<'a> {
+    pub namespace: &'a str,
+    /// One of its paths is a regular expression.
+    pub has_pattern: bool,
+}
+
+pub(super) fn decode_backend(
+    item: &Field<'_>,
+    context: FilterContext<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<BackendRef> {
+    let to = decode_referent(item, "Service", context.namespace, diagnostics)?;
+    let weight = match item.get("weight").map(|weight| weight.element()) {
+        Some(Element::Integer(weight)) => u32::try_from(*weight).unwrap_or(0),
+        _ => 1,
+    };
+    let mut filters = Filters::default();
+    let unsupported = decode_filters(item, context, &mut filters).err();
+    if let Some(unsupported) = &unsupported {
+        diagnostics.error(item, "UnsupportedValue", format!("{unsupported}; its requests get 500"));
+    }
+    let port = item.get("port").and_then(|port| port.port(diagnostics));
+    Some(BackendRef { group: to.group, kind: to.kind, name: to.name, port, weight, filters, unsupported })
+}
+
+pub(super) fn decode_filters(
+    item: &Field<'_>,
+    context: FilterContext<'_>,
+    filters: &mut Filters,
+) -> Result<(), Unsupported> {
+    let Some(listed) = item.get("filters") else { return Ok(()) };
+    filters.size = listed.element().size();
+    let mut headers = HeaderRules::default();
+    for item in list(&listed) {
+        let kind = text(&item, "type").unwrap_or_default();
+        match kind {
+            "RequestHeaderModifier" => {
+                let modifier = item.member("requestHeaderModifier");
+                let set = named_values(&modifier, "set")?.into_iter();
+                headers.request.extend(set.map(|(name, value)| (name, literal(&value))));
+                headers.added.extend(named_values(&modifier, "add")?);
+                let removed = removed_names(&modifier)?.into_iter();
+                headers.request.extend(removed.map(|name| (name, RequestText::literal(""))));
+            }
+            "ResponseHeaderModifier" => {
+                let modifier = item.member("responseHeaderModifier");
+                let set = named_values(&modifier, "set")?.into_iter();
+                headers.response.extend(set.map(|(name, value)| ResponseRule::Set(name, literal(&value))));
+                let added = named_values(&modifier, "add")?.into_iter();
+                headers
+                    .response
+                    .extend(added.map(|(name, value)| ResponseRule::Append(name, literal(&value))));
+                headers.response.extend(removed_names(&modifier)?.into_iter().map(ResponseRule::Remove));
+            }
+            "RequestRedirect" => {
+                filters.redirect = Some(decode_redirect(&item.member("requestRedirect"), context)?.into())
+            }
+            "RequestMirror" => filters.mirrors.push(decode_mirror(&item.member("requestMirror"), context)?),
+            "URLRewrite" => {
+                let rewrite = item.member("urlRewrite");
+                if let Some(host) = text(&rewrite, "hostname") {
+                    filters.host = Some(HeaderValue::from_str(host).map_err(|_| "the hostname is invalid")?);
+                }
+                filters.path = decode_path(&rewrite, context)?.or(filters.path.take());
+            }
+            "CORS" => filters.cors = Some(Arc::new(decode_cors(&item.member("cors"))?)),
+            "ExtensionRef" => return Err(about_extension(&item.member("extensionRef"))),
+            "ExternalAuth" => {
+                return Err("filters of type ExternalAuth are not supported: use the annotation \
+                            portcullis.dev/auth-url"
+                    .into());
+            }
+            other => return Err(format!("filters of type {other} are not supported").into()),
+        }
+        for (other, key) in FILTER_FIELDS {
+            if let Some(field) = item.get(key).filter(|_| other != kind) {
+                return Err(format!("{field} requires a filter of type {other}").into());
+            }
+        }
+    }
+    filters.headers = (!headers.is_empty()).then(|| Arc::new(headers));
+    Ok(())
+}
+
+fn about_extension(reference: &Field<'_>) -> Unsupported {
+    let named = text(reference, "kind").zip(text(reference, "name"));
+    let named =
+        named.map(|(kind, name)| format!(" {}", quoted(&format!("{kind}/{name}")))).unwrap_or_default();
+    format!(
+        "the ExtensionRef filter{named} belongs to another implementation: replace it with a standard filter, or \
+         with annotations such as portcullis.dev/auth-url, allowlist-source-range or limit-rps"
+    )
+    .into()
+}
+
+fn literal(value: &HeaderValue) -> RequestText {
+    RequestText::literal(&String::from_utf8_lossy(value.as_bytes()))
+}
+
+fn decode_mirror(mirror: &Field<'_>, context: FilterContext<'_>) -> Result<MirrorFilter, Unsupported> {
+    let backend = decode_backend(&mirror.member("backendRef"), context, &mut Diagnostics::new());
+    let fraction = mirror.member("fraction");
+    let denominator = number(&fraction.member("denominator"))?.unwrap_or(100);
+    let numerator = number(&fraction.member("numerator"))?.unwrap_or(denominator);
+    let percent =
+        number(&mirror.member("percent"))?.map(|numerator| Fraction { numerator, denominator: 100 });
+    Ok(MirrorFilter {
+        backend: backend.ok_or("the mirror has no valid backendRef")?,
+        fraction: percent.unwrap_or(Fraction { numerator, denominator }),
+    })
+}
+
+/// The defaults are those of the Gateway API.
+fn decode_cors(cors: &Field<'_>) -> Result<Cors, Unsupported> {
+    let texts = |key| -> Vec<String> {
+        let field = cors.member(key);
+        let Element::List(items) = field.element() else { return Vec::new() };
+        let text =
+            |item: &Element<'_>| if let Element::String(text) = item { Some(text.to_string()) } else { None };
+        items.iter().filter_map(text).collect()
+    };
+    let joined = |key| {
+        HeaderValue::try_from(texts(key).join(", ")).map_err(|_| "a name in the CORS filter is invalid")
+    };
+    let origins = texts("allowOrigins");
+    let origins = if origins.iter().any(|origin| origin == "*") {
+        Origins::Any
+    } else {
+        let parse = |text: &String| {
+            let origin = OriginPattern::of_gateway_api(text);
+            origin.ok_or_else(|| format!("{} is not an origin", quoted(text)))
+        };
+        Origins::These(origins.iter().map(parse).collect::<Result<_, _>>()?)
+    };
+    let mut methods = joined("allowMethods")?;
+    if methods.is_empty() {
+        methods = HeaderValue::from_static("GET, HEAD, POST");
+    }
+    let max_age = match cors.get("maxAge").map(|age| age.element()) {
+        Some(Element::Integer(seconds)) => u64::try_from(*seconds).unwrap_or(0),
+        _ => 5,
+    };
+    Ok(Cors {
+        origins,
+        credentials: cors.element().get("allowCredentials") == Some(&Element::Bool(true)),
+        methods,
+        headers: joined("allowHeaders")?,
+        exposed: Some(joined("exposeHeaders")?).filter(|names| !names.is_empty()),
+        max_age,
+        echoes: true,
+    })
+}
+
+fn named_values(modifier: &Field<'_>, key: &str) -> Result<Vec<(HeaderName, HeaderValue)>, Unsupported> {
+    let Some(fields) = modifier.get(key) else { return Ok(Vec::new()) };
+    let read = |item: Field<'_>| {
+        let value = HeaderValue::from_str(text(&item, "value").unwrap_or_default());
+        let value = value.map_err(|_| "the value of a header field is invalid")?;
+        Ok((header_name(text(&item, "name").unwrap_or_default())?, value))
+    };
+    list(&fields).map(read).collect()
+}
+
+fn removed_names(modifier: &Field<'_>) -> Result<Vec<HeaderName>, Unsupported> {
+    let Some(names) = modifier.get("remove") else { return Ok(Vec::new()) };
+    let name = |item: Field<'_>| match item.element() {
+        Element::String(name) => header_name(name),
+        _ => Err("the name of a header field is invalid".into()),
+    };
+    list(&names).map(name).collect()
+}
+
+fn decode_redirect(redirect: &Field<'_>, context: FilterContext<'_>) -> Result<RedirectFilter, Unsupported> {
+    let status = match redirect.get("statusCode").map(|status| status.element()) {
+        Some(Element::Integer(status)) => u16::try_from(*status).ok(),
+        _ => Some(302),
+    };
+    let status = status.and_then(|status| StatusCode::from_u16(status).ok());
+    let status = status.filter(|status| status.is_redirection()).ok_or("the status code is invalid")?;
+    let host = text(redirect, "hostname");
+    if host.is_some_and(|host| !matches!(HostPattern::parse(host), Ok(HostPattern::Exact(_)))) {
+        return Err("the hostname is invalid".into());
+    }
+    let is_https = match text(redirect, "scheme") {
+        None => None,
+        Some(scheme) if scheme.eq_ignore_ascii_case("http") => Some(false),
+        Some(scheme) if scheme.eq_ignore_ascii_case("https") => Some(true),
+        Some(other) => return Err(format!("the scheme {} is not http or https", quoted(other)).into()),
+    };
+    let port = number::<u16>(&redirect.member("port"))?;
+    if port == Some(0) {
+        return Err("the port of the redirect is 0".into());
+    }
+    Ok(RedirectFilter {
+        is_https,
+        host: host.map(Into::into),
+        port,
+        path: decode_path(redirect, context)?,
+        status,
+    })
+}
+
+fn decode_path(field: &Field<'_>, context: FilterContext<'_>) -> Result<Option<PathFilter>, Unsupported> {
+    let path = field.member("path");
+    let checked = |value: Option<&str>| -> Result<Box<str>, Unsupported> {
+        match value.unwrap_or_default() {
+            "" => Ok("".into()),
+            value => {
+                Ok(configured_path(value).map_err(|error| format!("the path is invalid: {error}"))?.into())
+            }
+        }
+    };
+    match (text(&path, "type"), text(&path, "replaceFullPath"), text(&path, "replacePrefixMatch")) {
+        (None, None, None) => Ok(None),
+        (Some("ReplaceFullPath"), full, None) => Ok(Some(PathFilter::Full(checked(full)?))),
+        (Some("ReplacePrefixMatch"), None, _) if context.has_pattern => {
+            Err("ReplacePrefixMatch needs a PathPrefix match: for a regular expression, use the annotation \
+                 portcullis.dev/rewrite-target"
+                .into())
+        }
+        (Some("ReplacePrefixMatch"), None, prefix) => Ok(Some(PathFilter::Prefix(checked(prefix)?))),
+        (None | Some("ReplaceFullPath" | "ReplacePrefixMatch"), ..) => Err(format!(
+            "{path} needs the type ReplaceFullPath with replaceFullPath, or ReplacePrefixMatch with \
+             replacePrefixMatch"
+        )
+        .into()),
+        (Some(other), ..) => Err(format!("path changes of type {other} are not supported").into()),
+    }
+}

@@ -1,0 +1,123 @@
+//! Warnings about values of filters that are accepted, but cannot be applied as written.
+
+use std::collections::HashSet;
+
+use portcullis_base::diagnostics::quoted;
+
+use super::values::{list, text};
+use crate::objects::{Diagnostics, Element, Field};
+
+/// Fields for framing and the connection, which the proxy does not let any configuration set.
+const PROTOCOL_FIELDS: [&str; 10] = [
+    "connection",
+    "content-length",
+    "expect",
+    "http2-settings",
+    "keep-alive",
+    "proxy",
+    "proxy-connection",
+    "te",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// Checks the filters of a rule and of its backends.
+pub(super) fn report(rule: &Field<'_>, diagnostics: &mut Diagnostics) {
+    let backends = rule.member("backendRefs");
+    let is_redirected = redirects(rule);
+    let all_redirect = list(&backends).next().is_some() && list(&backends).all(|it| redirects(&it));
+    check_filters(rule, is_redirected || all_redirect, diagnostics);
+    for backend in list(&backends) {
+        let filters = backend.member("filters");
+        if !is_redirected {
+            check_filters(&backend, redirects(&backend), diagnostics);
+        } else if list(&filters).next().is_some() {
+            warn(
+                diagnostics,
+                &filters,
+                "the filters have no effect, because the rule redirects: remove them",
+            );
+        }
+    }
+}
+
+fn warn(diagnostics: &mut Diagnostics, field: &Field<'_>, message: impl Into<String>) {
+    diagnostics.warning(field, "IneffectiveFilter", message);
+}
+
+fn redirects(owner: &Field<'_>) -> bool {
+    owner.element().items_at(["filters"]).iter().any(|it| it.get_str("type") == Some("RequestRedirect"))
+}
+
+fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagnostics) {
+    let (filters, mut seen) = (owner.member("filters"), HashSet::new());
+    for filter in list(&filters) {
+        let kind = text(&filter, "type").unwrap_or_default();
+        if kind != "RequestMirror" && !seen.insert(kind) {
+            warn(
+                diagnostics,
+                &filter,
+                format!("the filter {kind} is repeated, and can override the first: merge them"),
+            );
+        }
+        match kind {
+            "RequestHeaderModifier" | "RequestMirror" | "URLRewrite" if is_redirected => {
+                warn(diagnostics, &filter, format!("{kind} has no effect with RequestRedirect: remove it"));
+            }
+            "RequestHeaderModifier" => {
+                check_headers(&filter.member("requestHeaderModifier"), true, diagnostics)
+            }
+            "ResponseHeaderModifier" => {
+                check_headers(&filter.member("responseHeaderModifier"), false, diagnostics)
+            }
+            "RequestMirror" => check_mirror(&filter.member("requestMirror"), diagnostics),
+            "CORS" => check_cors(&filter.member("cors"), diagnostics),
+            _ => {}
+        }
+    }
+}
+
+fn check_headers(modifier: &Field<'_>, is_request: bool, diagnostics: &mut Diagnostics) {
+    let mut seen = HashSet::new();
+    for action in ["set", "add", "remove"] {
+        let entries = modifier.member(action);
+        for entry in list(&entries) {
+            let written = match entry.element() {
+                Element::String(name) => &**name,
+                _ => text(&entry, "name").unwrap_or_default(),
+            };
+            let name = written.to_ascii_lowercase();
+            let is_written = action != "remove";
+            let problem = if is_written && PROTOCOL_FIELDS.contains(&&*name) {
+                "belongs to the framing or the connection, and cannot be set: remove the entry"
+            } else if is_request && name == "host" && action != "set" {
+                "is required exactly once: use URLRewrite to change it"
+            } else if is_written && text(&entry, "value").unwrap_or_default().trim_ascii().is_empty() {
+                "has an empty value: set one, or use remove"
+            } else if !seen.insert(name) {
+                "has several entries, which can override each other: keep one, with the values separated by commas"
+            } else {
+                continue;
+            };
+            warn(diagnostics, &entry, format!("the header {} {problem}", quoted(written)));
+        }
+    }
+}
+
+fn check_mirror(mirror: &Field<'_>, diagnostics: &mut Diagnostics) {
+    if let Some(fraction) = mirror.get("fraction").filter(|_| mirror.get("percent").is_some()) {
+        warn(diagnostics, &fraction, "fraction has no effect with percent: remove one of them");
+    }
+    if let Some(weight) = mirror.member("backendRef").get("weight") {
+        warn(diagnostics, &weight, "the weight of a mirror has no effect: use percent");
+    }
+}
+
+fn check_cors(cors: &Field<'_>, diagnostics: &mut Diagnostics) {
+    let exposed = cors.member("exposeHeaders");
+    let is_wildcard = |name: Field<'_>| matches!(name.element(), Element::String(name) if name == "*");
+    if cors.element().get("allowCredentials") == Some(&Element::Bool(true)) && list(&exposed).any(is_wildcard)
+    {
+        warn(diagnostics, &exposed, "browsers ignore * for requests with credentials: list the headers");
+    }
+}

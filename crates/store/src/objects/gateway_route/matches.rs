@@ -1,0 +1,171 @@
+//! `matches` of a rule.
+
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use http::{HeaderName, Method};
+use portcullis_base::diagnostics::quoted;
+use portcullis_base::regex::{BoundedRegex, Bounds, Extent, Options};
+use portcullis_snapshot::conditions::{Conditions, ValueMatch};
+use portcullis_snapshot::paths::patterns::PathPattern;
+use portcullis_snapshot::paths::{PathMatch, canonical_path, covering_path};
+
+use super::values::{Unsupported, header_name, list, text};
+use crate::objects::{Field, Kind};
+use crate::routes::gateway::RuleMatch;
+use crate::routes::path_patterns::MAX_PATTERN_TEXT;
+
+/// Counts the regular expressions of one object, so that parsing ends where the store will refuse it anyway.
+#[derive(Default)]
+pub(super) struct PatternText(Cell<usize>);
+
+impl PatternText {
+    pub fn length(&self) -> usize {
+        self.0.get()
+    }
+
+    /// Returns whether the expression is to be parsed.
+    fn add(&self, length: usize) -> bool {
+        self.0.set(self.length() + length);
+        self.length() <= MAX_PATTERN_TEXT
+    }
+}
+
+const METHODS: [Method; 9] = [
+    Method::GET,
+    Method::HEAD,
+    Method::POST,
+    Method::PUT,
+    Method::DELETE,
+    Method::CONNECT,
+    Method::OPTIONS,
+    Method::TRACE,
+    Method::PATCH,
+];
+
+/// For an invalid match, sets `unsupported` and returns one that covers the requests it could have matched.
+pub(super) fn decode(
+    kind: Kind,
+    item: &Field<'_>,
+    patterns: &PatternText,
+    unsupported: &mut Option<Unsupported>,
+) -> RuleMatch {
+    let path = item.member("path");
+    let value = text(&path, "value").unwrap_or("/");
+    let decoded = if kind == Kind::GrpcRoute {
+        grpc_path(&item.member("method"), patterns)
+    } else {
+        http_path(&path, value, patterns)
+    };
+    let mut matched = decoded.unwrap_or_else(|message| {
+        *unsupported = Some(message);
+        let pattern = PathPattern::covering(value);
+        // A pattern for `/` would take precedence over all prefixes of the host.
+        if text(&path, "type") == Some("RegularExpression") && pattern.prefix() != "/" {
+            return with_pattern(value, pattern);
+        }
+        RuleMatch::new(PathMatch::Prefix, &covering_path(value))
+    });
+    match decode_conditions(item, patterns) {
+        Ok(conditions) => matched.conditions = conditions,
+        Err(message) => *unsupported = Some(message),
+    }
+    matched
+}
+
+fn http_path(path: &Field<'_>, value: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupported> {
+    let kind = match text(path, "type").unwrap_or("PathPrefix") {
+        "PathPrefix" => PathMatch::Prefix,
+        "Exact" => PathMatch::Exact,
+        "RegularExpression" => return pattern(value, patterns),
+        other => return Err(format!("path matches of type {other} are not supported").into()),
+    };
+    let canonical = canonical_path(value).map_err(|error| format!("the path is invalid: {error}"))?;
+    Ok(RuleMatch::new(kind, &canonical))
+}
+
+fn grpc_path(field: &Field<'_>, patterns: &PatternText) -> Result<RuleMatch, Unsupported> {
+    const ANY: &str = "[^/]+";
+    let pattern = |source: &str| pattern(source, patterns);
+    match (text(field, "type").unwrap_or("Exact"), text(field, "service"), text(field, "method")) {
+        (_, None, None) => Ok(RuleMatch::new(PathMatch::Prefix, "/")),
+        ("Exact", Some(service), None) => Ok(RuleMatch::new(PathMatch::Prefix, &format!("/{service}"))),
+        ("Exact", Some(service), Some(method)) => {
+            Ok(RuleMatch::new(PathMatch::Exact, &format!("/{service}/{method}")))
+        }
+        ("Exact", None, Some(method)) => pattern(&format!("/{ANY}/{}", regex_syntax::escape(method))),
+        ("RegularExpression", service, method) => {
+            let [service, method] = [service, method]
+                .map(|part| part.unwrap_or(ANY).trim_start_matches('^').trim_end_matches('$'));
+            // Unbalanced parentheses would end the groups below.
+            pattern(service).and(pattern(method))?;
+            pattern(&format!("/(?:{service})/(?:{method})"))
+        }
+        (other, ..) => Err(format!("method matches of type {other} are not supported").into()),
+    }
+}
+
+fn pattern(source: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupported> {
+    if !patterns.add(PathPattern::parsed_length(source)) {
+        return Ok(with_pattern(source, PathPattern::covering(source)));
+    }
+    match PathPattern::whole(source) {
+        Ok(pattern) => Ok(with_pattern(source, pattern)),
+        Err(error) => Err(format!("{} is not a valid regular expression: {error}", quoted(source)).into()),
+    }
+}
+
+fn with_pattern(source: &str, pattern: PathPattern) -> RuleMatch {
+    RuleMatch { pattern: Some(Arc::new(pattern)), ..RuleMatch::new(PathMatch::Pattern, source) }
+}
+
+fn decode_conditions(item: &Field<'_>, patterns: &PatternText) -> Result<Conditions, Unsupported> {
+    let known = |name| {
+        let method = METHODS.into_iter().find(|method| method.as_str() == name);
+        method.ok_or_else(|| format!("the method {} is not one of the Gateway API", quoted(name)))
+    };
+    let method = text(item, "method").map(known).transpose()?;
+    let (mut query, mut seen) = (Vec::new(), HashSet::new());
+    if let Some(parameters) = item.get("queryParams") {
+        for item in list(&parameters) {
+            let name: Box<str> = text(&item, "name").unwrap_or_default().into();
+            if seen.insert(name.clone()) {
+                query.push((name, decode_value(&item, patterns)?));
+            }
+        }
+    }
+    Ok(Conditions { method, headers: decode_headers(item, patterns)?, query: query.into() })
+}
+
+/// Of a repeated name, the first condition counts.
+fn decode_headers(
+    item: &Field<'_>,
+    patterns: &PatternText,
+) -> Result<Box<[(HeaderName, ValueMatch)]>, Unsupported> {
+    let (mut headers, mut seen) = (Vec::new(), HashSet::new());
+    let Some(fields) = item.get("headers") else { return Ok(Box::default()) };
+    for item in list(&fields) {
+        let name = header_name(text(&item, "name").unwrap_or_default())?;
+        if seen.insert(name.clone()) {
+            headers.push((name, decode_value(&item, patterns)?));
+        }
+    }
+    Ok(headers.into())
+}
+
+fn decode_value(item: &Field<'_>, patterns: &PatternText) -> Result<ValueMatch, Unsupported> {
+    let value = text(item, "value").unwrap_or_default();
+    match text(item, "type").unwrap_or("Exact") {
+        "Exact" => Ok(ValueMatch::Exact(value.into())),
+        "RegularExpression" if !patterns.add(value.len()) => Ok(ValueMatch::Any),
+        "RegularExpression" => {
+            BoundedRegex::with(value, Options { extent: Extent::Whole, ..Options::default() }, Bounds::USUAL)
+                .map(ValueMatch::Pattern)
+                .map_err(|error| {
+                    format!("{} is not a valid regular expression: {error}", quoted(value)).into()
+                })
+        }
+        other => Err(format!("matches of type {other} are not supported").into()),
+    }
+}

@@ -1,0 +1,33 @@
+//! Readers for the fields of rules.
+
+use http::HeaderName;
+use portcullis_base::diagnostics::quoted;
+
+use crate::objects::{Diagnostics, Element, Field};
+
+/// Message about a value that closes its rule.
+pub(super) type Unsupported = Box<str>;
+
+pub(super) fn list<'a>(field: &'a Field<'a>) -> impl Iterator<Item = Field<'a>> + use<'a> {
+    // The API server has checked the types.
+    field.items(&mut Diagnostics::new())
+}
+
+pub(super) fn text<'a>(field: &Field<'a>, key: &str) -> Option<&'a str> {
+    field.element().text_at([key])
+}
+
+pub(super) fn header_name(text: &str) -> Result<HeaderName, Unsupported> {
+    HeaderName::from_bytes(text.as_bytes())
+        .map_err(|_| format!("{} is not the name of a header field", quoted(text)).into())
+}
+
+/// `None` if the field is missing.
+pub(super) fn number<T: TryFrom<i64>>(field: &Field<'_>) -> Result<Option<T>, Unsupported> {
+    let number = match field.element() {
+        Element::Null => return Ok(None),
+        Element::Integer(number) => T::try_from(*number).ok(),
+        _ => None,
+    };
+    number.map(Some).ok_or_else(|| format!("{field} is not a number in the allowed range").into())
+}

@@ -1,0 +1,393 @@
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::is_subdomain;
+
+use super::field::quoted;
+use super::{Diagnostics, Element, Field, Kind, Metadata, ServicePortRef};
+use crate::routes::PathType;
+
+/// `networking.k8s.io/v1 Ingress`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ingress {
+    pub metadata: Metadata,
+    /// `spec.ingressClassName`.
+    pub class: Option<String>,
+    pub default_backend: Option<IngressBackend>,
+    pub tls: Vec<IngressTls>,
+    pub rules: Vec<IngressRule>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IngressTls {
+    /// Index in the list as written, for diagnostics.
+    pub index: usize,
+    pub hosts: Vec<TlsHost>,
+    pub secret: TlsSecretName,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsHost {
+    pub index: usize,
+    /// As written, not canonical.
+    pub host: String,
+}
+
+/// `spec.tls[].secretName`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TlsSecretName {
+    /// Missing: the default certificate is used.
+    Default,
+    Named(String),
+    /// Invalid: treated as a missing Secret.
+    Unusable,
+}
+
+impl TlsSecretName {
+    /// `None` if there is no valid name.
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Named(name) => Some(name),
+            Self::Default | Self::Unusable => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IngressRule {
+    pub index: usize,
+    /// As written; `None` or empty means all hosts.
+    pub host: Option<String>,
+    pub paths: Vec<IngressPath>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IngressPath {
+    pub index: usize,
+    /// As written; empty means `/`.
+    pub path: String,
+    pub kind: PathType,
+    pub backend: IngressBackend,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum IngressBackend {
+    Service {
+        name: String,
+        port: ServicePortRef,
+    },
+    /// A `resource` backend, which is not supported.
+    Resource,
+    /// The path, its type or its backend is invalid. Its requests must be rejected: otherwise a shorter path would
+    /// serve them.
+    Invalid,
+}
+
+impl Ingress {
+    /// Decodes without diagnostics, even if the Ingress cannot be served. `None` without a valid name.
+    ///
+    /// Invalid hosts in `tls` are kept for the caller to reject: an entry without hosts would mean those of all rules.
+    pub fn read(document: &Element<'_>) -> Option<Self> {
+        let (metadata, root) = (Metadata::read(Kind::Ingress, document)?, Field::root(document));
+        let mut ingress = Self::decode_spec(metadata, None, &root.member("spec"), &mut Diagnostics::new());
+        for (entry, written) in ingress.tls.iter_mut().zip(document.items_at(["spec", "tls"])) {
+            let host =
+                |(index, host): (_, &Element<'_>)| Some(TlsHost { index, host: host.text_at([])?.into() });
+            entry.hosts = written.items_at(["hosts"]).iter().enumerate().filter_map(host).collect();
+        }
+        Some(ingress)
+    }
+
+    /// Only the metadata and the class, of an Ingress that is too large to be decoded.
+    pub fn without_rules(document: &Element<'_>) -> Option<Self> {
+        let (metadata, class) =
+            (Metadata::read(Kind::Ingress, document)?, document.text_at(["spec", "ingressClassName"]));
+        Some(Self {
+            metadata,
+            class: class.map(Into::into),
+            default_backend: None,
+            tls: Vec::new(),
+            rules: Vec::new(),
+        })
+    }
+
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let Some(spec) = object.get("spec") else {
+            diagnostics.error(object, "MissingField", "the Ingress has no spec");
+            return None;
+        };
+        spec.only(&["ingressClassName", "defaultBackend", "tls", "rules"], diagnostics);
+        let class = match spec.get("ingressClassName") {
+            Some(field) => Some(field.text(diagnostics)?.to_owned()),
+            None => None,
+        };
+        let ingress = Self::decode_spec(metadata, class, &spec, diagnostics);
+        // An Ingress without rules would match all hosts.
+        if let Some(list) = spec.get("rules")
+            && ingress.rules.is_empty()
+            && list.items(diagnostics).next().is_some()
+        {
+            diagnostics.error(&list, "NoUsableRule", "the Ingress has no valid rule");
+            return None;
+        }
+        // The API server rejects this too. A file that is still being written can look like this.
+        if ingress.rules.is_empty() && ingress.default_backend.is_none() {
+            diagnostics.error(
+                &spec,
+                "EmptyIngress",
+                "the Ingress has neither a rule nor a valid default backend",
+            );
+            return None;
+        }
+        Some(ingress)
+    }
+
+    /// Ignores rules with an invalid host. Invalid paths are kept as [`IngressBackend::Invalid`].
+    fn decode_spec(
+        metadata: Metadata,
+        class: Option<String>,
+        spec: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Self {
+        let default_backend =
+            spec.get("defaultBackend").and_then(|field| IngressBackend::decode(&field, diagnostics));
+        let mut tls = Vec::new();
+        if let Some(list) = spec.get("tls") {
+            tls = list.list(diagnostics, |item, diagnostics| Some(IngressTls::decode(item, diagnostics)));
+            if !list.is_list() {
+                tls.push(IngressTls::unusable(0));
+            }
+        }
+        let rules = spec.get("rules").map(|list| list.list(diagnostics, IngressRule::decode));
+        Self { metadata, class, default_backend, tls, rules: rules.unwrap_or_default() }
+    }
+}
+
+impl IngressTls {
+    fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
+        if !item.is_mapping(diagnostics) {
+            return Self::unusable(item.index());
+        }
+        item.only(&["hosts", "secretName"], diagnostics);
+        let hosts = item.get("hosts").map(|list| list.list(diagnostics, TlsHost::decode)).unwrap_or_default();
+        let secret = item.get("secretName").map(|field| TlsSecretName::decode(&field, diagnostics));
+        Self { index: item.index(), hosts, secret: secret.unwrap_or(TlsSecretName::Default) }
+    }
+
+    /// For an unreadable entry. Treated as a missing Secret, so that a host keeps its previous certificate.
+    fn unusable(index: usize) -> Self {
+        Self { index, hosts: Vec::new(), secret: TlsSecretName::Unusable }
+    }
+}
+
+impl TlsHost {
+    fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+        let host = decode_host(item, diagnostics)?.to_owned();
+        Some(Self { index: item.index(), host })
+    }
+}
+
+impl TlsSecretName {
+    fn decode(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
+        match field.text(diagnostics) {
+            Some("") => Self::Default,
+            Some(name) if is_subdomain(name) => Self::Named(name.to_owned()),
+            Some(name) => {
+                let message = format!(
+                    "{} is not a valid name of a Secret; the Secret must be in the namespace of the Ingress",
+                    quoted(name)
+                );
+                diagnostics.error(field, "InvalidName", message);
+                Self::Unusable
+            }
+            None => Self::Unusable,
+        }
+    }
+}
+
+impl IngressRule {
+    fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+        if !item.is_mapping(diagnostics) {
+            return None;
+        }
+        item.only(&["host", "http"], diagnostics);
+        let host = match item.get("host") {
+            Some(field) => Some(decode_host(&field, diagnostics)?.to_owned()),
+            None => None,
+        };
+        let mut paths = Vec::new();
+        if let Some(http) = item.get("http") {
+            http.only(&["paths"], diagnostics);
+            if let Some(list) = http.get("paths") {
+                paths = list.list(diagnostics, IngressPath::decode);
+            }
+        }
+        Some(Self { index: item.index(), host, paths })
+    }
+}
+
+/// A host name or a wildcard, without a port. Empty means all hosts.
+fn decode_host<'a>(field: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&'a str> {
+    let host = field.text(diagnostics)?;
+    let problem = match HostPattern::parse(host) {
+        Ok(_) if !host.starts_with('[') && host.contains(':') => "a port is not allowed here".to_owned(),
+        Ok(_) => return Some(host),
+        Err(_) if host.contains('/') => {
+            "write only the host name, without http://, https:// or a path".to_owned()
+        }
+        Err(error) => error.to_string(),
+    };
+    diagnostics.error(field, "InvalidHost", format!("{}: {problem}", quoted(host)));
+    None
+}
+
+impl IngressPath {
+    fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+        if !item.is_mapping(diagnostics) {
+            return None;
+        }
+        item.only(&["path", "pathType", "backend"], diagnostics);
+        let declared = PathType::decode(item, diagnostics);
+        let kind = declared.unwrap_or(PathType::ImplementationSpecific);
+        let mut is_valid = declared.is_some();
+        let path = match item.get("path") {
+            Some(field) => {
+                let path = field.text(diagnostics)?;
+                if let Err(problem) = check_path(path, kind) {
+                    diagnostics.error(&field, "InvalidPath", format!("{}: {problem}", quoted(path)));
+                    is_valid = false;
+                }
+                path
+            }
+            None => "",
+        };
+        let backend = match item.get("backend") {
+            Some(backend) => IngressBackend::decode(&backend, diagnostics),
+            None => {
+                diagnostics.error(item, "MissingField", "the path has no backend");
+                None
+            }
+        };
+        let backend = backend.filter(|_| is_valid).unwrap_or(IngressBackend::Invalid);
+        Some(Self { index: item.index(), path: path.to_owned(), kind, backend })
+    }
+}
+
+impl PathType {
+    fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+        let Some(field) = item.get("pathType") else {
+            let message = "pathType is missing: ImplementationSpecific is assumed";
+            diagnostics.warning(item, "MissingField", message);
+            return Some(Self::ImplementationSpecific);
+        };
+        match field.text(diagnostics)? {
+            "Exact" => Some(Self::Exact),
+            "Prefix" => Some(Self::Prefix),
+            "ImplementationSpecific" => Some(Self::ImplementationSpecific),
+            other => {
+                let message = format!("{} is not Exact, Prefix or ImplementationSpecific", quoted(other));
+                diagnostics.error(&field, "InvalidPathType", message);
+                None
+            }
+        }
+    }
+}
+
+/// The validation rules of the Kubernetes API, so that files and clusters accept the same paths.
+fn check_path(path: &str, kind: PathType) -> Result<(), &'static str> {
+    const MAX_PATH_LENGTH: usize = 4096;
+    if path.is_empty() {
+        return Ok(());
+    }
+    if !path.starts_with('/') {
+        return Err("the path does not start with '/'");
+    }
+    if path.len() > MAX_PATH_LENGTH {
+        return Err("the path is longer than 4096 bytes");
+    }
+    if path.bytes().any(|byte| byte.is_ascii_control()) {
+        return Err("the path contains a control character");
+    }
+    if kind == PathType::ImplementationSpecific {
+        return Ok(());
+    }
+    let lower = path.to_ascii_lowercase();
+    if lower.contains("%2f") {
+        return Err("the path contains an encoded '/'");
+    }
+    let mut segments = path.split('/').skip(1).peekable();
+    while let Some(segment) = segments.next() {
+        match segment {
+            "." | ".." => return Err("the path has a '.' or '..' segment"),
+            "" if segments.peek().is_some() => return Err("the path contains '//'"),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+impl IngressBackend {
+    fn decode(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+        field.only(&["service", "resource"], diagnostics);
+        let Some(service) = field.get("service") else {
+            if field.get("resource").is_some() {
+                return Some(Self::Resource);
+            }
+            diagnostics.error(field, "MissingField", "the backend has no service");
+            return None;
+        };
+        service.only(&["name", "port"], diagnostics);
+        let name = match service.get("name") {
+            Some(field) => {
+                let name = field.text(diagnostics)?;
+                if !is_subdomain(name) {
+                    let message = format!("{} is not a valid name of a Service", quoted(name));
+                    diagnostics.error(&field, "InvalidName", message);
+                    return None;
+                }
+                name.to_owned()
+            }
+            None => {
+                diagnostics.error(&service, "MissingField", "the backend service has no name");
+                return None;
+            }
+        };
+        let port = decode_backend_port(&service, diagnostics)?;
+        Some(Self::Service { name, port })
+    }
+}
+
+fn decode_backend_port(service: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ServicePortRef> {
+    let Some(port) = service.get("port") else {
+        diagnostics.error(service, "MissingField", "the backend service has no port");
+        return None;
+    };
+    port.only(&["name", "number"], diagnostics);
+    if let Some(number) = port.get("number") {
+        return number.port(diagnostics).map(ServicePortRef::Number);
+    }
+    match port.get("name") {
+        Some(name) => decode_port_ref(&name, diagnostics),
+        None => {
+            diagnostics.error(&port, "MissingField", "the port has neither a number nor a name");
+            None
+        }
+    }
+}
+
+/// A port number, or a name of 1 to 63 letters, digits and `-`.
+pub(super) fn decode_port_ref(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ServicePortRef> {
+    if field.is_number() {
+        return field.port(diagnostics).map(ServicePortRef::Number);
+    }
+    let name = field.text(diagnostics)?;
+    let valid = (1..=63).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    if !valid {
+        diagnostics.error(field, "InvalidPort", format!("{} is not a valid port name", quoted(name)));
+        return None;
+    }
+    Some(ServicePortRef::Name(name.to_owned()))
+}

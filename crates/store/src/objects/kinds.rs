@@ -1,0 +1,97 @@
+//! Decoding of a document by its `apiVersion` and `kind`.
+
+use portcullis_base::diagnostics::quoted;
+
+use super::{Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries};
+
+/// Result of decoding one document.
+pub enum Decoded {
+    Object(Object),
+    /// The object is invalid as a whole. Its name, if it is readable, lets callers keep an earlier version.
+    Unusable(Kind, Option<ObjectName>),
+    Unknown(Unknown),
+}
+
+/// An unsupported kind.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Unknown {
+    pub api_version: String,
+    pub kind: String,
+}
+
+impl Object {
+    /// Problems in single fields are reported, and the rest of the object is used.
+    pub fn decode(
+        api_version: &str,
+        kind: &str,
+        element: &Element<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Decoded {
+        Self::decode_within("default", api_version, kind, element, diagnostics)
+    }
+
+    /// Like [`decode`](Self::decode), with the namespace for objects without one.
+    pub fn decode_within(
+        namespace: &str,
+        api_version: &str,
+        kind: &str,
+        element: &Element<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Decoded {
+        let root = Field::root(element);
+        let Some(kind) = Kind::with_api().find(|known| known.as_str() == kind) else {
+            return Decoded::Unknown(Unknown { api_version: api_version.into(), kind: kind.into() });
+        };
+        let versions = kind.api_versions();
+        let known = versions.first().copied().unwrap_or_default();
+        if !versions.contains(&api_version) {
+            return if group(known) == group(api_version) || kind == Kind::Ingress {
+                // In an unsupported version, only the name is read.
+                let name =
+                    Metadata::decode(kind, namespace, &root, &mut Diagnostics::new()).map(|it| it.name);
+                if let Some(name) = &name {
+                    diagnostics.enter(kind, name);
+                }
+                let message =
+                    format!("unsupported API version {} of {kind}: use {known}", quoted(api_version));
+                let field = root.get("apiVersion").unwrap_or(root);
+                diagnostics.error(&field, "UnsupportedVersion", message);
+                unusable(kind, name, diagnostics)
+            } else {
+                // Another API with a kind of the same name, such as Knative's Service.
+                Decoded::Unknown(Unknown { api_version: api_version.into(), kind: kind.to_string() })
+            };
+        }
+        let Some(metadata) = Metadata::decode(kind, namespace, &root, diagnostics) else {
+            return unusable(kind, None, diagnostics);
+        };
+        let name = metadata.name.clone();
+        if let Some(message) = entries::excess(kind, element) {
+            diagnostics.error(&root.member("spec"), "OverBudget", message);
+            return unusable(kind, Some(name), diagnostics);
+        }
+        // Without a valid selector, a policy must still be known: otherwise its last good version would count as
+        // deleted.
+        let is_policy = matches!(kind, Kind::AuthorizationPolicy | Kind::PeerAuthentication);
+        let unreadable = is_policy.then(|| Self::UnreadablePolicy(kind, metadata.clone()));
+        match Self::decode_as(kind, metadata, &root, diagnostics).or(unreadable) {
+            Some(object) => {
+                diagnostics.leave();
+                Decoded::Object(object)
+            }
+            None => unusable(kind, Some(name), diagnostics),
+        }
+    }
+}
+
+fn unusable(kind: Kind, name: Option<ObjectName>, diagnostics: &mut Diagnostics) -> Decoded {
+    if name.is_some() {
+        diagnostics.object_stays();
+    }
+    diagnostics.leave();
+    Decoded::Unusable(kind, name)
+}
+
+fn group(api_version: &str) -> &str {
+    api_version.split_once('/').map_or("", |(group, _)| group)
+}

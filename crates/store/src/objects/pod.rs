@@ -1,0 +1,171 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+
+use super::field::Short;
+use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, ready_policy};
+
+/// Pod annotation with references to `Authorization` documents.
+const LISTED_POLICIES: &str = "portcullis.dev/authorization-policies";
+
+/// `v1 Pod`: a workload of the mesh.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pod {
+    pub metadata: Metadata,
+    /// `status.podIPs` or `status.podIP`, canonical and without duplicates. Empty if the pod has finished, because
+    /// another pod may have its address.
+    pub addresses: Vec<IpAddr>,
+    pub service_account: String,
+    /// `metadata.uid` and `spec.nodeName`, or empty. They decide whose certificates the agent of a node may request.
+    pub uid: Box<str>,
+    pub node: Box<str>,
+    /// The phase is `Failed`.
+    pub failed: bool,
+    /// The pod uses the address of its node, where other processes listen too.
+    pub host_network: bool,
+    /// The pod or its node proxy accepts HBONE tunnels: the annotation `ambient.istio.io/redirection` is `enabled`, or
+    /// the label or annotation `networking.istio.io/tunnel` contains `http`.
+    pub hbone: bool,
+    /// Policies in the annotation, see [`read_listed`](Self::read_listed).
+    pub listed: Vec<ObjectName>,
+}
+
+impl Pod {
+    /// Decodes without diagnostics. `None` without a valid name.
+    pub fn read(document: &Element<'_>) -> Option<Self> {
+        Self::decode(Metadata::read(Kind::Pod, document)?, &Field::root(document), &mut Diagnostics::new())
+    }
+
+    pub(super) fn decode(
+        mut metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let redirected = metadata.annotations.get("ambient.istio.io/redirection").map(String::as_str);
+        let has_tunnel = |values: &BTreeMap<String, String>| {
+            let protocols = values.get("networking.istio.io/tunnel");
+            protocols.is_some_and(|list| list.split(',').any(|protocol| protocol.trim() == "http"))
+        };
+        let hbone = redirected == Some("enabled")
+            || has_tunnel(&metadata.labels)
+            || has_tunnel(&metadata.annotations);
+        // Not needed any more; clusters have many pods.
+        metadata.annotations.clear();
+        let mut addresses = Vec::new();
+        if let Some(status) = object.get("status") {
+            let phase = status.get("phase");
+            let phase = phase.as_ref().and_then(|field| field.text(diagnostics));
+            if !matches!(phase, Some("Succeeded" | "Failed")) {
+                if let Some(field) = status.get("podIP") {
+                    read_address(&field, &mut addresses, diagnostics);
+                }
+                if let Some(list) = status.get("podIPs") {
+                    for item in list.items(diagnostics) {
+                        if let Some(field) = item.get("ip") {
+                            read_address(&field, &mut addresses, diagnostics);
+                        }
+                    }
+                }
+            }
+        }
+        let mut seen = BTreeSet::new();
+        addresses.retain(|address| seen.insert(*address));
+        let spec = object.get("spec");
+        let account = spec.as_ref().and_then(|spec| spec.get("serviceAccountName"));
+        let account = account.and_then(|field| field.text(diagnostics)).filter(|name| !name.is_empty());
+        let host_network = spec.as_ref().and_then(|spec| spec.get("hostNetwork"));
+        let host_network = host_network.and_then(|field| field.bool(diagnostics)).unwrap_or(false);
+        let service_account = account.unwrap_or("default").into();
+        let text = |keys| object.element().text_at::<2>(keys).unwrap_or_default();
+        Some(Self {
+            metadata,
+            addresses,
+            service_account,
+            uid: text(["metadata", "uid"]).into(),
+            node: text(["spec", "nodeName"]).into(),
+            failed: text(["status", "phase"]) == "Failed",
+            host_network,
+            hbone,
+            listed: Vec::new(),
+        })
+    }
+
+    /// Reads the references to policies. Call this only for files of the gateway's operator: in a cluster, everyone
+    /// who can annotate a pod could choose its policies. An invalid reference is reported and kept as a missing
+    /// policy, which denies connections.
+    pub fn read_listed(&mut self, pod: &Element<'_>, diagnostics: &mut Diagnostics) {
+        let annotations = pod.get("metadata").and_then(|metadata| metadata.get("annotations"));
+        let Some(value) = annotations.and_then(|annotations| annotations.get(LISTED_POLICIES)) else {
+            return;
+        };
+        let (mut faults, mut seen) = (Vec::new(), BTreeSet::new());
+        let entries = match value {
+            Element::String(text) => text.split(',').map(str::trim).filter(|key| !key.is_empty()).collect(),
+            other => vec![other.shape()],
+        };
+        for entry in entries {
+            let key = entry
+                .split_once('/')
+                .filter(|(namespace, name)| is_label(namespace) && ready_policy::is_name(name));
+            let listed = match key {
+                Some((namespace, name)) => ObjectName::new(namespace, name),
+                None => {
+                    let message = format!(
+                        "{} is not of the form NAMESPACE/NAME: all connections to the pod are denied",
+                        super::quoted(entry)
+                    );
+                    faults.push(self.policy_list_error("InvalidPolicyKey", message));
+                    ObjectName::new("", Short(entry).to_string())
+                }
+            };
+            if seen.insert(listed.clone()) {
+                self.listed.push(listed);
+            }
+        }
+        diagnostics.extend(faults);
+    }
+
+    /// Diagnostic for the annotation with the policies.
+    pub fn policy_list_error(&self, reason: &'static str, message: String) -> Diagnostic {
+        let field = format!("metadata.annotations[{LISTED_POLICIES}]");
+        let object = ObjectRef::new(Kind::Pod, &self.metadata.name);
+        Diagnostic::new(Severity::Error, object, field, reason, message)
+    }
+}
+
+fn read_address(field: &Field<'_>, addresses: &mut Vec<IpAddr>, diagnostics: &mut Diagnostics) {
+    let Some(text) = field.text(diagnostics) else { return };
+    match text.parse::<IpAddr>().map(|address| address.to_canonical()) {
+        Ok(address) => addresses.push(address),
+        Err(_) => {
+            let message = format!("{} is not an IP address", super::quoted(text));
+            diagnostics.error(field, "InvalidAddress", message);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::{Decoded, Object};
+    use super::*;
+
+    #[test]
+    fn tunnel_protocols_are_a_comma_separated_list() {
+        let hbone = |metadata: serde_json::Value| {
+            let text = json!({ "metadata": metadata }).to_string();
+            let element: Element<'_> = serde_json::from_str(&text).unwrap();
+            match Object::decode("v1", "Pod", &element, &mut Diagnostics::new()) {
+                Decoded::Object(Object::Pod(pod)) => pod.hbone,
+                _ => panic!("not decoded: {text}"),
+            }
+        };
+        let name = "networking.istio.io/tunnel";
+        assert!(hbone(json!({ "name": "a", "labels": { name: "http" } })));
+        assert!(hbone(json!({ "name": "a", "annotations": { name: "http,quic" } })));
+        assert!(hbone(json!({ "name": "a", "annotations": { name: "quic, http" } })));
+        assert!(!hbone(json!({ "name": "a", "annotations": { name: "https,none" } })));
+    }
+}

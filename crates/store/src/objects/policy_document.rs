@@ -1,0 +1,23 @@
+//! `Authorization` documents: the JSON form of the protobuf message `istio.security.Authorization`, with
+//! lowerCamelCase names, base64 bytes and omitted defaults. The fields `trustDomains` and `notTrustDomains` are
+//! extensions of Portcullis.
+//!
+//! Decoding is strict: ignoring an unknown field could widen the policy.
+
+mod read;
+mod write;
+
+pub use read::{DocumentError, decode, reach};
+pub use write::to_value;
+
+use portcullis_snapshot::policies::Authorization;
+use serde_saphyr::SerializeError;
+
+/// YAML documents with sorted keys, separated by `---`.
+pub fn to_yaml<'a>(policies: impl IntoIterator<Item = &'a Authorization>) -> Result<String, SerializeError> {
+    // Block scalars would wrap long values.
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
+    let print = |policy| serde_saphyr::to_string_with_options(&to_value(policy), options.clone());
+    let documents: Vec<_> = policies.into_iter().map(print).collect::<Result<_, _>>()?;
+    Ok(documents.join("---\n"))
+}

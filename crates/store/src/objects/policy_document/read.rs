@@ -1,0 +1,326 @@
+//! Decoder for `Authorization` documents.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use base64::Engine;
+use base64::alphabet::STANDARD;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use ipnet::IpNet;
+use portcullis_snapshot::policies::{
+    Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch, Values,
+    canonical_network,
+};
+
+use crate::objects::field::quoted;
+use crate::objects::{Diagnostics, Element, Field, ObjectName};
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{field}: {problem}")]
+pub struct DocumentError {
+    /// For example `groups[0].rules[1].matches[0].sourceIps[2]`.
+    pub field: String,
+    pub problem: String,
+}
+
+/// The JSON form of protobuf accepts standard and URL-safe base64, with or without padding.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+/// Callers report errors with their own reason.
+const INVALID: &str = "InvalidAuthorization";
+
+/// Fields that identify the type of the document.
+const ABOUT_DOCUMENT: [&str; 3] = ["apiVersion", "kind", "@type"];
+
+/// As in the JSON form of protobuf, fields may have `snake_case` names, enums may be numbers, and null means the
+/// default.
+///
+/// # Errors
+/// The first problem in the document.
+pub fn decode(document: &Element<'_>) -> Result<Authorization, DocumentError> {
+    let mut diagnostics = Diagnostics::new();
+    diagnostics.be_strict();
+    let policy = policy(&Field::root(document), &mut diagnostics);
+    match diagnostics.into_list().into_iter().next() {
+        Some(first) => Err(DocumentError { field: first.field, problem: first.message }),
+        None => Ok(policy),
+    }
+}
+
+/// Scope and dry-run flag of an invalid document. `None` if they cannot be determined, for example because the name of
+/// `scope` may be misspelt.
+pub fn reach(document: &Element<'_>) -> Option<(Scope, bool)> {
+    const BESIDE_SCOPE: [&str; 5] = ["name", "namespace", "action", "groups", "dryRun"];
+    let (mut diagnostics, mut of_dry_run) = (Diagnostics::new(), Diagnostics::new());
+    diagnostics.be_strict();
+    of_dry_run.be_strict();
+    let root = Field::root(document);
+    let mut message = Message::open(&root, &mut diagnostics);
+    message.leave_out(&ABOUT_DOCUMENT);
+    let is_known = |name: &String| BESIDE_SCOPE.contains(&name.as_str());
+    if !message.fields.contains_key("scope") && !message.fields.keys().all(is_known) {
+        return None;
+    }
+    let scope = message.scope(&mut diagnostics);
+    let dry_run = message.flag("dryRun", &mut of_dry_run);
+    (!diagnostics.is_refused()).then_some((scope, dry_run))
+}
+
+fn policy(root: &Field<'_>, diagnostics: &mut Diagnostics) -> Authorization {
+    let mut message = Message::open(root, diagnostics);
+    message.leave_out(&ABOUT_DOCUMENT);
+    let name = message.text("name", diagnostics);
+    if name.is_empty() {
+        diagnostics.error(&root.member("name"), INVALID, "the policy has no name");
+    }
+    let policy = Authorization {
+        name: ObjectName::new(message.text("namespace", diagnostics), name),
+        scope: message.scope(diagnostics),
+        action: message.choice("action", &[("ALLOW", Action::Allow), ("DENY", Action::Deny)], diagnostics),
+        groups: message.list("groups", diagnostics, group),
+        dry_run: message.flag("dryRun", diagnostics),
+    };
+    message.close(diagnostics);
+    policy
+}
+
+fn group(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Group {
+    let mut message = Message::open(field, diagnostics);
+    let rules = message.list("rules", diagnostics, rule);
+    message.close(diagnostics);
+    Group { rules }
+}
+
+fn rule(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Rule {
+    let mut message = Message::open(field, diagnostics);
+    let matches = message.list("matches", diagnostics, match_);
+    message.close(diagnostics);
+    Rule { matches }
+}
+
+fn match_(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Match {
+    let mut conditions = Vec::new();
+    for (name, field) in &Message::open(field, diagnostics).fields {
+        let (negated, attribute) = match name.strip_prefix("not").and_then(lower_first) {
+            Some(attribute) => (true, attribute),
+            None => (false, name.clone()),
+        };
+        let values = match &*attribute {
+            "sourceIps" => Values::SourceIps(list(field, diagnostics, network)),
+            "destinationIps" => Values::DestinationIps(list(field, diagnostics, network)),
+            "destinationPorts" => Values::DestinationPorts(list(field, diagnostics, port)),
+            "namespaces" => Values::Namespaces(list(field, diagnostics, string_match)),
+            "principals" => Values::Principals(list(field, diagnostics, string_match)),
+            "serviceAccounts" => Values::ServiceAccounts(list(field, diagnostics, service_account)),
+            "trustDomains" => Values::TrustDomains(list(field, diagnostics, string_match)),
+            _ => {
+                diagnostics.error(field, INVALID, "unknown field");
+                continue;
+            }
+        };
+        if field.items(diagnostics).len() > 0 {
+            conditions.push(Condition { negated, values });
+        }
+    }
+    Match { conditions: conditions.into() }
+}
+
+/// A base64 address of 4 or 16 bytes, and a prefix length.
+fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> IpNet {
+    let mut message = Message::open(field, diagnostics);
+    let text = message.text("address", diagnostics).replace('-', "+").replace('_', "/");
+    let bytes = BASE64.decode(text).unwrap_or_default();
+    let address = match (<[u8; 4]>::try_from(&*bytes), <[u8; 16]>::try_from(&*bytes)) {
+        (Ok(v4), _) => IpAddr::from(v4),
+        (_, Ok(v6)) => IpAddr::from(v6),
+        _ => {
+            let problem = "expected an address of 4 or 16 bytes in base64";
+            diagnostics.error(&field.member("address"), INVALID, problem);
+            return IpNet::default();
+        }
+    };
+    let length = message.take("length").map_or(0, |length| number(&length, diagnostics));
+    message.close(diagnostics);
+    match u8::try_from(length).ok().and_then(|length| IpNet::new(address, length).ok()) {
+        Some(network) => canonical_network(network),
+        None => {
+            let problem = format!("the prefix length {length} is longer than the address");
+            diagnostics.error(&field.member("length"), INVALID, problem);
+            IpNet::default()
+        }
+    }
+}
+
+fn port(field: &Field<'_>, diagnostics: &mut Diagnostics) -> u16 {
+    let number = number(field, diagnostics);
+    u16::try_from(number).unwrap_or_else(|_| {
+        diagnostics.error(field, INVALID, format!("{number} is not a port number from 0 to 65535"));
+        0
+    })
+}
+
+/// An integer, or its decimal digits as a string.
+fn number(field: &Field<'_>, diagnostics: &mut Diagnostics) -> u64 {
+    let number = match field.element() {
+        Element::Integer(number) => u64::try_from(*number).ok(),
+        Element::String(digits) => digits.parse().ok(),
+        _ => None,
+    };
+    number.unwrap_or_else(|| {
+        diagnostics.error(field, INVALID, "expected an integer");
+        0
+    })
+}
+
+fn string_match(field: &Field<'_>, diagnostics: &mut Diagnostics) -> StringMatch {
+    let mut message = Message::open(field, diagnostics);
+    let kind = match message.fields.keys().next() {
+        Some(name) if message.fields.len() == 1 => name.clone(),
+        _ => {
+            let problem = "expected exactly one of exact, prefix, suffix and presence";
+            diagnostics.error(field, INVALID, problem);
+            return StringMatch::Presence;
+        }
+    };
+    let matched = match &*kind {
+        "exact" => StringMatch::Exact(message.text("exact", diagnostics).into()),
+        "prefix" => StringMatch::Prefix(message.text("prefix", diagnostics).into()),
+        "suffix" => StringMatch::Suffix(message.text("suffix", diagnostics).into()),
+        "presence" => {
+            if let Some(presence) = message.take("presence") {
+                Message::open(&presence, diagnostics).close(diagnostics);
+            }
+            StringMatch::Presence
+        }
+        _ => StringMatch::Presence,
+    };
+    message.close(diagnostics);
+    matched
+}
+
+fn service_account(field: &Field<'_>, diagnostics: &mut Diagnostics) -> ServiceAccount {
+    let mut message = Message::open(field, diagnostics);
+    let account = ServiceAccount {
+        namespace: message.text("namespace", diagnostics).into(),
+        name: message.text("serviceAccount", diagnostics).into(),
+    };
+    message.close(diagnostics);
+    if account.namespace.is_empty() || account.name.is_empty() {
+        diagnostics.error(field, INVALID, "both namespace and serviceAccount are required");
+    }
+    account
+}
+
+fn list<T>(
+    field: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+    entry: impl Fn(&Field<'_>, &mut Diagnostics) -> T,
+) -> Box<[T]> {
+    field.list(diagnostics, |item, diagnostics| Some(entry(item, diagnostics))).into()
+}
+
+/// Fields of a protobuf message by their lowerCamelCase names. Invalid values are reported and replaced by the
+/// default; a document with errors is never used.
+struct Message<'a> {
+    fields: BTreeMap<String, Field<'a>>,
+}
+
+impl<'a> Message<'a> {
+    fn open(field: &'a Field<'a>, diagnostics: &mut Diagnostics) -> Self {
+        let mut fields = BTreeMap::new();
+        if !field.is_mapping(diagnostics) {
+            return Self { fields };
+        }
+        for (name, field) in field.entries(diagnostics).filter(|(_, field)| !field.is_null()) {
+            if fields.insert(lower_camel_case(name), field).is_some() {
+                diagnostics.error(&field, INVALID, "duplicate field");
+            }
+        }
+        Self { fields }
+    }
+
+    fn leave_out(&mut self, names: &[&str]) {
+        self.fields.retain(|name, _| !names.contains(&name.as_str()));
+    }
+
+    /// Reports the remaining fields as unknown.
+    fn close(&self, diagnostics: &mut Diagnostics) {
+        if let Some(field) = self.fields.values().next() {
+            diagnostics.error(field, INVALID, "unknown field");
+        }
+    }
+
+    fn take(&mut self, name: &str) -> Option<Field<'a>> {
+        self.fields.remove(name)
+    }
+
+    fn text(&mut self, name: &str, diagnostics: &mut Diagnostics) -> &'a str {
+        self.take(name).and_then(|field| field.text(diagnostics)).unwrap_or_default()
+    }
+
+    fn flag(&mut self, name: &str, diagnostics: &mut Diagnostics) -> bool {
+        self.take(name).and_then(|field| field.bool(diagnostics)).unwrap_or_default()
+    }
+
+    fn list<T>(
+        &mut self,
+        name: &str,
+        diagnostics: &mut Diagnostics,
+        entry: impl Fn(&Field<'_>, &mut Diagnostics) -> T,
+    ) -> Box<[T]> {
+        self.take(name).map(|field| list(&field, diagnostics, entry)).unwrap_or_default()
+    }
+
+    fn scope(&mut self, diagnostics: &mut Diagnostics) -> Scope {
+        let known = [
+            ("GLOBAL", Scope::Global),
+            ("NAMESPACE", Scope::Namespace),
+            ("WORKLOAD_SELECTOR", Scope::WorkloadSelector),
+        ];
+        self.choice("scope", &known, diagnostics)
+    }
+
+    /// An enum value by name or number.
+    fn choice<T: Copy + Default>(
+        &mut self,
+        name: &str,
+        known: &[(&str, T)],
+        diagnostics: &mut Diagnostics,
+    ) -> T {
+        let Some(field) = self.take(name) else { return T::default() };
+        let (found, given) = match field.element() {
+            Element::String(text) => (known.iter().find(|(name, _)| name == text), quoted(text)),
+            Element::Integer(number) => {
+                (usize::try_from(*number).ok().and_then(|number| known.get(number)), number.to_string())
+            }
+            other => (None, other.shape().to_owned()),
+        };
+        found.map_or_else(
+            || {
+                diagnostics.error(&field, INVALID, format!("unknown value {given}"));
+                T::default()
+            },
+            |(_, choice)| *choice,
+        )
+    }
+}
+
+/// Converts `SourceIps` to `sourceIps`; `None` if the first letter is not upper case.
+fn lower_first(name: &str) -> Option<String> {
+    let first = name.chars().next().filter(char::is_ascii_uppercase)?;
+    Some(format!("{}{}", first.to_ascii_lowercase(), name.get(1..)?))
+}
+
+fn lower_camel_case(name: &str) -> String {
+    let mut words = name.split('_');
+    let mut camel = words.next().unwrap_or_default().to_owned();
+    for word in words {
+        let mut letters = word.chars();
+        camel.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        camel.push_str(letters.as_str());
+    }
+    camel
+}

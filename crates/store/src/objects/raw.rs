@@ -1,0 +1,173 @@
+//! Secrets and ConfigMaps for writers: with their original data, and the version that a write replaces.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use zeroize::Zeroizing;
+
+use super::metadata::decode_map;
+use super::secret::{decode_type, decode_values};
+use super::{Diagnostics, Element, Field, ObjectName};
+
+/// Zeroized on drop; `Debug` prints only the length.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SecretBytes(Zeroizing<Vec<u8>>);
+
+impl SecretBytes {
+    pub fn as_slice(&self) -> &[u8] {
+        &self.0
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl From<&[u8]> for SecretBytes {
+    fn from(bytes: &[u8]) -> Self {
+        Self(Zeroizing::new(bytes.to_vec()))
+    }
+}
+
+impl From<&str> for SecretBytes {
+    fn from(text: &str) -> Self {
+        text.as_bytes().into()
+    }
+}
+
+impl From<String> for SecretBytes {
+    fn from(text: String) -> Self {
+        Self(Zeroizing::new(text.into_bytes()))
+    }
+}
+
+impl From<Vec<u8>> for SecretBytes {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(Zeroizing::new(bytes))
+    }
+}
+
+impl fmt::Debug for SecretBytes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} secret bytes", self.0.len())
+    }
+}
+
+/// Opaque, like `resourceVersion` in Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResourceVersion(pub String);
+
+/// The parts of a Secret that a write must preserve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RawSecret {
+    pub name: ObjectName,
+    /// `type`.
+    pub kind: String,
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<String, String>,
+    pub data: BTreeMap<String, SecretBytes>,
+    /// The owner reference, for garbage collection by the API server.
+    pub owner: Option<Account>,
+    /// `None` if the Secret does not exist yet.
+    pub version: Option<ResourceVersion>,
+}
+
+impl RawSecret {
+    pub fn new(name: ObjectName, kind: &str) -> Self {
+        Self {
+            name,
+            kind: kind.to_owned(),
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
+            data: BTreeMap::new(),
+            owner: None,
+            version: None,
+        }
+    }
+
+    /// The data is decoded strictly, because a write would drop an unreadable value. Errors never quote it.
+    pub fn decode(
+        name: ObjectName,
+        document: &Element<'_>,
+        version: ResourceVersion,
+    ) -> Result<Self, String> {
+        let (root, mut found) = (Field::root(document), Diagnostics::new());
+        found.be_strict();
+        let values = decode_values(&root, &mut found).into_iter();
+        let data = values.map(|(key, value)| (key, SecretBytes(value))).collect();
+        if let Some(first) = found.into_list().first() {
+            return Err(format!("{} is not base64", first.field));
+        }
+        let owners = document.items_at(["metadata", "ownerReferences"]).iter();
+        let owner =
+            owners.filter(|owner| owner.get_str("kind") == Some("ServiceAccount")).find_map(|owner| {
+                let uid = owner.get_str("uid").unwrap_or_default().to_owned();
+                Some(Account { name: ObjectName::new(name.namespace.clone(), owner.get_str("name")?), uid })
+            });
+        Ok(Self {
+            name,
+            kind: decode_type(&root, &mut Diagnostics::new()),
+            labels: metadata_map(document, "labels"),
+            annotations: metadata_map(document, "annotations"),
+            data,
+            owner,
+            version: Some(version),
+        })
+    }
+
+    /// Empty if the key is missing.
+    pub fn bytes(&self, key: &str) -> &[u8] {
+        self.data.get(key).map_or(&[], SecretBytes::as_slice)
+    }
+}
+
+/// The parts of a ConfigMap that a write must preserve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RawConfigMap {
+    pub name: ObjectName,
+    pub labels: BTreeMap<String, String>,
+    pub data: BTreeMap<String, String>,
+    pub version: Option<ResourceVersion>,
+}
+
+impl RawConfigMap {
+    pub fn decode(name: ObjectName, document: &Element<'_>, version: ResourceVersion) -> Self {
+        let data = decode_map(&Field::root(document), "data", &mut Diagnostics::new());
+        Self { name, labels: metadata_map(document, "labels"), data, version: Some(version) }
+    }
+}
+
+/// A ServiceAccount.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Account {
+    pub name: ObjectName,
+    /// Empty if the store has no UIDs.
+    pub uid: String,
+}
+
+/// The `labels` or `annotations` of an object, without invalid entries.
+pub fn metadata_map(document: &Element<'_>, key: &str) -> BTreeMap<String, String> {
+    decode_map(&Field::root(document).member("metadata"), key, &mut Diagnostics::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_is_decoded_strictly_and_never_quoted() {
+        let decode = |data: &str| {
+            let text = format!(r#"{{"data": {data}}}"#);
+            RawSecret::decode(
+                ObjectName::new("a", "b"),
+                &serde_json::from_str(&text).unwrap(),
+                ResourceVersion("1".into()),
+            )
+        };
+        let secret = decode(r#"{"key": "a2\nV5", "empty": null}"#).unwrap();
+        assert_eq!(secret.data, [("key".into(), "key".into()), ("empty".into(), "".into())].into());
+        for invalid in [r#"{"key": "secret!"}"#, r#"{"key": 1234}"#] {
+            assert_eq!(decode(invalid).unwrap_err(), "data.key is not base64");
+        }
+    }
+}

@@ -1,0 +1,116 @@
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_snapshot::policies::Authorization;
+
+use super::policy_document::{self, reach};
+use super::{Diagnostics, Element, Kind, Metadata, Object, ObjectName, is_label, quoted};
+
+/// An `istio.security.Authorization` document: a compiled policy, as `portcullis policy compile` prints it. Only read
+/// from files of the gateway's operator; API servers do not have this kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadyPolicy {
+    /// Only the name is set.
+    pub metadata: Metadata,
+    pub policy: Arc<Authorization>,
+    /// The document is invalid: all connections to its workloads are denied.
+    pub refused: bool,
+}
+
+impl ReadyPolicy {
+    /// Whether `element` looks like such a document: it has no other kind, and at least one of the typical fields.
+    pub fn is_meant(element: &Element<'_>) -> bool {
+        let kind = match element.get("kind") {
+            Some(kind) => *kind == Element::String("Authorization".into()),
+            None => ["name", "scope", "groups"].iter().any(|field| element.get(field).is_some()),
+        };
+        kind && element.get("apiVersion").is_none()
+    }
+
+    /// `None` without a valid name. With an invalid scope, the result is an [`Object::UnreadablePolicy`].
+    pub fn decode(element: &Element<'_>, diagnostics: &mut Diagnostics) -> Option<Object> {
+        let name = match name_of(element) {
+            Ok(name) => name,
+            Err((field, message)) => {
+                diagnostics.extend(vec![Diagnostic {
+                    severity: Severity::Error,
+                    file: None,
+                    object: None,
+                    field: field.into(),
+                    reason: "InvalidName",
+                    message,
+                }]);
+                return None;
+            }
+        };
+        let metadata = Metadata {
+            name: name.clone(),
+            created: None,
+            labels: Default::default(),
+            annotations: Default::default(),
+        };
+        let error = match policy_document::decode(element) {
+            Ok(policy) => {
+                let policy = Arc::new(Authorization { name, ..policy });
+                return Some(Object::ReadyPolicy(Self { metadata, policy, refused: false }));
+            }
+            Err(error) => error,
+        };
+        let report = |field: String, reason, message| {
+            Diagnostic::new(
+                Severity::Error,
+                ObjectRef::new(Kind::Authorization, &name),
+                field,
+                reason,
+                message,
+            )
+        };
+        let mut found = vec![report(error.field, "InvalidAuthorization", error.problem)];
+        let object = match reach(element) {
+            Some((scope, dry_run)) => {
+                let policy = Arc::new(Authorization::closed(name.clone(), scope, dry_run));
+                Object::ReadyPolicy(Self { metadata, policy, refused: true })
+            }
+            None => {
+                let message = "the scope is invalid, so the policy is ignored".to_owned();
+                found.push(report("scope".into(), "LeftOut", message));
+                Object::UnreadablePolicy(Kind::Authorization, metadata)
+            }
+        };
+        diagnostics.extend(found);
+        Some(object)
+    }
+}
+
+/// The name of a document, or the invalid field and the problem. The default namespace is `default`.
+fn name_of(element: &Element<'_>) -> Result<ObjectName, (&'static str, String)> {
+    let name = element.get_str("name").unwrap_or_default();
+    if !is_name(name) {
+        return Err((
+            "name",
+            format!(
+                "the name {} is not valid: use lower-case letters, digits, '-', '_' and '.'",
+                quoted(name)
+            ),
+        ));
+    }
+    let namespace = match element.get("namespace") {
+        None => "",
+        Some(Element::String(text)) => text,
+        Some(other) => other.shape(),
+    };
+    match namespace {
+        "" => Ok(ObjectName::new("default", name)),
+        label if is_label(label) => Ok(ObjectName::new(label, name)),
+        other => Err(("namespace", format!("{} is not an RFC 1123 label", quoted(other)))),
+    }
+}
+
+/// Like names of Kubernetes objects, but with underscores, which the names of converted policies have.
+pub fn is_name(name: &str) -> bool {
+    let known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
+    (1..=MAX_NAME_LENGTH).contains(&name.len()) && name.bytes().all(known)
+}
+
+/// The longest object name with the longest prefix for converted policies.
+const MAX_NAME_LENGTH: usize = 300;

@@ -1,0 +1,118 @@
+use std::sync::Arc;
+
+use super::gateway_fields::{GRANT_FROM, GRANT_TO, REFERENCE_GRANT, check, check_object};
+use super::{Diagnostics, Field, Kind, Metadata, ObjectName};
+
+/// `gateway.networking.k8s.io/v1beta1 ReferenceGrant`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReferenceGrant {
+    pub metadata: Metadata,
+    /// Sorted, like `to`.
+    from: Vec<Referrer>,
+    to: Vec<Target>,
+}
+
+/// The objects that may refer to others.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Referrer {
+    pub group: Box<str>,
+    pub kind: Box<str>,
+    pub namespace: Arc<str>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Target {
+    group: String,
+    kind: String,
+    /// `None` for all objects of the kind.
+    name: Option<String>,
+}
+
+/// An object that another one refers to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Referent {
+    pub group: Box<str>,
+    pub kind: Box<str>,
+    pub name: ObjectName,
+}
+
+impl Referent {
+    /// Whether the object is of this kind in the core API group.
+    pub fn is(&self, kind: Kind) -> bool {
+        self.group.is_empty() && *self.kind == *kind.as_str()
+    }
+}
+
+/// Decodes a reference. `kind` and `namespace` are the defaults.
+pub(super) fn decode_referent(
+    item: &Field<'_>,
+    kind: &str,
+    namespace: &str,
+    diagnostics: &mut Diagnostics,
+) -> Option<Referent> {
+    let text = |key, default: &str, diagnostics: &mut Diagnostics| -> Box<str> {
+        item.get(key).and_then(|field| field.text(diagnostics)).unwrap_or(default).into()
+    };
+    let name = item.member("name").some_text(diagnostics)?;
+    let namespace = text("namespace", namespace, diagnostics);
+    let (group, kind) = (text("group", "", diagnostics), text("kind", kind, diagnostics));
+    Some(Referent { group, kind, name: ObjectName::new(namespace, name) })
+}
+
+/// `None` if there are `problems` in `field`, which could narrow what it permits.
+fn understood(field: &Field<'_>, problems: Option<Box<str>>, diagnostics: &mut Diagnostics) -> Option<()> {
+    let Some(problems) = problems else { return Some(()) };
+    let message = format!("{problems}; this permits nothing until the field is corrected or removed");
+    diagnostics.error(field, "UnsupportedValue", message);
+    None
+}
+
+impl ReferenceGrant {
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let spec = object.member("spec");
+        if understood(&spec, check_object(object, &REFERENCE_GRANT), diagnostics).is_none() {
+            return Some(Self { metadata, from: Vec::new(), to: Vec::new() });
+        }
+        let mut from = spec.get("from").map_or_else(Vec::new, |list| {
+            list.list(diagnostics, |item, diagnostics| {
+                understood(item, check(item, &GRANT_FROM), diagnostics)?;
+                let group = item.get("group").and_then(|group| group.text(diagnostics)).unwrap_or_default();
+                Some(Referrer {
+                    group: group.into(),
+                    kind: item.member("kind").some_text(diagnostics)?.into(),
+                    namespace: item.member("namespace").some_text(diagnostics)?.into(),
+                })
+            })
+        });
+        let mut to = spec.get("to").map_or_else(Vec::new, |list| {
+            list.list(diagnostics, |item, diagnostics| {
+                understood(item, check(item, &GRANT_TO), diagnostics)?;
+                let group = item.get("group").and_then(|group| group.text(diagnostics)).unwrap_or_default();
+                let name = match item.get("name") {
+                    Some(name) => Some(name.text(diagnostics)?.to_owned()).filter(|name| !name.is_empty()),
+                    None => None,
+                };
+                let kind = item.member("kind").some_text(diagnostics)?.to_owned();
+                Some(Target { group: group.to_owned(), kind, name })
+            })
+        });
+        from.sort();
+        to.sort();
+        Some(Self { metadata, from, to })
+    }
+
+    /// Whether `from` may refer to `to`, which is in the namespace of the grant.
+    pub fn permits(&self, from: &Referrer, to: &Referent) -> bool {
+        let lists = |name: Option<&str>| {
+            let wanted = (&*to.group, &*to.kind, name);
+            self.to.binary_search_by(|it| (&*it.group, &*it.kind, it.name.as_deref()).cmp(&wanted)).is_ok()
+        };
+        self.metadata.name.namespace == to.name.namespace
+            && self.from.binary_search(from).is_ok()
+            && (lists(None) || lists(Some(&to.name.name)))
+    }
+}

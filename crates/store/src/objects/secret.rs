@@ -1,0 +1,330 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_certs::keys::{KeyPair, KeyPairError, KeyPairWarning, Part};
+use portcullis_snapshot::passwords::Users;
+use portcullis_tls::client_auth::ClientCa;
+use portcullis_tls::tickets::{SharedKeys, TicketKey};
+use zeroize::Zeroizing;
+
+use super::{Diagnostics, Field, Kind, Metadata};
+
+/// `type` of Secrets with session ticket keys. Only these may have values other than PEM.
+pub const TICKET_KEYS_TYPE: &str = "portcullis.dev/session-ticket-keys";
+/// Limit for the keys of one Secret; the newest ones are used.
+const MAX_TICKET_KEYS: usize = 16;
+/// `type` of Secrets with a workload certificate, as written by Citadel.
+const KEY_AND_CERTIFICATE: &str = "istio.io/key-and-cert";
+
+/// `v1 Secret`. Certificates and keys are parsed when the object is read, and the original bytes are dropped. `Debug`
+/// output has no secret data.
+#[derive(Clone)]
+pub struct Secret {
+    pub metadata: Metadata,
+    /// `type`, mostly for messages: except for ticket keys, the keys of `data` determine the use of a Secret.
+    pub kind: String,
+    pub origin: SecretOrigin,
+    /// From `tls.crt` and `tls.key`, or `cert-chain.pem` and `key.pem`. For the latter, both must exist unless the
+    /// Secret has the matching type.
+    pub pair: Option<Result<Arc<KeyPair>, KeyPairError>>,
+    /// Names of the fields with the pair, for diagnostics.
+    pub fields: PairFields,
+    /// Valid session ticket keys, newest first; `None` for other types of Secrets.
+    pub ticket_keys: Option<SharedKeys>,
+    /// CA certificates to verify peers with.
+    pub authorities: Option<Arc<Authorities>>,
+    /// CA for client certificates (`auth-tls-secret`); `None` without `ca.crt`.
+    pub client_ca: Option<Arc<ClientCa>>,
+    /// Users for basic authentication (`auth-secret`).
+    pub users: Option<Arc<UserLists>>,
+}
+
+/// Users in both formats of `auth-secret-type`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UserLists {
+    /// `auth-file`: lines in the key `auth`.
+    pub file: Option<Arc<Users>>,
+    /// `auth-map`: each key is a user name. `None` if the Secret has a certificate.
+    pub map: Option<Arc<Users>>,
+}
+
+/// In PEM.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Authorities {
+    /// `root-cert.pem`, or `ca.crt` if there is no `tls.crt`.
+    pub roots: Arc<str>,
+    /// `ca-crl.pem` or `ca.crl`.
+    pub revocations: Arc<str>,
+}
+
+/// Names of the fields with a certificate and its key, for diagnostics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PairFields {
+    pub certificate: &'static str,
+    pub key: &'static str,
+}
+
+impl Default for PairFields {
+    fn default() -> Self {
+        Self { certificate: "data.tls.crt", key: "data.tls.key" }
+    }
+}
+
+impl PairFields {
+    pub fn of(self, part: Part) -> &'static str {
+        match part {
+            Part::Certificate => self.certificate,
+            Part::Key => self.key,
+        }
+    }
+}
+
+/// A key of a Secret, with its path in `data` and `stringData`.
+struct Entry {
+    key: &'static str,
+    data: &'static str,
+    string_data: &'static str,
+}
+
+const TLS_CERTIFICATE: Entry =
+    Entry { key: "tls.crt", data: "data.tls.crt", string_data: "stringData.tls.crt" };
+const TLS_KEY: Entry = Entry { key: "tls.key", data: "data.tls.key", string_data: "stringData.tls.key" };
+const WORKLOAD_CERTIFICATE: Entry =
+    Entry { key: "cert-chain.pem", data: "data.cert-chain.pem", string_data: "stringData.cert-chain.pem" };
+const WORKLOAD_KEY: Entry = Entry { key: "key.pem", data: "data.key.pem", string_data: "stringData.key.pem" };
+
+impl Entry {
+    /// The path for diagnostics: where the key is, or where it would be added.
+    fn field(&self, object: &Field<'_>) -> &'static str {
+        let has = |map: &str| object.get(map).is_some_and(|map| map.get(self.key).is_some());
+        if has("stringData") || (object.get("data").is_none() && object.get("stringData").is_some()) {
+            self.string_data
+        } else {
+            self.data
+        }
+    }
+}
+
+/// Source of a Secret, which determines the hosts of its certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretOrigin {
+    /// A Kubernetes object: used for the hosts of Ingresses that refer to it.
+    Object,
+    /// A PEM file in a manifests folder: used for its own DNS names.
+    PemPair,
+}
+
+impl Secret {
+    /// `stringData` takes precedence over `data`, as in the Kubernetes API. An invalid pair is kept as its error.
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let kind = decode_type(object, diagnostics);
+        let mut value = |key| decode_value(object, key, diagnostics);
+        let tls = (value(TLS_CERTIFICATE.key), value(TLS_KEY.key));
+        let workload = (value(WORKLOAD_CERTIFICATE.key), value(WORKLOAD_KEY.key));
+        // A CA has a chain without a key, or both fields are empty.
+        let whole = workload.0.is_some() && workload.1.as_ref().is_some_and(|key| !key.is_empty());
+        let (pair, fields) = match tls {
+            (None, None) if whole || kind == KEY_AND_CERTIFICATE => {
+                (decode_pair(workload), fields(&WORKLOAD_CERTIFICATE, &WORKLOAD_KEY, object))
+            }
+            tls => (decode_pair(tls), fields(&TLS_CERTIFICATE, &TLS_KEY, object)),
+        };
+        let (ca, list) = (value("ca.crt"), value("ca.crl"));
+        let client_ca = ca.as_deref().map(|ca| ClientCa::new(ca, list.as_deref().map(Vec::as_slice)));
+        // With a certificate in `tls.crt`, `ca.crt` is only its issuer.
+        let roots = value("root-cert.pem").or_else(|| ca.filter(|_| pair.is_none()));
+        let authorities = roots.map(|roots| {
+            let lists = value("ca-crl.pem").or(list).unwrap_or_default();
+            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into();
+            Arc::new(Authorities { roots: text(&roots), revocations: text(&lists) })
+        });
+        let ticket_keys = (kind == TICKET_KEYS_TYPE).then(|| decode_ticket_keys(object, diagnostics));
+        let users = if pair.is_none() && ticket_keys.is_none() {
+            Some(Arc::new(decode_users(object, diagnostics)))
+        } else {
+            None
+        };
+        let origin = SecretOrigin::Object;
+        let secret =
+            Self { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users };
+        diagnostics.extend(secret.diagnostics());
+        Some(secret)
+    }
+
+    pub fn from_pem(metadata: Metadata, certificates: &[u8], key: &[u8]) -> Self {
+        Self::from_pair(metadata, KeyPair::parse(certificates, key).map(Arc::new))
+    }
+
+    /// A certificate that is served for its own DNS names.
+    pub fn from_pair(metadata: Metadata, pair: Result<Arc<KeyPair>, KeyPairError>) -> Self {
+        let pair = Some(pair);
+        let kind = "kubernetes.io/tls".into();
+        let (origin, fields) = (SecretOrigin::PemPair, PairFields::default());
+        let (ticket_keys, authorities, client_ca, users) = (None, None, None, None);
+        Self { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users }
+    }
+
+    /// Problems of the certificate and key.
+    pub fn diagnostics(&self) -> Vec<Diagnostic> {
+        let diagnostic = |severity, field, reason, message| {
+            let object = ObjectRef::new(Kind::Secret, &self.metadata.name);
+            Diagnostic::new(severity, object, field, reason, message)
+        };
+        match &self.pair {
+            None => Vec::new(),
+            Some(Err(error)) => {
+                let field = self.fields.of(error.part());
+                vec![diagnostic(Severity::Error, field, error.reason(), error.to_string())]
+            }
+            Some(Ok(pair)) => {
+                // In PEM files both may be in one file; in a Secret, a key in `tls.crt` is a mistake.
+                let is_expected = |warning: &&KeyPairWarning| {
+                    self.origin == SecretOrigin::PemPair
+                        && matches!(warning, KeyPairWarning::KeyAmongCertificates { .. })
+                };
+                let warnings = pair.warnings.iter().filter(|warning| !is_expected(warning));
+                warnings
+                    .map(|it| {
+                        diagnostic(Severity::Warning, self.fields.of(it.part()), it.reason(), it.to_string())
+                    })
+                    .collect()
+            }
+        }
+    }
+}
+
+/// Without secret data.
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret")
+            .field("name", &self.metadata.name)
+            .field("kind", &self.kind)
+            .field("origin", &self.origin)
+            .field("pair", &self.pair)
+            .finish_non_exhaustive()
+    }
+}
+
+fn fields(certificate: &Entry, key: &Entry, object: &Field<'_>) -> PairFields {
+    PairFields { certificate: certificate.field(object), key: key.field(object) }
+}
+
+/// Parses all values as ticket keys, in descending order of their names: names that start with a date sort the newest
+/// first. Invalid values are reported and ignored.
+fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> SharedKeys {
+    let names = decode_keys(object, diagnostics);
+    if names.len() > MAX_TICKET_KEYS {
+        let message = format!("too many keys: only the {MAX_TICKET_KEYS} whose names sort last are used");
+        diagnostics.warning(object, "TooManyTicketKeys", message);
+    }
+    let mut keys = Vec::new();
+    for name in names.iter().rev().take(MAX_TICKET_KEYS) {
+        let value = decode_value(object, name, diagnostics).unwrap_or_default();
+        match TicketKey::parse(&value) {
+            Ok(key) => keys.push(Arc::new(key)),
+            Err(error) => {
+                let maps = ["stringData", "data"].into_iter().filter_map(|map| object.get(map));
+                for map in maps {
+                    if let Some(field) = map.get(name) {
+                        diagnostics.error(&field, "InvalidTicketKey", error.to_string());
+                        break;
+                    }
+                }
+            }
+        }
+    }
+    keys.into()
+}
+
+/// Collects values that are password hashes. Others are ignored, because most Secrets have another purpose.
+fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
+    let file = decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
+    let mut users = Users::default();
+    for (name, hash) in decode_values(object, diagnostics) {
+        users.add(name.as_bytes(), &hash);
+    }
+    UserLists { file, map: Some(Arc::new(users)) }
+}
+
+pub(super) fn decode_type(object: &Field<'_>, diagnostics: &mut Diagnostics) -> String {
+    object.get("type").and_then(|field| field.text(diagnostics)).unwrap_or("Opaque").to_owned()
+}
+
+fn decode_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeSet<String> {
+    let mut keys = BTreeSet::new();
+    for map in ["data", "stringData"].into_iter().filter_map(|map| object.get(map)) {
+        keys.extend(map.entries(diagnostics).map(|(key, _)| key.to_owned()));
+    }
+    keys
+}
+
+type Bytes = Zeroizing<Vec<u8>>;
+
+/// `None` if both halves are missing.
+fn decode_pair(
+    (certificates, key): (Option<Bytes>, Option<Bytes>),
+) -> Option<Result<Arc<KeyPair>, KeyPairError>> {
+    let half = certificates.is_some() || key.is_some();
+    half.then(|| KeyPair::parse(&certificates.unwrap_or_default(), &key.unwrap_or_default()).map(Arc::new))
+}
+
+/// An invalid value counts as empty, so that the certificate is reported as invalid, not as missing.
+fn decode_value(object: &Field<'_>, key: &str, diagnostics: &mut Diagnostics) -> Option<Bytes> {
+    MAPS.into_iter().find_map(|(map, decode)| Some(decode(&object.get(map)?.get(key)?, diagnostics)))
+}
+
+/// Like [`decode_value`] for all keys, without a search for each.
+pub(super) fn decode_values(object: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<String, Bytes> {
+    let mut values = BTreeMap::new();
+    for (map, decode) in MAPS.into_iter().rev() {
+        let Some(map) = object.get(map) else { continue };
+        for (key, field) in map.entries(diagnostics) {
+            // Go writes an empty value as null.
+            if field.is_null() {
+                values.entry(key.to_owned()).or_default();
+            } else {
+                values.insert(key.to_owned(), decode(&field, diagnostics));
+            }
+        }
+    }
+    values
+}
+
+type Decoder = fn(&Field<'_>, &mut Diagnostics) -> Bytes;
+
+/// In order of precedence.
+const MAPS: [(&str, Decoder); 2] = [("stringData", decode_text), ("data", decode_data)];
+
+fn decode_text(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Bytes {
+    Zeroizing::new(field.text(diagnostics).unwrap_or_default().as_bytes().to_vec())
+}
+
+fn decode_data(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Bytes {
+    decode_base64(field.text(diagnostics).unwrap_or_default()).unwrap_or_else(|| {
+        diagnostics.error(field, "InvalidBase64", "the value is not base64");
+        Zeroizing::default()
+    })
+}
+
+/// Standard base64 with optional line breaks, as the API server accepts it.
+fn decode_base64(text: &str) -> Option<Bytes> {
+    let mut joined = Zeroizing::new(Vec::new());
+    let mut input = text.as_bytes();
+    if input.iter().any(u8::is_ascii_whitespace) {
+        joined.reserve_exact(input.len());
+        joined.extend(input.iter().filter(|byte| !byte.is_ascii_whitespace()));
+        input = &joined;
+    }
+    let mut bytes = Zeroizing::new(vec![0; base64::decoded_len_estimate(input.len())]);
+    let length = STANDARD.decode_slice(input, &mut bytes).ok()?;
+    bytes.truncate(length);
+    Some(bytes)
+}

@@ -1,0 +1,40 @@
+//! Index keys of objects. They depend only on the object itself, because they are computed again when it is removed.
+
+use std::collections::BTreeSet;
+
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::clusters::ClusterKey;
+
+use super::objects::{EndpointSlice, ObjectName, Secret, SecretOrigin};
+use crate::routes::RouteSet;
+
+/// Backends of the rules. `by_service` is always `false` here; `compile` decides about it.
+pub(super) fn clusters_of(set: &RouteSet) -> BTreeSet<ClusterKey> {
+    let key = |service: &ObjectName, port| ClusterKey { service: service.clone(), port, by_service: false };
+    // All rules have the options of the set. The locations of its snippets forward requests without any rule.
+    let has_requests = set.rules().next().is_some() || !set.effects.passed.is_empty();
+    let others = set.effects.other_services().filter(|_| has_requests).map(|(_, backend)| backend);
+    let backends = set.backends().chain(others).map(|backend| key(&backend.service, backend.port.clone()));
+    let fallbacks = set.rules().filter_map(|rule| rule.effects.backend.fallback.as_ref());
+    backends.chain(fallbacks.map(ClusterKey::default_of)).collect()
+}
+
+/// The Service of the endpoints.
+pub(super) fn service_of(slice: &EndpointSlice) -> Option<ObjectName> {
+    let service = slice.service.as_deref()?;
+    Some(ObjectName::new(slice.metadata.name.namespace.clone(), service))
+}
+
+/// Fingerprint of the leaf certificate if it names an OCSP responder.
+pub(super) fn staplable_leaf(secret: &Secret) -> Option<[u8; 32]> {
+    let pair = secret.pair.as_ref()?.as_ref().ok()?;
+    pair.ocsp_responder.as_ref().map(|_| pair.fingerprint)
+}
+
+/// Hosts that a PEM file serves without an Ingress: its DNS names.
+pub(super) fn pem_hosts(secret: &Secret) -> BTreeSet<HostPattern> {
+    match (&secret.origin, &secret.pair) {
+        (SecretOrigin::PemPair, Some(Ok(pair))) => pair.names.iter().cloned().collect(),
+        _ => BTreeSet::new(),
+    }
+}

@@ -1,0 +1,236 @@
+//! Route model: the routes that an object defines, as plain data.
+//!
+//! The store translates an object once, when it is read, and keeps the [`RouteSet`]. `compile` assigns route sets to
+//! hosts and merges them. Nothing after the translation depends on the kind of the object.
+
+pub mod backend_host;
+pub mod effects;
+pub mod gateway;
+mod index;
+pub mod path_patterns;
+pub mod references;
+pub mod streams;
+mod tls;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
+use portcullis_snapshot::canary::CanaryRules;
+use portcullis_snapshot::paths::patterns::PathPattern;
+
+use effects::{Effects, HostEffects};
+pub use index::{RuleIndex, is_challenge, only_challenges};
+use path_patterns::PathPatterns;
+pub use references::Reference;
+use references::Use;
+pub use tls::{TlsBinding, TlsBindings, TlsSecret};
+
+/// All routes of one object.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RouteSet {
+    pub owner: Owner,
+    pub class: Class,
+    pub role: Role,
+    /// Without duplicates, in the order of patterns.
+    pub hosts: Box<[HostRules]>,
+    /// Serves hosts that no rule of any object matches.
+    pub default: Option<Rule>,
+    /// Of `hosts` and `default`.
+    pub index: RuleIndex,
+    /// Options that apply to all rules of the object.
+    pub effects: Arc<Effects>,
+    pub host_effects: Arc<HostEffects>,
+    pub tls: TlsBindings,
+    /// Objects that this one refers to, except the Services of its rules. Sorted.
+    pub references: Box<[Reference]>,
+    /// Problems that are visible in the object itself. Reported only if the gateway serves its class.
+    pub diagnostics: Box<[Diagnostic]>,
+    /// Supported annotations under the prefix of Portcullis.
+    pub own_annotations: Box<[&'static str]>,
+    /// Empty until the store checks the budget.
+    pub patterns: PathPatterns,
+}
+
+/// The object that defines a route set. The oldest owner wins a conflict.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owner {
+    pub kind: Kind,
+    pub name: ObjectName,
+    /// In seconds since the Unix epoch.
+    pub created: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// `spec.ingressClassName`.
+    Named(Box<str>),
+    /// The annotation `kubernetes.io/ingress.class`.
+    Annotated(Box<str>),
+    None,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Role {
+    Main,
+    /// The rules receive a share of the requests for the same rules of another object. They do not define a host.
+    Canary(Arc<CanaryRules>),
+    /// The value of `canary` is invalid: requests get 503, and rules of other objects for the same paths win.
+    Unreadable,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct HostRules {
+    pub host: HostPattern,
+    /// Index of its first rule in `spec.rules`.
+    pub written_at: usize,
+    pub rules: Box<[Rule]>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Rule {
+    pub field: RuleField,
+    /// As written; `/` if empty.
+    pub path: Box<str>,
+    pub path_type: PathType,
+    pub answer: RuleAction,
+    /// Shared by all rules with the same options.
+    pub effects: Arc<Effects>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum PathType {
+    Exact,
+    Prefix,
+    ImplementationSpecific,
+}
+
+/// Position of a rule in its object. Formatted only when it is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RuleField {
+    Path { rule: usize, path: usize },
+    DefaultBackend,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RuleAction {
+    Forward(ServiceBackend),
+    /// A `resource` backend, which is not supported: 404.
+    NotFound,
+    /// The rule is invalid. It needs a route that rejects its requests: otherwise a shorter path would serve them.
+    Refuse,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ServiceBackend {
+    pub service: ObjectName,
+    pub port: ServicePortRef,
+}
+
+impl RouteSet {
+    pub fn name(&self) -> &ObjectName {
+        &self.owner.name
+    }
+
+    pub fn object(&self) -> ObjectRef {
+        self.owner.object()
+    }
+
+    /// Whether a rule has exactly this host pattern, with or without paths.
+    pub fn has_host(&self, host: &HostPattern) -> bool {
+        self.hosts.binary_search_by(|rules| rules.host.cmp(host)).is_ok()
+    }
+
+    /// The rules for exactly this host pattern.
+    pub fn rules_of(&self, host: &HostPattern) -> &[Rule] {
+        let found = self.hosts.binary_search_by(|rules| rules.host.cmp(host)).ok();
+        found.and_then(|at| self.hosts.get(at)).map_or(&[], |rules| &rules.rules)
+    }
+
+    pub fn rules(&self) -> impl Iterator<Item = &Rule> {
+        self.hosts.iter().flat_map(|host| &host.rules).chain(&self.default)
+    }
+
+    /// The paths that need an automaton if they are regular expressions.
+    pub(crate) fn automaton_paths(&self) -> BTreeSet<&str> {
+        self.rules().map(|rule| &*rule.path).filter(|path| PathPattern::needs_automaton(path)).collect()
+    }
+
+    /// Hosts except the catch-all, in the order of `spec.rules`.
+    pub fn named_hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        self.index.as_written(&self.hosts).map(|rules| &rules.host).filter(|host| **host != HostPattern::Any)
+    }
+
+    /// The first rule that forwards to `backend`.
+    pub fn first_rule_to(&self, backend: &ServiceBackend) -> Option<&Rule> {
+        let is_it = |rule: &&Rule| matches!(&rule.answer, RuleAction::Forward(to) if to == backend);
+        self.index.first_to(&self.hosts, backend).or(self.default.as_ref().filter(is_it))
+    }
+
+    /// Whether an entry of `spec.tls` names `secret`.
+    pub fn has_certificate_in(&self, secret: &ObjectName) -> bool {
+        let reference = Reference { kind: Kind::Secret, name: secret.clone(), used_for: Use::Certificates };
+        self.references.binary_search(&reference).is_ok()
+    }
+
+    /// Canaries define neither hosts nor certificates.
+    pub fn is_canary(&self) -> bool {
+        matches!(self.role, Role::Canary(_))
+    }
+
+    pub fn backends(&self) -> impl Iterator<Item = &ServiceBackend> {
+        self.rules().filter_map(|rule| match &rule.answer {
+            RuleAction::Forward(backend) => Some(backend),
+            RuleAction::NotFound | RuleAction::Refuse => None,
+        })
+    }
+}
+
+impl Owner {
+    pub fn object(&self) -> ObjectRef {
+        ObjectRef::new(self.kind, &self.name)
+    }
+
+    /// Whether both are in the same namespace.
+    pub fn is_beside(&self, other: &Self) -> bool {
+        self.name.namespace == other.name.namespace
+    }
+
+    /// Sort key for conflicts: the oldest owner first, then by namespace and name. Objects without a creation time
+    /// come last.
+    pub fn age_order(&self) -> (i64, &ObjectName) {
+        (self.created.unwrap_or(i64::MAX), &self.name)
+    }
+}
+
+impl RuleField {
+    /// The field that determines the path.
+    pub fn of_path(self) -> String {
+        match self {
+            Self::Path { .. } => format!("{self}.path"),
+            Self::DefaultBackend => self.to_string(),
+        }
+    }
+}
+
+impl std::fmt::Display for RuleField {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Path { rule, path } => write!(f, "spec.rules[{rule}].http.paths[{path}]"),
+            Self::DefaultBackend => f.write_str("spec.defaultBackend"),
+        }
+    }
+}
+
+impl TlsSecret {
+    /// `None` if there is no valid name.
+    pub fn name(&self) -> Option<&ObjectName> {
+        match self {
+            Self::Named(name) => Some(name),
+            Self::Default | Self::Invalid => None,
+        }
+    }
+}

@@ -1,0 +1,477 @@
+//! Options of an object for its routes and hosts. `None` means that the default applies: the settings for Ingresses,
+//! the specification for routes of the Gateway API.
+
+use std::sync::Arc;
+
+use http::header::HOST;
+use http::{HeaderName, Method, StatusCode};
+use ipnet::IpNet;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::regex::{BoundedRegex, RegexError};
+use portcullis_net::proxy_protocol::ProxyVersion;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::{HttpVersion, TlsVersion};
+use portcullis_settings::flags::NGINX_CONTROLLER;
+use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::header_rules::HeaderRules;
+use portcullis_settings::snippets::replacements::{Replacement, ResponsePart};
+use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snapshot::access::SourceRanges;
+use portcullis_snapshot::affinity::{Affinity, Hashing};
+use portcullis_snapshot::client_auth::VerifyClient;
+use portcullis_snapshot::clusters::{ClusterKey, Endpoint};
+use portcullis_snapshot::cors::Cors;
+use portcullis_snapshot::error_pages::ErrorPages;
+use portcullis_snapshot::external_auth::AuthCache;
+use portcullis_snapshot::limits::{DownloadRate, Limits};
+use portcullis_snapshot::redirects::{Location, Redirect};
+use portcullis_snapshot::retries::RetryRules;
+use portcullis_snapshot::rewrites::{PathTarget, Template, UrlTarget};
+use portcullis_snapshot::route_policy::{
+    BackendProtocol, HttpsRedirect, Persistence, RoutePolicy, StatedPolicy,
+};
+use portcullis_snapshot::traces::TraceOptions;
+use portcullis_tls::policy::CipherPreference;
+
+use super::backend_host::BackendHost;
+use super::{ServiceBackend, references::SecretNameError};
+
+/// Options for the requests of a rule.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Effects {
+    pub policy: StatedPolicy,
+    /// Annotation that restricts access but cannot be enforced: all requests get 503.
+    pub refusal: Option<&'static str>,
+    /// Redirects all requests.
+    pub redirect: Option<Arc<Redirect>>,
+    pub https: HttpsEffects,
+    pub rewriting: Rewriting,
+    pub replacements: Replacements,
+    pub sources: Sources,
+    pub password: Option<Password>,
+    pub login: Option<Box<Login>>,
+    /// Whether global external authentication applies if `login` is not set.
+    pub global_login: Option<bool>,
+    pub limits: Option<Arc<Limits>>,
+    pub downloads: DownloadEffects,
+    /// `configuration-snippet`.
+    pub snippet: Option<Arc<Snippet>>,
+    /// One of the valid snippet annotations of the object, which the settings can forbid.
+    pub snippet_annotation: Option<&'static str>,
+    /// The Services that its snippets forward to.
+    pub passed: Vec<PassedService>,
+    pub cors: Option<Arc<Cors>>,
+    pub affinity: Option<Arc<Affinity>>,
+    pub hash_by: Option<Arc<Hashing>>,
+    pub backend: BackendEffects,
+    pub errors: ErrorEffects,
+    pub mirror: Option<Box<StatedMirror>>,
+    pub traces: TraceOptions,
+}
+
+/// Named by `proxy_pass` or `$proxy_upstream_name`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PassedService {
+    pub annotation: &'static str,
+    pub backend: ServiceBackend,
+    /// It is in another namespace.
+    pub is_foreign: bool,
+}
+
+/// Replacements in responses that override the defaults. `None` turns the default off.
+pub type Replacements = Vec<(ResponsePart, Option<Replacement>)>;
+
+/// A server that gets copies of requests.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StatedMirror {
+    pub url: Location,
+    pub server: LoginServer,
+    pub host: Option<RequestText>,
+    pub gets_body: bool,
+}
+
+/// Redirects from plain HTTP to HTTPS.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HttpsEffects {
+    pub redirect: Option<bool>,
+    /// Also redirects hosts without TLS. Takes precedence over `redirect`.
+    pub force_redirect: Option<bool>,
+}
+
+/// Changes to the forwarded request.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Rewriting {
+    pub target: Option<Arc<PathTarget>>,
+    pub redirect: Option<Arc<UrlTarget>>,
+    /// `X-Forwarded-Prefix`.
+    pub prefix: Option<Arc<Template>>,
+    pub host: Option<BackendHost>,
+    /// In place of `host`, if that depends on the request.
+    pub variable_host: Option<RequestText>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sources {
+    pub allowed: Option<Box<[IpNet]>>,
+    pub denied: Option<Box<[IpNet]>>,
+}
+
+/// Basic or digest authentication.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Password {
+    /// Secret with the users. `None` if it is not set.
+    pub secret: Option<Result<ObjectName, SecretNameError>>,
+    /// The Secret has one key per user instead of the key `auth`.
+    pub is_map: bool,
+    pub is_digest: bool,
+    pub realm: Box<str>,
+}
+
+/// The server of an authentication or mirror URL.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LoginServer {
+    /// `None` if the host depends on the request.
+    pub endpoint: Option<Endpoint>,
+    /// Set if the host name refers to a Service of the cluster.
+    pub service: Option<ServiceBackend>,
+}
+
+/// External authentication.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Login {
+    pub url: Location,
+    pub server: LoginServer,
+    pub method: Method,
+    pub sign_in: Option<RequestText>,
+    pub response_fields: Box<[HeaderName]>,
+    /// ConfigMap with headers for the authentication service.
+    pub request_fields: Option<ObjectName>,
+    /// The variables of snippets that these headers can use.
+    pub variables: Box<[Box<str>]>,
+    /// `auth-snippet`.
+    pub snippet: Option<Arc<Snippet>>,
+    pub request_redirect: Option<RequestText>,
+    pub always_set_cookie: bool,
+    pub cache: Option<AuthCache>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackendEffects {
+    pub protocol: Option<BackendProtocol>,
+    /// The endpoints are workloads of the mesh and use mutual TLS.
+    pub mtls: bool,
+    pub tls: Option<Box<StatedTls>>,
+    /// Sends requests to the cluster IP of the Service instead of its endpoints.
+    pub by_service: Option<bool>,
+    pub persistence: Persistence,
+    pub version: Option<HttpVersion>,
+    pub retries: Option<Box<RetryRules>>,
+    /// Service that is used while the Service of the rule has no endpoints.
+    pub fallback: Option<ObjectName>,
+}
+
+/// Rate limit for responses, in KiB. 0 means no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DownloadEffects {
+    /// Per second.
+    pub rate: Option<u32>,
+    /// First part of the response that is not limited.
+    pub after: Option<u32>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StatedTls {
+    /// Secret with the client certificate and the CA certificates.
+    pub secret: Option<Result<ObjectName, SecretNameError>>,
+    pub verify: bool,
+    /// Maximum number of intermediate certificates.
+    pub depth: Option<usize>,
+    pub name: Option<Box<str>>,
+    /// Do not send SNI.
+    pub hides_name: bool,
+    /// Empty means all.
+    pub versions: Box<[TlsVersion]>,
+    /// Empty means all.
+    pub ciphers: Box<[String]>,
+}
+
+impl StatedTls {
+    /// The options of a route on a host with these. As in ingress-nginx, a route with a Secret sets all of them.
+    #[must_use]
+    pub fn inherited_by(&self, own: Option<&Self>) -> Self {
+        match own.cloned() {
+            None => self.clone(),
+            Some(own) if own.secret.is_some() => own,
+            Some(own) => Self {
+                secret: None,
+                verify: own.verify || self.verify,
+                depth: own.depth.or(self.depth),
+                name: own.name.or_else(|| self.name.clone()),
+                hides_name: own.hides_name || self.hides_name,
+                versions: if own.versions.is_empty() { self.versions.clone() } else { own.versions },
+                ciphers: if own.ciphers.is_empty() { self.ciphers.clone() } else { own.ciphers },
+            },
+        }
+    }
+}
+
+/// Errors that are replaced with responses of the default backend.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ErrorEffects {
+    pub statuses: Option<Box<[StatusCode]>>,
+    /// Replace only errors of the gateway.
+    pub keeps_backend: Option<bool>,
+}
+
+/// Options for whole hosts, including the rules of other objects. `compile::ownership` limits them if another namespace
+/// owns the host.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HostEffects {
+    /// Annotation that may restrict access to the hosts but cannot be enforced: all requests get 503.
+    pub refusal: Option<&'static str>,
+    /// `server-snippet`.
+    pub snippet: Option<Arc<Snippet>>,
+    /// `proxy_ssl_*` in the snippet.
+    pub backend_tls: Option<Box<StatedTls>>,
+    pub client_certificates: ClientCertificates,
+    pub ciphers: Option<CipherPreference>,
+    /// TLS passthrough to the backend of `/`, if the object serves that path.
+    pub passthrough: Option<StatedPassthrough>,
+    /// Redirects requests for `/`, if the object serves that path.
+    pub app_root: Option<Arc<Redirect>>,
+    pub paths: PathSyntax,
+    /// Additional names for the hosts, unless an object has rules for them. Sorted.
+    pub aliases: Box<[HostPattern]>,
+    /// Hosts that are redirected to those of the object, with or without `www.`, unless an object has rules for them.
+    pub redirected: Box<[HostPattern]>,
+    /// Routes of the Gateway API take the hosts even if they are younger.
+    pub prefers_gateway_api: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StatedPassthrough {
+    /// PROXY protocol header that is sent to the backend.
+    pub proxy_header: Option<ProxyVersion>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PathSyntax {
+    #[default]
+    Plain,
+    /// Regular expressions. Applies to all paths of the hosts.
+    Patterns,
+    /// The value is invalid. Paths are matched in both syntaxes, so that access restrictions cover both.
+    Unreadable,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ClientCertificates {
+    /// Secret with the CA certificates.
+    pub secret: Option<Result<ObjectName, SecretNameError>>,
+    pub verify: Option<VerifyClient>,
+    pub depth: Option<usize>,
+    pub subject: Option<Result<Arc<BoundedRegex>, RegexError>>,
+    pub pass_certificate: bool,
+    pub error_page: Option<Location>,
+    /// `ssl_verify_client optional_no_ca` in a snippet.
+    pub needs_no_ca: bool,
+}
+
+impl ClientCertificates {
+    /// Whether certificates are requested, and only passed on.
+    pub fn is_without_ca(&self) -> bool {
+        self.needs_no_ca && self.secret.is_none() && self.subject.is_none()
+    }
+
+    /// Returns an annotation that restricts access but has no effect without the Secret.
+    pub fn protection(&self) -> Option<&'static str> {
+        match self {
+            Self { subject: Some(_), .. } => Some("auth-tls-match-cn"),
+            Self { verify: Some(verify), .. } if *verify != VerifyClient::Off => {
+                Some("auth-tls-verify-client")
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Defaults for options that an object does not set.
+pub struct RouteDefaults {
+    pub policy: RoutePolicy,
+    pub redirect_to_https: bool,
+    pub force_redirect_to_https: bool,
+    pub allowed_sources: Box<[IpNet]>,
+    pub denied_sources: Box<[IpNet]>,
+    pub download_rate: u32,
+    pub download_after: u32,
+    pub error_statuses: Box<[StatusCode]>,
+    pub keeps_backend_errors: bool,
+    pub default_backend: Option<ObjectName>,
+    pub version: HttpVersion,
+    /// `location-snippet`.
+    pub snippet: Option<Arc<Snippet>>,
+    /// The fields of `add-headers` and `proxy-set-headers`, which come before those of snippets.
+    pub headers: HeaderRules,
+}
+
+impl RouteDefaults {
+    /// Defaults for Ingresses.
+    pub fn of_settings(settings: &Settings) -> Self {
+        let is_nginx = settings.controller_class == NGINX_CONTROLLER;
+        Self {
+            policy: RoutePolicy {
+                buffers_body: settings.proxy_request_buffering.map_or(is_nginx, |stated| stated.0),
+                follows_accel: is_nginx,
+                ..RoutePolicy::new(settings)
+            },
+            redirect_to_https: settings.ssl_redirect,
+            force_redirect_to_https: settings.force_ssl_redirect,
+            allowed_sources: settings.whitelist_source_range.clone().into(),
+            denied_sources: settings.denylist_source_range.clone().into(),
+            download_rate: settings.limit_rate,
+            download_after: settings.limit_rate_after,
+            error_statuses: error_statuses(settings),
+            keeps_backend_errors: settings.disable_proxy_intercept_errors,
+            default_backend: settings.default_backend_service.clone(),
+            version: settings.proxy_http_version,
+            snippet: settings.location_snippet.snippet(),
+            headers: HeaderRules::default(),
+        }
+    }
+
+    /// Defaults for Gateway API routes, which inherit only gateway-wide settings.
+    pub fn of_gateway_api(settings: &Settings) -> Self {
+        Self {
+            redirect_to_https: false,
+            force_redirect_to_https: false,
+            download_rate: 0,
+            download_after: 0,
+            policy: RoutePolicy { max_body: None, ..RoutePolicy::new(settings) },
+            error_statuses: Box::default(),
+            default_backend: None,
+            ..Self::of_settings(settings)
+        }
+    }
+}
+
+fn error_statuses(settings: &Settings) -> Box<[StatusCode]> {
+    settings.custom_http_errors.iter().filter_map(|status| StatusCode::from_u16(*status).ok()).collect()
+}
+
+impl Effects {
+    /// Services for external authentication, mirroring and snippets, each with the annotation that names it.
+    pub fn other_services(&self) -> impl Iterator<Item = (&'static str, &ServiceBackend)> {
+        let login = self.login.as_ref().map(|login| ("auth-url", &login.server));
+        let mirror = self.mirror.as_ref().map(|mirror| ("mirror-target", &mirror.server));
+        let named = login
+            .into_iter()
+            .chain(mirror)
+            .filter_map(|(name, server)| Some((name, server.service.as_ref()?)));
+        named.chain(self.passed.iter().map(|passed| (passed.annotation, &passed.backend)))
+    }
+
+    /// Combines the options with `defaults`. `compile` adds the contents of other objects.
+    pub fn over(&self, defaults: &RouteDefaults) -> RoutePolicy {
+        let Self { sources, downloads, snippet, backend, .. } = self;
+        let allowed = sources.allowed.as_ref().unwrap_or(&defaults.allowed_sources);
+        let denied = sources.denied.as_ref().unwrap_or(&defaults.denied_sources);
+        RoutePolicy {
+            redirect: self.https.over(defaults),
+            protocol: backend.protocol(),
+            persistence: match backend.version.unwrap_or(defaults.version) {
+                HttpVersion::Http10 => Persistence::Http10,
+                HttpVersion::Http11 => backend.persistence,
+            },
+            backend_mtls: backend.mtls,
+            headers: header_rules(defaults, self),
+            snippet: active_snippet(defaults.snippet.as_ref(), snippet.as_ref()),
+            cors: self.cors.clone(),
+            sources: SourceRanges::new(allowed, denied),
+            limits: self.limits.clone(),
+            download_rate: DownloadRate::new(
+                downloads.rate.unwrap_or(defaults.download_rate),
+                downloads.after.unwrap_or(defaults.download_after),
+            ),
+            affinity: self.affinity.clone(),
+            hash_by: self.hash_by.clone(),
+            retries: backend.retries.clone(),
+            error_pages: self.errors.over(defaults, backend.fallback.as_ref()),
+            ..self.policy.over(&defaults.policy)
+        }
+    }
+}
+
+/// Returns the default rules, followed by those of the snippet.
+fn header_rules(defaults: &RouteDefaults, effects: &Effects) -> Option<Arc<HeaderRules>> {
+    let is_grpc = matches!(effects.backend.protocol(), BackendProtocol::H2c | BackendProtocol::Grpcs);
+    let mut rules = defaults.headers.clone();
+    rules.request.extend(effects.rewriting.variable_host.clone().map(|host| (HOST, host)));
+    for snippet in [&defaults.snippet, &effects.snippet].into_iter().flatten() {
+        rules.extend(&snippet.headers);
+        rules.request.extend(snippet.grpc_fields.iter().filter(|_| is_grpc).cloned());
+    }
+    for (part, replacement) in &effects.replacements {
+        rules.replacements.retain(|default| default.part != *part);
+        rules.replacements.extend(replacement.clone());
+    }
+    (!rules.is_empty()).then(|| Arc::new(rules))
+}
+
+/// The snippets of a route, if they do more than set header fields.
+fn active_snippet(default: Option<&Arc<Snippet>>, own: Option<&Arc<Snippet>>) -> Option<Arc<Snippet>> {
+    let mut snippets = [default, own].into_iter().flatten().filter(|snippet| !snippet.is_passive());
+    let first = snippets.next()?.clone();
+    Some(snippets.fold(first, |mut all, next| {
+        Arc::make_mut(&mut all).extend(next);
+        all
+    }))
+}
+
+impl HttpsEffects {
+    fn over(&self, defaults: &RouteDefaults) -> HttpsRedirect {
+        if self.force_redirect.unwrap_or(defaults.force_redirect_to_https) {
+            HttpsRedirect::Always
+        } else if self.redirect.unwrap_or(defaults.redirect_to_https) {
+            HttpsRedirect::IfTls
+        } else {
+            HttpsRedirect::Never
+        }
+    }
+}
+
+impl ErrorEffects {
+    /// `own_backend` is only used for statuses that the object itself sets, like in ingress-nginx.
+    fn over(&self, defaults: &RouteDefaults, own_backend: Option<&ObjectName>) -> Option<Arc<ErrorPages>> {
+        let statuses = self.statuses.as_ref().unwrap_or(&defaults.error_statuses);
+        if statuses.is_empty() {
+            return None;
+        }
+        let own_backend = own_backend.filter(|_| self.statuses.is_some());
+        let service = own_backend.or(defaults.default_backend.as_ref());
+        Some(Arc::new(ErrorPages {
+            statuses: statuses.clone(),
+            replaces_backend: !self.keeps_backend.unwrap_or(defaults.keeps_backend_errors),
+            default_backend: service.map(|service| Arc::new(ClusterKey::default_of(service))),
+        }))
+    }
+}
+
+impl BackendEffects {
+    pub fn tls(&mut self) -> &mut StatedTls {
+        self.tls.get_or_insert_default()
+    }
+
+    pub fn retries(&mut self) -> &mut RetryRules {
+        self.retries.get_or_insert_default()
+    }
+
+    /// A backend with mutual TLS never gets unencrypted requests.
+    pub fn protocol(&self) -> BackendProtocol {
+        match (self.protocol.unwrap_or(BackendProtocol::Http1), self.mtls) {
+            (BackendProtocol::Http1 | BackendProtocol::ClientScheme, true) => BackendProtocol::Https,
+            (BackendProtocol::H2c, true) => BackendProtocol::Grpcs,
+            (protocol, _) => protocol,
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Routes of the Gateway API as plain data.
+
+use std::sync::{Arc, LazyLock};
+
+use http::{HeaderValue, StatusCode};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::{Kind, Traffic};
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
+use portcullis_settings::snippets::header_rules::HeaderRules;
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::conditions::Conditions;
+use portcullis_snapshot::cors::Cors;
+use portcullis_snapshot::mirror::Fraction;
+use portcullis_snapshot::path_change::PathChange;
+use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::paths::patterns::PathPattern;
+use portcullis_snapshot::retries::AttemptRules;
+use serde::{Deserialize, Serialize};
+
+use super::effects::Effects;
+use super::{Owner, RouteSet};
+
+/// The API group of the Gateway API.
+pub const GROUP: &str = "gateway.networking.k8s.io";
+
+pub type ObjectKey = (Kind, ObjectName);
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct GatewayRoute {
+    pub owner: Owner,
+    /// `metadata.generation`.
+    pub generation: i64,
+    pub parents: Box<[Arc<ParentRef>]>,
+    /// `spec.hostnames`; empty for all hosts of a listener.
+    pub hosts: Box<[HostPattern]>,
+    pub rules: Box<[GatewayRule]>,
+    /// The annotations, as a route set without rules.
+    pub annotated: Option<Arc<RouteSet>>,
+    /// Bytes of the regular expressions in `rules`. Those beyond the budget of an object are not parsed.
+    pub pattern_text: usize,
+}
+
+impl GatewayRoute {
+    pub fn key(&self) -> ObjectKey {
+        (self.owner.kind, self.owner.name.clone())
+    }
+
+    /// `None` if the parent is neither a Gateway nor a ListenerSet.
+    pub fn parent_key(&self, parent: &ParentRef) -> Option<ObjectKey> {
+        let kind = match (parent.group.as_deref(), parent.kind.as_deref()) {
+            (None | Some(GROUP), None | Some("Gateway")) => Kind::Gateway,
+            (None | Some(GROUP), Some("ListenerSet")) => Kind::ListenerSet,
+            _ => return None,
+        };
+        let namespace =
+            parent.namespace.as_deref().map_or_else(|| self.owner.name.namespace.clone(), Arc::from);
+        Some((kind, ObjectName::new(namespace, &*parent.name)))
+    }
+
+    pub fn effects(&self) -> &Arc<Effects> {
+        static NONE: LazyLock<Arc<Effects>> = LazyLock::new(Arc::default);
+        self.annotated.as_ref().map_or(&NONE, |set| &set.effects)
+    }
+
+    pub fn is_http(&self) -> bool {
+        self.owner.kind.traffic() == Some(Traffic::Http)
+    }
+
+    pub fn requires_client_certificates(&self) -> bool {
+        let certificates = self.annotated.as_ref().map(|set| &set.host_effects.client_certificates);
+        certificates.is_some_and(|it| it.secret.is_some() || it.protection().is_some())
+    }
+
+    /// An annotation that may restrict access and can only be enforced for HTTP requests.
+    pub fn http_restriction(&self) -> Option<&'static str> {
+        let mut names = self.annotated.as_ref()?.own_annotations.iter().copied();
+        names.find(|name| name.starts_with("auth-") || name.ends_with("-snippet"))
+    }
+
+    /// Backends of all rules, including mirrors.
+    pub fn backends(&self) -> impl Iterator<Item = &BackendRef> {
+        self.rules.iter().flat_map(|rule| {
+            let filters = rule.backends.iter().map(|backend| &backend.filters).chain([&rule.filters]);
+            let mirrors = filters.flat_map(|filters| &filters.mirrors).map(|mirror| &mirror.backend);
+            rule.backends.iter().chain(mirrors)
+        })
+    }
+
+    /// `None` if the backend is not a port of a Service.
+    pub fn cluster(&self, backend: &BackendRef) -> Option<ClusterKey> {
+        let port = ServicePortRef::Number(backend.port.filter(|_| backend.is_service())?);
+        let by_service = self.effects().backend.by_service == Some(true);
+        Some(ClusterKey { service: backend.name.clone(), port, by_service })
+    }
+}
+
+/// For an annotation that applies only to Ingresses, what to do instead on a route.
+pub fn alternative_to(annotation: &str) -> Option<&'static str> {
+    Some(match annotation {
+        "use-regex" => "use path matches of type RegularExpression",
+        "server-alias" => "add the names to spec.hostnames",
+        "from-to-www-redirect" => "add a route with a RequestRedirect filter",
+        "ssl-passthrough" => "use a TLSRoute",
+        "issue-certificate" | "prefer-gateway-api" => "set it on an Ingress",
+        name if name.contains("opentelemetry") => "use the settings",
+        name if name.contains("canary") => "use weights and header matches",
+        _ => return None,
+    })
+}
+
+/// Entry of `spec.parentRefs`, as written: the status repeats it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ParentRef {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<Box<str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<Box<str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<Box<str>>,
+    pub name: Box<str>,
+    #[serde(skip_serializing_if = "Option::is_none", rename = "sectionName")]
+    pub section: Option<Box<str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct GatewayRule {
+    /// At least one.
+    pub matches: Box<[RuleMatch]>,
+    pub filters: Filters,
+    pub backends: Box<[BackendRef]>,
+    /// `retry` and `timeouts`.
+    pub attempts: Option<Arc<AttemptRules>>,
+    /// A value that is not supported: all requests get 500.
+    pub unsupported: Option<Box<str>>,
+}
+
+#[derive(Clone, Debug)]
+pub struct RuleMatch {
+    pub kind: PathMatch,
+    /// A canonical path, or the source of `pattern`.
+    pub path: Box<str>,
+    pub pattern: Option<Arc<PathPattern>>,
+    pub conditions: Conditions,
+}
+
+impl RuleMatch {
+    pub fn new(kind: PathMatch, path: &str) -> Self {
+        Self { kind, path: path.into(), pattern: None, conditions: Conditions::default() }
+    }
+}
+
+impl PartialEq for RuleMatch {
+    fn eq(&self, other: &Self) -> bool {
+        (self.kind, &self.path, &self.conditions) == (other.kind, &other.path, &other.conditions)
+    }
+}
+
+/// Filters of a rule or of one of its backends.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Filters {
+    pub headers: Option<Arc<HeaderRules>>,
+    pub redirect: Option<Box<RedirectFilter>>,
+    pub host: Option<HeaderValue>,
+    pub path: Option<PathFilter>,
+    pub cors: Option<Arc<Cors>>,
+    pub mirrors: Vec<MirrorFilter>,
+    /// Bytes of their text.
+    pub size: usize,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct MirrorFilter {
+    pub backend: BackendRef,
+    pub fraction: Fraction,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RedirectFilter {
+    /// `scheme`; `None` keeps that of the request.
+    pub is_https: Option<bool>,
+    pub host: Option<Box<str>>,
+    pub port: Option<u16>,
+    pub path: Option<PathFilter>,
+    pub status: StatusCode,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PathFilter {
+    Full(Box<str>),
+    /// Replaces the prefix of the match.
+    Prefix(Box<str>),
+}
+
+impl PathFilter {
+    pub fn for_match(&self, rule: &RuleMatch) -> PathChange {
+        match self {
+            Self::Full(path) => PathChange::Full(path.clone()),
+            Self::Prefix(replacement) => PathChange::of_prefix(&rule.path, replacement),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct BackendRef {
+    pub group: Box<str>,
+    pub kind: Box<str>,
+    pub name: ObjectName,
+    pub port: Option<u16>,
+    pub weight: u32,
+    pub filters: Filters,
+    /// A value in `filters` that is not supported: its share of the requests gets 500.
+    pub unsupported: Option<Box<str>>,
+}
+
+impl BackendRef {
+    pub fn is_service(&self) -> bool {
+        self.group.is_empty() && *self.kind == *"Service"
+    }
+}

@@ -1,0 +1,64 @@
+//! Facts about all rules of a route set, which `compile` needs for each of its hosts and backends.
+
+use super::{HostRules, Rule, RuleAction, ServiceBackend};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RuleIndex {
+    /// The first rule of each backend, sorted by backend.
+    by_backend: Box<[Position]>,
+    /// Positions of the hosts, in the order of `spec.rules`.
+    written: Box<[usize]>,
+    /// The rules are those of an ACME solver.
+    pub is_solver: bool,
+}
+
+/// Positions of a host and of one of its rules.
+type Position = (usize, usize);
+
+impl RuleIndex {
+    pub fn new(hosts: &[HostRules], default: Option<&Rule>) -> Self {
+        let positions =
+            hosts.iter().enumerate().flat_map(|(host, it)| (0..it.rules.len()).map(move |rule| (host, rule)));
+        let mut by_backend: Vec<_> = positions.filter(|at| backend_at(hosts, *at).is_some()).collect();
+        by_backend.sort_by_key(|at| backend_at(hosts, *at));
+        by_backend.dedup_by_key(|at| backend_at(hosts, *at));
+        let mut written: Box<[_]> = (0..hosts.len()).collect();
+        written.sort_by_key(|at| hosts.get(*at).map(|host| host.written_at));
+        let rules = hosts.iter().flat_map(|host| &host.rules).chain(default);
+        Self {
+            by_backend: by_backend.into(),
+            written,
+            is_solver: only_challenges(rules.map(|rule| &*rule.path)),
+        }
+    }
+
+    pub(super) fn first_to<'a>(&self, hosts: &'a [HostRules], backend: &ServiceBackend) -> Option<&'a Rule> {
+        let found = self.by_backend.binary_search_by_key(&Some(backend), |at| backend_at(hosts, *at)).ok()?;
+        rule_at(hosts, *self.by_backend.get(found)?)
+    }
+
+    pub(super) fn as_written<'a>(&self, hosts: &'a [HostRules]) -> impl Iterator<Item = &'a HostRules> {
+        self.written.iter().filter_map(|at| hosts.get(*at))
+    }
+}
+
+fn rule_at(hosts: &[HostRules], (host, rule): Position) -> Option<&Rule> {
+    hosts.get(host)?.rules.get(rule)
+}
+
+fn backend_at(hosts: &[HostRules], at: Position) -> Option<&ServiceBackend> {
+    match &rule_at(hosts, at)?.answer {
+        RuleAction::Forward(backend) => Some(backend),
+        _ => None,
+    }
+}
+
+/// Whether the path is that of a single HTTP-01 challenge (RFC 8555, section 8.3).
+pub fn is_challenge(path: &str) -> bool {
+    path.strip_prefix("/.well-known/acme-challenge/").is_some_and(|token| !token.is_empty())
+}
+
+/// Whether these are the paths of an ACME solver, which owns no host.
+pub fn only_challenges<'a>(mut paths: impl Iterator<Item = &'a str>) -> bool {
+    paths.next().is_some_and(is_challenge) && paths.all(is_challenge)
+}

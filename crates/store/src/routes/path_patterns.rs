@@ -1,0 +1,54 @@
+//! The paths of a route set as regular expressions. Any path can become one, because `use-regex` of another Ingress
+//! applies to the whole host. `compile` builds the automata of those that do.
+
+use std::sync::{Arc, Weak};
+
+use ahash::HashMap;
+use portcullis_snapshot::paths::patterns::{PathPattern, PatternError};
+
+/// Bytes of all regular expressions of an object.
+pub(crate) const MAX_PATTERN_TEXT: usize = 512 << 10;
+
+pub type Parsed = Result<Arc<PathPattern>, PatternError>;
+
+/// The paths that [need an automaton](PathPattern::needs_automaton), sorted by their text.
+#[derive(Clone, Debug, Default)]
+pub struct PathPatterns(pub(crate) Box<[(Box<str>, Parsed)]>);
+
+impl PathPatterns {
+    pub fn get(&self, text: &str) -> Option<&Parsed> {
+        let at = self.0.binary_search_by(|(known, _)| (**known).cmp(text)).ok()?;
+        self.0.get(at).map(|(_, parsed)| parsed)
+    }
+}
+
+/// They follow from the rules of the set.
+impl PartialEq for PathPatterns {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+/// The patterns in use, so that objects and their versions share one automaton for the same text.
+#[derive(Default)]
+pub(crate) struct SharedPatterns {
+    by_text: HashMap<Box<str>, Weak<PathPattern>>,
+    /// The size at which unused entries are removed.
+    sweep_at: usize,
+}
+
+impl SharedPatterns {
+    pub fn share(&mut self, patterns: &mut PathPatterns) {
+        if self.by_text.len() > self.sweep_at {
+            self.by_text.retain(|_, pattern| pattern.strong_count() > 0);
+            self.sweep_at = 2 * self.by_text.len();
+        }
+        for (text, parsed) in &mut patterns.0 {
+            let Ok(own) = parsed else { continue };
+            match self.by_text.get(text).and_then(Weak::upgrade) {
+                Some(shared) => *own = shared,
+                None => _ = self.by_text.insert(text.clone(), Arc::downgrade(own)),
+            }
+        }
+    }
+}

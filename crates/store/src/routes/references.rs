@@ -1,0 +1,49 @@
+//! References of a route set to other objects. The store indexes route sets by them, and sources watch the objects.
+
+use std::sync::Arc;
+
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::{ObjectName, is_subdomain};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reference {
+    pub kind: Kind,
+    pub name: ObjectName,
+    pub used_for: Use,
+}
+
+/// The part to recompile when the object changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Use {
+    Certificates,
+    /// Hosts and their routes.
+    Routes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SecretNameError {
+    #[error("is not a valid name")]
+    Malformed,
+    #[error(
+        "is in another namespace: use an object in the same namespace, or for an Ingress set allow-cross-namespace-resources"
+    )]
+    OtherNamespace,
+}
+
+/// Parses `NAME` or `NAMESPACE/NAME`. `namespace` is that of the referring object.
+pub fn named_object(
+    namespace: &Arc<str>,
+    text: &str,
+    allows_others: bool,
+) -> Result<ObjectName, SecretNameError> {
+    let (other, name) = text.split_once('/').unwrap_or((namespace, text));
+    if !is_subdomain(name) {
+        return Err(SecretNameError::Malformed);
+    }
+    match other {
+        _ if *other == **namespace => Ok(ObjectName::new(namespace.clone(), name)),
+        _ if !allows_others => Err(SecretNameError::OtherNamespace),
+        _ if !is_subdomain(other) => Err(SecretNameError::Malformed),
+        _ => Ok(ObjectName::new(other, name)),
+    }
+}

@@ -1,0 +1,96 @@
+//! The entries of `spec.tls`. An Ingress can have thousands, so they are indexed by host.
+
+use std::ops::Deref;
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsBindings {
+    entries: Box<[TlsBinding]>,
+    /// Each host with the position of an entry that names it. Sorted.
+    by_host: Box<[(HostPattern, usize)]>,
+}
+
+impl TlsBindings {
+    /// The entries with exactly this host, in their order. `Any` also finds those without hosts.
+    pub fn naming(&self, host: &HostPattern) -> impl Iterator<Item = &TlsBinding> {
+        let from_host = &self.by_host[self.by_host.partition_point(|(other, _)| other < host)..];
+        from_host
+            .iter()
+            .take_while(move |(other, _)| other == host)
+            .map(|(_, position)| &self.entries[*position])
+    }
+}
+
+impl FromIterator<TlsBinding> for TlsBindings {
+    fn from_iter<I: IntoIterator<Item = TlsBinding>>(entries: I) -> Self {
+        let entries: Box<[_]> = entries.into_iter().collect();
+        let mut by_host = Vec::with_capacity(entries.iter().map(|entry| entry.hosts.len()).sum());
+        for (position, entry) in entries.iter().enumerate() {
+            by_host.extend(entry.hosts.iter().map(|host| (host.clone(), position)));
+            by_host.extend(entry.hosts.is_empty().then_some((HostPattern::Any, position)));
+        }
+        by_host.sort_unstable();
+        by_host.dedup();
+        Self { entries, by_host: by_host.into() }
+    }
+}
+
+impl Deref for TlsBindings {
+    type Target = [TlsBinding];
+
+    fn deref(&self) -> &[TlsBinding] {
+        &self.entries
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsBinding {
+    /// Index in `spec.tls`.
+    pub index: usize,
+    /// Sorted.
+    pub hosts: Box<[HostPattern]>,
+    pub secret: TlsSecret,
+}
+
+impl TlsBinding {
+    pub fn names(&self, host: &HostPattern) -> bool {
+        self.hosts.binary_search(host).is_ok()
+    }
+
+    /// Whether it applies to `host` without naming it: it has no hosts, or a matching wildcard.
+    pub fn implies(&self, host: &HostPattern) -> bool {
+        self.hosts.is_empty() || host.wildcard().is_some_and(|wildcard| self.names(&wildcard))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TlsSecret {
+    /// The entry has no `secretName`: it requests the default certificate.
+    Default,
+    Named(ObjectName),
+    /// The name of the Secret is invalid: treated as a missing Secret.
+    Invalid,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_index_finds_the_entries_that_name_a_host(entries in vec(vec(0..5u8, 0..4), 0..6), wanted in 0..5u8) {
+            let host = |number: &u8| HostPattern::parse(&format!("h{number}.example")).unwrap();
+            let entry = |(index, mut numbers): (usize, Vec<u8>)| {
+                numbers.sort_unstable();
+                TlsBinding { index, hosts: numbers.iter().map(host).collect(), secret: TlsSecret::Default }
+            };
+            let (all, wanted) = (entries.into_iter().enumerate().map(entry).collect::<TlsBindings>(), host(&wanted));
+            prop_assert!(all.naming(&wanted).eq(all.iter().filter(|entry| entry.names(&wanted))));
+        }
+    }
+}

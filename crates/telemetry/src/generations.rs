@@ -1,0 +1,30 @@
+//! State of the generations, as the supervisor reports it. The serialized names are part of its messages and of the
+//! admin API.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Crash {
+    pub reason: String,
+    /// Unix time in seconds.
+    pub at: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GenerationStatus {
+    pub generation: u64,
+    pub pid: u32,
+    pub state: GenerationState,
+    /// Open connections while it drains.
+    pub connections: Option<u64>,
+    /// Why it is not ready yet.
+    pub waiting_for: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GenerationState {
+    Starting,
+    Serving,
+    Draining,
+}

@@ -1,0 +1,149 @@
+//! Errors and TLS handshakes by host, for the admin page. Each worker collects them locally and hands them over at its
+//! next tick, so that requests take no lock.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Mutex, PoisonError};
+
+use ahash::HashMap;
+use http::StatusCode;
+use ipnet::IpNet;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+
+use super::reasons::Cause;
+
+/// Different errors that are kept until they are read. Client networks may take only half, so that clients from many
+/// networks cannot hide the errors of other hosts.
+const MAX_ERRORS: usize = 4096;
+
+/// A failed or denied request, or a failed handshake. Contains no text from the client.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct HostError {
+    pub cause: Cause,
+    /// `None` for a handshake.
+    pub status: Option<StatusCode>,
+    pub endpoint: Option<SocketAddr>,
+    /// The authorization policy that denied the client.
+    pub policy: Option<ObjectName>,
+    /// Network of a denied client.
+    pub network: Option<IpNet>,
+}
+
+impl HostError {
+    pub fn new(cause: Cause, status: Option<StatusCode>) -> Self {
+        Self { cause, status, endpoint: None, policy: None, network: None }
+    }
+
+    /// Keeps the /24 or /48 of a denied client. The admin port has no authentication, so it shows no full addresses.
+    #[must_use]
+    pub fn with_client(self, client: IpAddr) -> Self {
+        let client = client.to_canonical();
+        let network = IpNet::new(client, if client.is_ipv4() { 24 } else { 48 }).ok();
+        Self { network: network.filter(|_| self.is_denial()).map(|network| network.trunc()), ..self }
+    }
+
+    /// Whether access control or a limit rejected the client.
+    pub fn is_denial(&self) -> bool {
+        matches!(self.status, Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
+            || matches!(self.cause, Cause::Refusal(reason) if reason.is_denial())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HandshakeCounts {
+    pub completed: u32,
+    pub failed: u32,
+}
+
+/// Keys are configured hosts, never names that clients sent.
+#[derive(Debug, Default)]
+pub struct HostEvents {
+    pub errors: HashMap<(HostPattern, HostError), u64>,
+    pub handshakes: HashMap<HostPattern, HandshakeCounts>,
+}
+
+impl HandshakeCounts {
+    pub fn add(&mut self, other: Self) {
+        self.completed = self.completed.wrapping_add(other.completed);
+        self.failed = self.failed.wrapping_add(other.failed);
+    }
+}
+
+impl HostEvents {
+    pub fn add_errors(&mut self, host: HostPattern, error: HostError, count: u64) {
+        let mut key = (host, error);
+        if self.errors.len() >= MAX_ERRORS / 2 && !self.errors.contains_key(&key) {
+            key.1.network = None;
+        }
+        if self.errors.len() < MAX_ERRORS || self.errors.contains_key(&key) {
+            *self.errors.entry(key).or_default() += count;
+        }
+    }
+
+    pub fn add_handshake(&mut self, host: HostPattern, is_completed: bool) {
+        if !is_completed {
+            self.add_errors(host.clone(), HostError::new(Cause::Handshake, None), 1);
+        }
+        let handshake = HandshakeCounts { completed: is_completed.into(), failed: (!is_completed).into() };
+        self.handshakes.entry(host).or_default().add(handshake);
+    }
+}
+
+/// Events of one worker that the monitor has not read yet.
+#[derive(Debug, Default)]
+pub struct SharedHostEvents(Mutex<HostEvents>);
+
+impl SharedHostEvents {
+    /// Leaves `local` empty.
+    pub fn append(&self, local: &mut HostEvents) {
+        if local.errors.is_empty() && local.handshakes.is_empty() {
+            return;
+        }
+        let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for ((host, error), count) in local.errors.drain() {
+            shared.add_errors(host, error, count);
+        }
+        for (host, handshakes) in local.handshakes.drain() {
+            shared.handshakes.entry(host).or_default().add(handshakes);
+        }
+    }
+
+    pub fn take(&self) -> HostEvents {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+    use crate::reasons::Reason;
+
+    fn denied(client: IpAddr) -> HostError {
+        HostError::new(Cause::Refusal(Reason::SourceDenied), Some(StatusCode::FORBIDDEN)).with_client(client)
+    }
+
+    #[test]
+    fn only_the_networks_of_denied_clients_are_kept() {
+        let network = |client: &str| denied(client.parse().unwrap()).network.unwrap().to_string();
+        assert_eq!(network("::ffff:203.0.113.7"), "203.0.113.0/24");
+        assert_eq!(network("2001:db8:1:2::3"), "2001:db8:1::/48");
+        let failed = HostError::new(Cause::Exchange("upstream_closed"), Some(StatusCode::BAD_GATEWAY));
+        assert_eq!(failed.with_client(Ipv4Addr::LOCALHOST.into()).network, None);
+    }
+
+    #[test]
+    fn clients_from_many_networks_leave_room_for_other_hosts() {
+        let mut events = HostEvents::default();
+        for network in 0..10_000 {
+            events.add_errors(HostPattern::Any, denied(Ipv4Addr::from_bits(network << 8).into()), 1);
+        }
+        assert_eq!(events.errors.values().sum::<u64>(), 10_000);
+        assert_eq!(events.errors.len(), MAX_ERRORS / 2 + 1);
+        for host in 0..10_000 {
+            events.add_handshake(HostPattern::parse(&format!("{host}.example")).unwrap(), false);
+        }
+        assert_eq!(events.errors.len(), MAX_ERRORS);
+    }
+}

@@ -1,0 +1,105 @@
+//! Counters of load shedding, and the last measurement of memory.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use portcullis_base::counter::Counter;
+
+use super::gauge::Gauge;
+
+/// What a worker left out or ended because a budget was used up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shedding {
+    /// A response was not compressed.
+    Compression,
+    /// A request was not mirrored.
+    Mirror,
+    /// An idle connection was closed because of the memory limit.
+    IdleConnection,
+    /// A request was refused because of the memory limit.
+    Request,
+    /// A connection with requests was closed because of the memory limit.
+    Connection,
+    /// A request was refused because its backend has too many in flight.
+    BackendLimit,
+    /// A request was refused because buffered bodies fill their part of the disk.
+    RequestBuffer,
+}
+
+impl Shedding {
+    pub const ALL: [Self; 7] = [
+        Self::Compression,
+        Self::Mirror,
+        Self::IdleConnection,
+        Self::Request,
+        Self::Connection,
+        Self::BackendLimit,
+        Self::RequestBuffer,
+    ];
+
+    /// As in the metric.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Compression => "compression_skipped",
+            Self::Mirror => "mirror_skipped",
+            Self::IdleConnection => "idle_connection_closed",
+            Self::Request => "request_refused",
+            Self::Connection => "connection_closed",
+            Self::BackendLimit => "backend_limit",
+            Self::RequestBuffer => "request_buffer_full",
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct OverloadStats {
+    /// By [`Shedding`], with the last time in Unix seconds.
+    counts: [(Counter, AtomicI64); Shedding::ALL.len()],
+    /// The last backend that was at its limit.
+    backend: Mutex<Option<String>>,
+    /// Estimated bytes that closing client connections could free. 0 while memory is not scarce.
+    pub held: Gauge,
+    /// Shared by all workers, and set before they start.
+    pub memory: OnceLock<Arc<MemoryStats>>,
+}
+
+/// In bytes.
+#[derive(Debug, Default)]
+pub struct MemoryStats {
+    pub limit: Gauge,
+    pub resident: Gauge,
+    pub sockets: Gauge,
+    /// The supervisor and other generations.
+    pub other_processes: Gauge,
+}
+
+impl OverloadStats {
+    pub fn count(&self, shedding: Shedding, now: i64) {
+        let (count, last) = &self.counts[shedding as usize];
+        count.add_one();
+        last.store(now, Ordering::Relaxed);
+    }
+
+    pub fn total(&self, shedding: Shedding) -> u64 {
+        self.counts[shedding as usize].0.get()
+    }
+
+    /// In Unix seconds; 0 if it has not happened.
+    pub fn last(&self, shedding: Shedding) -> i64 {
+        self.counts[shedding as usize].1.load(Ordering::Relaxed)
+    }
+
+    pub fn set_backend(&self, backend: String) {
+        *self.backend.lock().unwrap_or_else(PoisonError::into_inner) = Some(backend);
+    }
+
+    pub fn backend(&self) -> Option<String> {
+        self.backend.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl MemoryStats {
+    pub fn used(&self) -> u64 {
+        self.resident.get() + self.sockets.get() + self.other_processes.get()
+    }
+}

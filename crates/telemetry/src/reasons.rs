@@ -1,0 +1,149 @@
+//! Reasons for which the gateway responds to a request itself, or a request fails.
+
+use http::StatusCode;
+
+/// Declares [`Reason`] from rows of the form `Variant: "name", STATUS, "description", "repair";`.
+macro_rules! reasons {
+    ($($variant:ident: $name:literal, $status:ident, $description:literal $(, $repair:literal)?;)+) => {
+        /// Why the gateway responds itself.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum Reason {
+            $(#[doc = $description] $variant,)+
+        }
+
+        impl Reason {
+            /// As in the access log.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)+
+                }
+            }
+
+            /// The status of the response, unless the configuration selects another.
+            pub fn status(self) -> StatusCode {
+                match self {
+                    $(Self::$variant => StatusCode::$status,)+
+                }
+            }
+
+            /// A sentence for operators.
+            pub fn description(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $description,)+
+                }
+            }
+
+            /// The next step, if the configuration is the likely cause.
+            pub fn repair(self) -> Option<&'static str> {
+                match self {
+                    $(Self::$variant => None$(.or(Some($repair)))?,)+
+                }
+            }
+        }
+    };
+}
+
+reasons! {
+    AccelRedirect: "accel_redirect", INTERNAL_SERVER_ERROR, "The X-Accel-Redirect of the backend cannot be followed.",
+        "Let the backend send a path of the same host that does not redirect in a loop.";
+    AcmeChallenge: "acme_challenge", OK, "The gateway answers a challenge of its ACME server.";
+    AmbiguousPath: "ambiguous_path", BAD_REQUEST, "A backend could take the path for another one.";
+    AuthUnavailable: "auth_unavailable", INTERNAL_SERVER_ERROR,
+        "The authentication service is unavailable or sent an unexpected response.",
+        "Check that auth-url responds with 2xx, 401 or 403.";
+    BackendLimit: "backend_limit", SERVICE_UNAVAILABLE,
+        "The backend has too many requests in flight, probably because it hangs.";
+    BadRequest: "bad_request", BAD_REQUEST, "The request is invalid.";
+    BodyTooLarge: "body_too_large", PAYLOAD_TOO_LARGE, "The request body is larger than proxy-body-size.",
+        "Raise proxy-body-size, or set it to 0.";
+    ClientAuthUnavailable: "client_auth_unavailable", FORBIDDEN,
+        "The host requires client certificates, but has no usable CA.";
+    ClientBlocked: "client_blocked", FORBIDDEN, "The User-Agent or Referer is blocked.",
+        "Check the settings block-user-agents and block-referers.";
+    ClientBody: "client_body", BAD_REQUEST, "The request body ended early, paused for too long, or is invalid.";
+    ClientCertificateBad: "client_certificate_bad", BAD_REQUEST, "The client certificate is invalid.";
+    ClientCertificateInClear: "client_certificate_in_clear", FORBIDDEN, "The host requires a client certificate.",
+        "Use HTTPS.";
+    ClientCertificateMissing: "client_certificate_missing", BAD_REQUEST, "The host requires a client certificate.";
+    ClientCertificateSubject: "client_certificate_subject", FORBIDDEN,
+        "The client certificate does not match auth-tls-match-cn.";
+    ConnectionsLimited: "connections_limited", SERVICE_UNAVAILABLE, "The client exceeded limit-connections.";
+    Forbidden: "forbidden", FORBIDDEN, "The authentication service denied the request.";
+    HealthCheck: "health_check", OK, "The gateway answers this path for health checks of load balancers.";
+    HttpsRedirect: "https_redirect", PERMANENT_REDIRECT, "Plain HTTP is redirected to HTTPS.";
+    InvalidBackend: "invalid_backend", INTERNAL_SERVER_ERROR, "The route has no valid backend.";
+    MatchingLimit: "matching_limit", SERVICE_UNAVAILABLE,
+        "Matching the request, or running its snippets, takes more work than the limit allows.",
+        "Simplify the regular expressions, matches and snippets of the host.";
+    MaxForwards: "max_forwards", OK, "The gateway answers OPTIONS requests with Max-Forwards: 0.";
+    MemoryLimit: "memory_limit", SERVICE_UNAVAILABLE, "The gateway is close to its memory limit.",
+        "Raise memory-limit, or add replicas.";
+    MethodNotAllowed: "method_not_allowed", METHOD_NOT_ALLOWED, "The method is not allowed.";
+    Misdirected: "misdirected", MISDIRECTED_REQUEST, "The connection was opened for a different host.";
+    NoBackend: "no_backend", SERVICE_UNAVAILABLE, "The route has no valid backend.";
+    NoRoute: "no_route", NOT_FOUND, "No route serves this host and path.";
+    PasswordsBusy: "passwords_busy", SERVICE_UNAVAILABLE, "Too many passwords were checked at the same time.";
+    Preflight: "preflight", NO_CONTENT, "The gateway answers CORS preflight requests.";
+    RateLimited: "rate_limited", SERVICE_UNAVAILABLE, "The client exceeded the rate limit.";
+    Redirect: "redirect", FOUND, "The route redirects.";
+    RequestBufferFull: "request_buffer_full", SERVICE_UNAVAILABLE, "There is no room to buffer the request body.",
+        "Raise request-buffer-limit, or set proxy-request-buffering to off.";
+    RequestBufferUnusable: "request_buffer_unusable", SERVICE_UNAVAILABLE,
+        "The request body cannot be written to a temporary file.",
+        "Set request-buffer-dir to a writable folder with free space, or proxy-request-buffering to off.";
+    Rewrite: "rewrite", BAD_REQUEST, "The rewritten path is invalid.";
+    SignIn: "sign_in", FOUND, "The client is redirected to the login page.";
+    Snippet: "snippet", FORBIDDEN, "A snippet of the Ingress responds.";
+    SourceDenied: "source_denied", FORBIDDEN, "The client address is not allowed.";
+    SubrequestLoop: "subrequest_loop", INTERNAL_SERVER_ERROR,
+        "The route of auth-url requires the same authentication.",
+        "Give the path of auth-url a route without authentication.";
+    SubrequestUnrouted: "subrequest_unrouted", INTERNAL_SERVER_ERROR, "No route may receive the request for auth-url.",
+        "Give the path of auth-url a route in the same namespace, or name its namespace in subrequest-namespaces.";
+    TooManyFields: "too_many_fields", REQUEST_HEADER_FIELDS_TOO_LARGE, "The request has too many header fields.",
+        "Raise the setting client-max-header-count.";
+    Unauthorized: "unauthorized", UNAUTHORIZED, "Credentials are missing or wrong.";
+    UnsupportedProtection: "unsupported_protection", SERVICE_UNAVAILABLE,
+        "The route is closed, because its access control cannot be enforced.";
+    WebSocketNotAccepted: "websocket_not_accepted", BAD_GATEWAY,
+        "The response to a WebSocket handshake over HTTP/2 or HTTP/3 was 2xx instead of 101.",
+        "Route the path to a backend that serves WebSockets over HTTP/1.1.";
+}
+
+impl Reason {
+    /// Whether a client certificate or a limit rejected the client, whatever the status is.
+    pub fn is_denial(self) -> bool {
+        matches!(
+            self,
+            Self::ClientCertificateBad
+                | Self::ClientCertificateInClear
+                | Self::ClientCertificateMissing
+                | Self::ClientCertificateSubject
+                | Self::ConnectionsLimited
+                | Self::RateLimited
+        )
+    }
+}
+
+/// The origin of an error that a client got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Cause {
+    Refusal(Reason),
+    /// The exchange with the backend failed; with the name of the failure.
+    Exchange(&'static str),
+    /// The backend itself responded with 5xx.
+    Backend,
+    Handshake,
+}
+
+impl Cause {
+    /// As in the access log.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Refusal(reason) => reason.name(),
+            Self::Exchange(name) => name,
+            Self::Backend => "backend_error",
+            Self::Handshake => "handshake_failed",
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! TLS handshakes with clients: read the ClientHello, select the certificate and policy, finish the handshake.
+//!
+//! The caller decides once, when the ClientHello is complete, even if it arrives in several TCP segments or TLS
+//! records. The caller also sets the deadline.
+
+mod simulated;
+
+use std::borrow::Cow;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use portcullis_base::names::{HostName, canonical_host};
+use portcullis_certs::keys::ClientKeys;
+use rustls::server::{Acceptor, ClientHello};
+use rustls::sign::CertifiedKey;
+use rustls::{AlertDescription, HandshakeKind, InvalidMessage, ProtocolVersion};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
+
+use super::acme::{self, ChallengeTls};
+use super::client_auth::{ClientCertificate, with_verification};
+use super::hello::Incoming;
+use super::mesh::MeshClient;
+use super::policy::TlsPolicy;
+use super::stream::TlsStream;
+pub use portcullis_certs::map::Certificate;
+
+/// Result of [`accept`]. `P` identifies the backend of a passthrough.
+// Nearly all connections are accepted, and a box would cost each an allocation.
+#[allow(clippy::large_enum_variant)]
+pub enum AcceptOutcome<P> {
+    Accepted(Accepted),
+    Passthrough(PassthroughConnection<P>),
+    /// An ACME challenge was answered, and the connection is closed.
+    Challenged,
+}
+
+/// A connection whose handshake is done by a backend.
+pub struct PassthroughConnection<P> {
+    pub stream: TcpStream,
+    /// The bytes received so far: the ClientHello, and possibly more.
+    pub sent: Vec<u8>,
+    pub to: P,
+}
+
+pub struct Accepted {
+    pub stream: Box<TlsStream>,
+    pub identity: ServedIdentity,
+    /// HTTP/2 was negotiated, otherwise HTTP/1.1.
+    pub http2: bool,
+    /// The session was resumed, so no certificate was sent.
+    pub resumed: bool,
+    /// An OCSP response was available; rustls sends it to clients that request it.
+    pub stapled: bool,
+}
+
+/// Certificate and policy of a connection, against which the Host of each request is checked.
+pub struct ServedIdentity {
+    /// The requested server name in canonical form; `None` without SNI or if it is an IP address.
+    pub sni: Option<HostName>,
+    pub certificate: Arc<Certificate>,
+    /// The default certificate was served because none covers the name.
+    pub default: bool,
+    /// The name has routes or a certificate.
+    pub known: bool,
+    pub policy: Arc<TlsPolicy>,
+    pub port: TlsPort,
+    /// `TLSv1.2` or `TLSv1.3` after the handshake.
+    pub version: &'static str,
+    /// The Gateway listener that the server name selected.
+    pub listener: Option<Arc<str>>,
+    /// Identity of a mesh client that presented its certificate in this handshake.
+    pub client: Option<Rc<MeshClient>>,
+    /// Certificate of a client on a host with client authentication.
+    pub client_certificate: Option<Rc<ClientCertificate>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsPort {
+    /// Public HTTPS.
+    Https,
+    /// Mesh traffic; clients are requested to present a certificate.
+    Mesh,
+}
+
+pub struct Hello<'a>(pub(super) ClientHello<'a>);
+
+impl Hello<'_> {
+    /// The requested server name in canonical form; `None` without SNI or if it is an IP address.
+    pub fn server_name(&self) -> Option<Cow<'_, str>> {
+        // rustls returns no name for an address.
+        self.0.server_name().and_then(|name| canonical_host(name).ok())
+    }
+
+    /// Whether the only offered protocol is that of TLS-ALPN-01 (RFC 8737, section 3).
+    pub fn is_acme_validation(&self) -> bool {
+        self.0.alpn().is_some_and(|offered| offered.eq([acme::PROTOCOL]))
+    }
+
+    /// The key types of certificates that the client accepts under `policy`.
+    pub fn keys(&self, policy: &TlsPolicy) -> ClientKeys {
+        policy.keys(&self.0)
+    }
+}
+
+/// Decision after the ClientHello.
+// Unboxed for the same reason as the result of `accept`.
+#[allow(clippy::large_enum_variant)]
+pub enum HelloAction<P> {
+    Handshake(HandshakeParameters),
+    /// A backend does the handshake. The bytes read so far must have been kept.
+    Passthrough(P),
+    Challenge(ChallengeTls),
+}
+
+/// Parameters of the handshake.
+pub struct HandshakeParameters {
+    pub identity: ServedIdentity,
+    /// Certificate for rustls, with an OCSP response if a valid one is available.
+    pub certified: Arc<CertifiedKey>,
+    pub stapled: bool,
+}
+
+/// Why a handshake failed.
+#[derive(Debug, thiserror::Error)]
+pub enum HandshakeError {
+    /// The connection closed before a complete ClientHello, as with TCP health checks and port scanners.
+    #[error("connection closed before a ClientHello: {0}")]
+    Closed(io::Error),
+    #[error("not TLS")]
+    NotTls,
+    #[error("unknown server name, rejected because of ssl-reject-handshake")]
+    UnrecognizedName,
+    #[error("no TLSRoute for the server name")]
+    NoRoute,
+    #[error("no root certificates to verify mesh clients")]
+    NoTrust,
+    #[error("{0}")]
+    Failed(io::Error),
+}
+
+impl HandshakeError {
+    /// Value of the `reason` label in metrics.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Closed(_) => "closed",
+            Self::NotTls => "not_tls",
+            Self::UnrecognizedName => "unrecognized_name",
+            Self::NoRoute => "no_route",
+            Self::NoTrust => "no_trust",
+            Self::Failed(_) => "failed",
+        }
+    }
+}
+
+/// Performs the handshake, unless `decide` selects a passthrough.
+pub async fn accept<P>(
+    incoming: Incoming,
+    decide: impl FnOnce(&Hello<'_>) -> Result<HelloAction<P>, HandshakeError>,
+) -> Result<AcceptOutcome<P>, HandshakeError> {
+    let start = LazyConfigAcceptor::new(Acceptor::default(), incoming).await.map_err(hello_error)?;
+    let Incoming { stream, read } = start.io;
+    let mut start = StartHandshake::from_parts(start.accepted, stream);
+    let answer = decide(&Hello(start.client_hello()));
+    let HandshakeParameters { mut identity, certified, stapled } = match answer {
+        Ok(HelloAction::Handshake(decision)) => decision,
+        Ok(HelloAction::Passthrough(to)) => {
+            let sent = read.unwrap_or_default();
+            return Ok(AcceptOutcome::Passthrough(PassthroughConnection { stream: start.io, sent, to }));
+        }
+        Ok(HelloAction::Challenge(challenge)) => {
+            Box::pin(challenge.answer(start)).await;
+            return Ok(AcceptOutcome::Challenged);
+        }
+        // The backend handles this connection, so no alert is sent.
+        Err(HandshakeError::NoRoute) => return Err(HandshakeError::NoRoute),
+        Err(error) => {
+            let alert = match error {
+                HandshakeError::UnrecognizedName => AlertDescription::UnrecognisedName,
+                _ => AlertDescription::InternalError,
+            };
+            send_alert(&mut start.io, alert).await;
+            return Err(error);
+        }
+    };
+    let config = identity.policy.for_certificate(certified);
+    let mut stream = match start.accepted.into_connection(config) {
+        Ok(session) => TlsStream::new(start.io, session),
+        Err((error, mut alert)) => {
+            let mut record = Vec::new();
+            // Errors do not matter, because the connection closes anyway.
+            let _ = alert.write_all(&mut record);
+            let _ = start.io.write_all(&record).await;
+            return Err(HandshakeError::Failed(io::Error::new(io::ErrorKind::InvalidData, error)));
+        }
+    };
+    let (completed, verification) = match identity.policy.authorities() {
+        Some(_) => with_verification(stream.handshake()).await,
+        None => (stream.handshake().await, None),
+    };
+    completed.map_err(HandshakeError::Failed)?;
+    let session = &stream.session;
+    let http2 = session.alpn_protocol() == Some(b"h2");
+    identity.version = match session.protocol_version() {
+        Some(ProtocolVersion::TLSv1_2) => "TLSv1.2",
+        Some(ProtocolVersion::TLSv1_3) => "TLSv1.3",
+        _ => "",
+    };
+    let resumed = session.handshake_kind() == Some(HandshakeKind::Resumed);
+    if !resumed {
+        identity.client = identity.policy.client(session.peer_certificates()).map(Rc::new);
+    }
+    if let Some(authorities) = identity.policy.authorities() {
+        // A resumed session contains the certificates of the first handshake; they are verified again.
+        let verified = verification.map(|verification| (authorities.clone(), verification));
+        identity.client_certificate = session
+            .peer_certificates()
+            .and_then(|chain| ClientCertificate::new(chain, verified))
+            .map(Rc::new);
+    }
+    Ok(AcceptOutcome::Accepted(Accepted { stream, identity, http2, resumed, stapled }))
+}
+
+/// Sends a fatal alert such as `unrecognized_name` (RFC 6066, section 3). Before the ServerHello alerts are
+/// unencrypted.
+async fn send_alert(stream: &mut TcpStream, alert: AlertDescription) {
+    let alert = [21, 3, 3, 0, 2, 2, u8::from(alert)];
+    // Errors do not matter, because the connection closes anyway.
+    let _ = stream.write_all(&alert).await;
+    let _ = stream.shutdown().await;
+}
+
+/// Classifies an error that occurred before the end of the ClientHello.
+pub(super) fn hello_error(error: io::Error) -> HandshakeError {
+    match error.get_ref().and_then(|e| e.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => HandshakeError::NotTls,
+        Some(_) => HandshakeError::Failed(error),
+        None => HandshakeError::Closed(error),
+    }
+}

@@ -1,0 +1,25 @@
+//! A ClientHello without a connection, for `explain`.
+
+use std::sync::Arc;
+
+use rustls::server::Acceptor;
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls_pki_types::ServerName;
+
+use super::Hello;
+
+impl Hello<'_> {
+    /// Calls `decide` with the ClientHello that rustls would send to `host`. `None` if that is no valid server name.
+    pub fn simulate<T>(host: &str, decide: impl FnOnce(&Hello<'_>) -> T) -> Option<T> {
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()?;
+        let config = ClientConfig::builder_with_provider(portcullis_certs::crypto::provider());
+        let config = config.with_safe_default_protocol_versions().ok()?;
+        let config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let mut sent = Vec::new();
+        ClientConnection::new(Arc::new(config), name).ok()?.write_tls(&mut sent).ok()?;
+        let mut acceptor = Acceptor::default();
+        acceptor.read_tls(&mut sent.as_slice()).ok()?;
+        let accepted = acceptor.accept().ok()??;
+        Some(decide(&Hello(accepted.client_hello())))
+    }
+}

@@ -1,0 +1,314 @@
+//! TLS client configurations for connections to backends, and readable errors.
+//!
+//! They are created when the configuration is compiled and shared by all workers. Certificates are verified completely
+//! (chain, name and validity, or the SPIFFE ID within the mesh) or, if the operator chose so, not at all. There is no
+//! fallback between the two. Not verifying is the default of `backend-protocol: HTTPS`.
+
+use std::hash::{Hash, Hasher};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use arc_swap::ArcSwap;
+use imbl::HashMap;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore, SupportedProtocolVersion};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use super::own_identity::OwnIdentity;
+use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
+use super::spiffe::SpiffeId;
+
+mod backend;
+#[cfg(test)]
+mod tests;
+
+/// A connection to a backend under TLS.
+pub type BackendTlsStream = tokio_rustls::client::TlsStream<TcpStream>;
+
+pub use backend::{BackendTlsOptions, BackendTrust, ExpectedName};
+
+/// TLS client configuration for a backend. Two are equal if they are clones or were created from equal route settings;
+/// connections are only reused between equal ones.
+#[derive(Clone)]
+pub struct ClientTls(Arc<Settings>);
+
+struct Settings {
+    http1: Arc<ClientConfig>,
+    http2: Arc<ClientConfig>,
+    /// Whether the certificate must match the host name.
+    verifies_names: bool,
+    /// Hash of the route settings, if it was created from some.
+    id: Option<[u8; 32]>,
+}
+
+/// Common parameters of the configurations for both protocols.
+struct Handshakes<'a> {
+    provider: Arc<CryptoProvider>,
+    versions: &'a [&'static SupportedProtocolVersion],
+    verifier: Arc<dyn ServerCertVerifier>,
+    /// Client certificate of the gateway.
+    own: Option<Arc<dyn ResolvesClientCert>>,
+}
+
+impl Handshakes<'_> {
+    /// For HTTP/1.1 and HTTP/2. Fails if no cipher suite is available for the versions.
+    fn configs(&self) -> Result<[ClientConfig; 2], rustls::Error> {
+        Ok([self.config(b"http/1.1")?, self.config(b"h2")?])
+    }
+
+    fn config(&self, alpn: &[u8]) -> Result<ClientConfig, rustls::Error> {
+        let builder = ClientConfig::builder_with_provider(self.provider.clone())
+            .with_protocol_versions(self.versions)?
+            .dangerous()
+            .with_custom_certificate_verifier(self.verifier.clone());
+        let mut config = match &self.own {
+            None => builder.with_no_client_auth(),
+            Some(own) => builder.with_client_cert_resolver(own.clone()),
+        };
+        config.alpn_protocols = vec![alpn.to_vec()];
+        Ok(config)
+    }
+}
+
+/// Trusted root certificates.
+pub enum Roots<'a> {
+    /// Mozilla's roots, for public servers.
+    WebPki,
+    /// Only these certificates.
+    Bundle(&'a [CertificateDer<'static>]),
+    /// Only these certificates, as PEM.
+    Pem(&'a [u8]),
+}
+
+/// The protocol to negotiate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Alpn {
+    Http1,
+    Http2,
+    None,
+}
+
+/// Why the connection failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientTlsError {
+    #[error("the certificate comes from an unknown authority")]
+    UnknownCa,
+    #[error("the certificate does not match the host name")]
+    WrongName,
+    #[error("the certificate has expired or is not valid yet")]
+    Expired,
+    #[error("the certificate is invalid: {0}")]
+    Certificate(String),
+    #[error("the backend does not support the requested protocol (ALPN)")]
+    Protocol,
+    #[error("handshake failed: {0}")]
+    Handshake(#[source] io::Error),
+}
+
+/// Why root certificates cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RootsError {
+    #[error("the bundle has no certificate")]
+    Empty,
+    #[error("certificate {index} of the bundle is malformed")]
+    Malformed { index: usize },
+}
+
+impl ClientTls {
+    /// Accepts any certificate.
+    pub fn unverified() -> Self {
+        Self::with_verifier(Arc::new(PeerVerifier::new(AnyServer)), None, false)
+    }
+
+    /// Accepts certificates that chain to one of `roots` and match the host name.
+    pub fn verified(roots: Roots<'_>) -> Result<Self, RootsError> {
+        Ok(Self::with_verifier(verifier(roots)?, None, true))
+    }
+
+    fn with_verifier(
+        verifier: Arc<dyn ServerCertVerifier>,
+        shown: Option<Arc<dyn ResolvesClientCert>>,
+        verifies_names: bool,
+    ) -> Self {
+        let (provider, versions, is_shown) =
+            (portcullis_certs::crypto::provider(), rustls::ALL_VERSIONS, shown.is_some());
+        let configs = Handshakes { provider, versions, verifier, own: shown }.configs();
+        let mut configs =
+            configs.unwrap_or_else(|_| unreachable!("the provider has suites for TLS 1.2 and 1.3"));
+        if is_shown {
+            // A resumed session would skip the verification against changed certificates and roots.
+            configs.iter_mut().for_each(|config| config.resumption = Resumption::disabled());
+        }
+        Self::of(configs, verifies_names, None)
+    }
+
+    fn of([http1, http2]: [ClientConfig; 2], verifies_names: bool, id: Option<[u8; 32]>) -> Self {
+        Self(Arc::new(Settings { http1: http1.into(), http2: http2.into(), verifies_names, id }))
+    }
+
+    /// Performs the handshake. `name` is sent as SNI unless it is an IP address. Cancel-safe.
+    pub async fn connect(
+        &self,
+        tcp: TcpStream,
+        name: &str,
+        address: IpAddr,
+        alpn: Alpn,
+    ) -> Result<BackendTlsStream, ClientTlsError> {
+        let server = match ServerName::try_from(name) {
+            Ok(server) => server.to_owned(),
+            // Without a valid name, only unverified connections are possible.
+            Err(_) if self.0.verifies_names => return Err(ClientTlsError::WrongName),
+            Err(_) => ServerName::IpAddress(address.into()),
+        };
+        let config = match alpn {
+            Alpn::Http1 => &self.0.http1,
+            Alpn::Http2 => &self.0.http2,
+            Alpn::None => &{
+                let mut config = rustls::ClientConfig::clone(&self.0.http1);
+                config.alpn_protocols.clear();
+                Arc::new(config)
+            },
+        };
+        let stream = TlsConnector::from(config.clone()).connect(server, tcp).await.map_err(explain)?;
+        // Backends without ALPN support HTTP/1.1; HTTP/2 must be negotiated (RFC 9113, section 3.2).
+        match (alpn, stream.get_ref().1.alpn_protocol()) {
+            (Alpn::Http1, None | Some(b"http/1.1")) | (Alpn::Http2, Some(b"h2")) | (Alpn::None, _) => {
+                Ok(stream)
+            }
+            _ => Err(ClientTlsError::Protocol),
+        }
+    }
+}
+
+/// TLS client configurations for mesh workloads, to which the gateway presents its own certificate. Clones share them.
+#[derive(Clone)]
+pub struct MeshTls {
+    identity: OwnIdentity,
+    /// Accepts any workload.
+    any: ClientTls,
+    /// Configurations that accept a single workload, created on first use.
+    by_workload: Arc<ArcSwap<HashMap<SpiffeId, ClientTls>>>,
+}
+
+impl MeshTls {
+    pub fn new(identity: &OwnIdentity) -> Self {
+        let identity = identity.clone();
+        Self { any: tls_to(&identity, None), identity, by_workload: Arc::default() }
+    }
+
+    /// Accepts only `workload`, or any if the owner of the address is unknown.
+    pub fn to(&self, workload: Option<&SpiffeId>) -> ClientTls {
+        let Some(workload) = workload else { return self.any.clone() };
+        if let Some(tls) = self.by_workload.load().get(workload) {
+            return tls.clone();
+        }
+        let tls = tls_to(&self.identity, Some(workload.clone()));
+        self.by_workload.rcu(|known| known.update(workload.clone(), tls.clone()));
+        tls
+    }
+}
+
+fn tls_to(identity: &OwnIdentity, workload: Option<SpiffeId>) -> ClientTls {
+    let shown: Arc<dyn ResolvesClientCert> = Arc::new(identity.clone());
+    ClientTls::with_verifier(identity.verifier(workload), Some(shown), false)
+}
+
+impl PartialEq for ClientTls {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || (self.0.id.is_some() && self.0.id == other.0.id)
+    }
+}
+
+impl Eq for ClientTls {}
+
+impl Hash for ClientTls {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match &self.0.id {
+            Some(id) => id.hash(state),
+            None => Arc::as_ptr(&self.0).hash(state),
+        }
+    }
+}
+
+impl fmt::Debug for ClientTls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientTls").field("verifies_names", &self.0.verifies_names).finish()
+    }
+}
+
+fn verifier(roots: Roots<'_>) -> Result<Arc<WebPkiServerVerifier>, RootsError> {
+    let roots = Arc::new(root_store(roots)?);
+    let verifier =
+        WebPkiServerVerifier::builder_with_provider(roots, portcullis_certs::crypto::provider()).build();
+    verifier.map_err(|_| RootsError::Empty)
+}
+
+fn root_store(roots: Roots<'_>) -> Result<RootCertStore, RootsError> {
+    match roots {
+        Roots::WebPki => Ok(webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect()),
+        Roots::Bundle([]) => Err(RootsError::Empty),
+        Roots::Bundle(certificates) => {
+            let mut store = RootCertStore::empty();
+            for (index, certificate) in certificates.iter().enumerate() {
+                store.add(certificate.clone()).map_err(|_| RootsError::Malformed { index })?;
+            }
+            Ok(store)
+        }
+        Roots::Pem(text) => {
+            let read = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
+            root_store(Roots::Bundle(&read.map_err(|_| RootsError::Empty)?))
+        }
+    }
+}
+
+pub(super) fn explain(error: io::Error) -> ClientTlsError {
+    let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    match cause {
+        Some(rustls::Error::InvalidCertificate(reason)) => explain_certificate(reason),
+        Some(
+            rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)
+            | rustls::Error::NoApplicationProtocol,
+        ) => ClientTlsError::Protocol,
+        _ => ClientTlsError::Handshake(error),
+    }
+}
+
+fn explain_certificate(reason: &CertificateError) -> ClientTlsError {
+    match reason {
+        CertificateError::UnknownIssuer => ClientTlsError::UnknownCa,
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            ClientTlsError::WrongName
+        }
+        CertificateError::Expired
+        | CertificateError::ExpiredContext { .. }
+        | CertificateError::NotValidYet
+        | CertificateError::NotValidYetContext { .. } => ClientTlsError::Expired,
+        // webpki reports this for self-signed certificates that are marked as a CA.
+        CertificateError::Other(other)
+            if matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) =>
+        {
+            ClientTlsError::UnknownCa
+        }
+        other => ClientTlsError::Certificate(other.to_string()),
+    }
+}
+
+/// Accepts any server, even one whose certificate cannot be parsed, so that signatures cannot be verified either.
+#[derive(Debug)]
+struct AnyServer;
+
+impl ExpectedPeer for AnyServer {
+    fn admits(&self, _: &PresentedChain<'_>) -> Result<(), rustls::Error> {
+        Ok(())
+    }
+
+    fn proves_key(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,164 @@
+//! TLS to backends with the options of a route (`proxy-ssl-*`).
+
+use std::io;
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_certs::keys::KeyPair;
+use portcullis_settings::choices::TlsVersion;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
+use rustls::sign::SingleCertAndKey;
+use rustls::{CertificateError, Error, OtherError};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+use super::{AnyServer, ClientTls, Handshakes, Roots, verifier};
+use crate::client_auth::{ChainError, ClientAuthorities};
+use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
+use crate::policy::{self, TlsPolicyError};
+
+/// TLS options of a route for its backends.
+pub struct BackendTlsOptions<'a> {
+    /// The certificate that the gateway presents.
+    pub own: Option<&'a KeyPair>,
+    pub accepted: BackendTrust,
+    /// Empty means all.
+    pub versions: &'a [TlsVersion],
+    /// Suites of TLS 1.2 by their OpenSSL names; empty means all.
+    pub ciphers: &'a [String],
+    pub sends_name: bool,
+}
+
+/// Verification of backend certificates.
+pub enum BackendTrust {
+    Any,
+    /// The chain leads to a public root, and the certificate covers the server name.
+    Public,
+    /// Like `Public`, with these CAs and this maximum number of intermediates.
+    IssuedBy(Arc<ClientAuthorities>, usize),
+    /// Like `IssuedBy`, but the certificate must have one of these names instead of the server name.
+    Named(Arc<ClientAuthorities>, Box<[ExpectedName]>),
+}
+
+/// An alternative name in the certificate of a backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExpectedName {
+    Host(Box<str>),
+    Uri(Box<str>),
+}
+
+impl ClientTls {
+    /// Equal options give equal results, so that pooled connections survive a compile.
+    pub fn to_backends(stated: &BackendTlsOptions<'_>) -> Result<Self, TlsPolicyError> {
+        let verifier: Arc<dyn ServerCertVerifier> = match &stated.accepted {
+            BackendTrust::Any => Arc::new(PeerVerifier::new(AnyServer)),
+            BackendTrust::Public => verifier(Roots::WebPki)
+                .unwrap_or_else(|_| unreachable!("there are public roots, and they are valid")),
+            BackendTrust::IssuedBy(authorities, most_intermediates) => {
+                let (authorities, most_intermediates) = (authorities.clone(), *most_intermediates);
+                Arc::new(PeerVerifier::new(IssuedBy {
+                    authorities,
+                    most_intermediates,
+                    names: Box::default(),
+                }))
+            }
+            BackendTrust::Named(authorities, names) => {
+                let (authorities, names) = (authorities.clone(), names.clone());
+                Arc::new(PeerVerifier::new(IssuedBy { authorities, most_intermediates: usize::MAX, names }))
+            }
+        };
+        let (provider, versions) = policy::for_backends(stated.versions, stated.ciphers)?;
+        let own = stated.own.map(|own| Arc::new(SingleCertAndKey::from(own.certified.clone())) as _);
+        let handshakes = Handshakes { provider, versions: &versions, verifier, own };
+        let verifies_names = !matches!(stated.accepted, BackendTrust::Any);
+        let with_name = |mut config: rustls::ClientConfig| {
+            config.enable_sni = stated.sends_name;
+            config
+        };
+        let configs = handshakes.configs().map_err(|_| TlsPolicyError::NothingInCommon)?;
+        Ok(Self::of(configs.map(with_name), verifies_names, Some(stated.id())))
+    }
+}
+
+impl BackendTlsOptions<'_> {
+    /// A digest of the options.
+    fn id(&self) -> [u8; 32] {
+        let mut context = Context::new(&SHA256);
+        context.update(&self.own.map_or([0; 32], |own| own.digest));
+        match &self.accepted {
+            BackendTrust::Any => context.update(b"any"),
+            BackendTrust::Public => context.update(b"public"),
+            BackendTrust::IssuedBy(authorities, most_intermediates) => {
+                context.update(authorities.id());
+                context.update(&most_intermediates.to_be_bytes());
+            }
+            BackendTrust::Named(authorities, names) => {
+                context.update(authorities.id());
+                context.update(format!("{names:?}").as_bytes());
+            }
+        }
+        context.update(format!("{:?} {:?} {}", self.versions, self.ciphers, self.sends_name).as_bytes());
+        let mut id = [0; 32];
+        id.copy_from_slice(context.finish().as_ref());
+        id
+    }
+}
+
+/// Any server with a certificate of these authorities.
+#[derive(Debug)]
+struct IssuedBy {
+    authorities: Arc<ClientAuthorities>,
+    most_intermediates: usize,
+    /// The certificate must have one of them. If empty, it must have the name of the connection.
+    names: Box<[ExpectedName]>,
+}
+
+impl ExpectedPeer for IssuedBy {
+    fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
+        match self.authorities.path_of_server(chain.leaf, chain.above, chain.now.as_secs()) {
+            Ok(intermediates) if intermediates <= self.most_intermediates => Ok(()),
+            Ok(_) => Err(error_of(ChainError::TooLong)),
+            Err(fault) => Err(error_of(fault)),
+        }
+    }
+
+    fn admits_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+        if self.names.is_empty() {
+            verify_server_name(&ParsedCertificate::try_from(leaf)?, name)
+        } else if self.names.iter().any(|name| name.is_in(leaf)) {
+            Ok(())
+        } else {
+            Err(CertificateError::NotValidForName.into())
+        }
+    }
+}
+
+fn error_of(fault: ChainError) -> Error {
+    Error::InvalidCertificate(match fault {
+        ChainError::SelfSigned | ChainError::UnknownIssuer => CertificateError::UnknownIssuer,
+        ChainError::Expired => CertificateError::Expired,
+        ChainError::NotYetValid => CertificateError::NotValidYet,
+        ChainError::Revoked => CertificateError::Revoked,
+        ChainError::BadSignature => CertificateError::BadSignature,
+        fault => CertificateError::Other(OtherError(Arc::new(io::Error::other(fault.failed())))),
+    })
+}
+
+impl ExpectedName {
+    fn is_in(&self, leaf: &CertificateDer<'_>) -> bool {
+        match self {
+            Self::Host(host) => ServerName::try_from(&**host).is_ok_and(|name| {
+                ParsedCertificate::try_from(leaf).is_ok_and(|leaf| verify_server_name(&leaf, &name).is_ok())
+            }),
+            Self::Uri(uri) => {
+                let Ok((_, parsed)) = X509Certificate::from_der(leaf) else { return false };
+                let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
+                let is_it =
+                    |name: &GeneralName<'_>| matches!(name, GeneralName::URI(known) if **known == **uri);
+                names.value.general_names.iter().any(is_it)
+            }
+        }
+    }
+}

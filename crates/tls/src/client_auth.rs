@@ -1,0 +1,187 @@
+//! Client certificate authentication for hosts (`auth-tls-*`): the trusted authorities, the certificate that a client
+//! presented, and its verification.
+//!
+//! A missing or invalid certificate does not fail the handshake, as long as the client proves that it has the private
+//! key. The result is stored with the connection and applied to each request. Certificates are verified during the
+//! handshake and again when the authorities have changed. Mesh identities are separate, see [`mesh`](super::mesh).
+
+mod authorities;
+mod handshake;
+mod trusted;
+mod unversioned;
+
+#[cfg(test)]
+mod tests;
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::sync::Arc;
+
+use http::HeaderValue;
+use portcullis_base::regex::BoundedRegex;
+use portcullis_base::work;
+use rustls_pki_types::CertificateDer;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+pub use authorities::{AuthoritiesError, ClientAuthorities, ClientCa};
+pub(super) use handshake::{AnyClient, BoundTickets, ValidClient, continue_verification, with_verification};
+
+use super::{client_element, distinguished_name};
+
+/// Maximum length of a subject or issuer name. Clients with a longer one are rejected.
+const MAX_NAME_LENGTH: usize = 4096;
+
+/// Result of verifying a certificate chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChainTrust {
+    /// The chain leads to a trusted authority over this many intermediates.
+    Good {
+        intermediates: usize,
+    },
+    Bad(ChainError),
+}
+
+/// The result of a verification and the last second for which it is valid, in Unix time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Verification {
+    pub trust: ChainTrust,
+    pub until: u64,
+}
+
+/// Why a chain was rejected, with the messages of OpenSSL, which nginx also passes to backends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChainError {
+    SelfSigned,
+    UnknownIssuer,
+    Expired,
+    NotYetValid,
+    Revoked,
+    NoList,
+    ListExpired,
+    BadList,
+    BadSignature,
+    Purpose,
+    TooLong,
+    /// An authority's name constraints do not permit a name in the chain.
+    Names,
+    Rejected,
+}
+
+impl ChainError {
+    /// Whether only a trusted authority is missing, which `optional_no_ca` ignores.
+    pub fn is_unknown_authority(self) -> bool {
+        matches!(self, Self::SelfSigned | Self::UnknownIssuer)
+    }
+
+    /// Value of the `ssl-client-verify` header.
+    pub fn failed(self) -> &'static str {
+        match self {
+            Self::SelfSigned => "FAILED:self-signed certificate",
+            Self::UnknownIssuer => "FAILED:unable to get local issuer certificate",
+            Self::Expired => "FAILED:certificate has expired",
+            Self::NotYetValid => "FAILED:certificate is not yet valid",
+            Self::Revoked => "FAILED:certificate revoked",
+            Self::NoList => "FAILED:unable to get certificate CRL",
+            Self::ListExpired => "FAILED:CRL has expired",
+            Self::BadList => "FAILED:CRL signature failure",
+            Self::BadSignature => "FAILED:certificate signature failure",
+            Self::Purpose => "FAILED:unsuitable certificate purpose",
+            Self::TooLong => "FAILED:certificate chain too long",
+            Self::Names => "FAILED:permitted subtree violation",
+            Self::Rejected => "FAILED:certificate rejected",
+        }
+    }
+}
+
+/// The certificate that a client presented on this connection, or in the session that it resumed.
+pub struct ClientCertificate {
+    /// Leaf first; never empty.
+    chain: Box<[CertificateDer<'static>]>,
+    /// `None` if the certificate cannot be parsed or a name is too long.
+    names: Option<Names>,
+    /// PEM, percent-encoded; created on first use.
+    escaped: OnceCell<Option<HeaderValue>>,
+    verified: RefCell<Option<(Arc<ClientAuthorities>, Verification)>>,
+    matched: RefCell<Option<(Arc<BoundedRegex>, bool)>>,
+    /// The value of `ssl-client-verify` for the latest request.
+    pub verdict: Cell<&'static str>,
+}
+
+struct Names {
+    subject: HeaderValue,
+    issuer: HeaderValue,
+}
+
+impl ClientCertificate {
+    /// `None` without a certificate. `verified` is the result of the handshake.
+    pub(super) fn new(
+        chain: &[CertificateDer<'static>],
+        verified: Option<(Arc<ClientAuthorities>, Verification)>,
+    ) -> Option<Self> {
+        let names = Names::of(chain.first()?);
+        let (verified, matched) = (RefCell::new(verified), RefCell::new(None));
+        Some(Self {
+            chain: chain.into(),
+            names,
+            escaped: OnceCell::new(),
+            verified,
+            matched,
+            verdict: Cell::new("NONE"),
+        })
+    }
+
+    /// Verifies the chain against `authorities`, or returns the cached result. `now` is in Unix seconds.
+    pub fn trust(&self, authorities: &Arc<ClientAuthorities>, now: u64) -> ChainTrust {
+        if self.names.is_none() {
+            return ChainTrust::Bad(ChainError::Rejected);
+        }
+        let mut verified = self.verified.borrow_mut();
+        if let Some((known, verification)) = &*verified
+            && known.is_same(authorities)
+            && now <= verification.until
+        {
+            return verification.trust;
+        }
+        let verification = authorities.verify(&self.chain, now);
+        *verified = Some((authorities.clone(), verification));
+        verification.trust
+    }
+
+    /// Whether `pattern` matches the subject. Caches the result for the last pattern.
+    pub fn is_for(&self, pattern: &Arc<BoundedRegex>) -> bool {
+        let mut matched = self.matched.borrow_mut();
+        match &*matched {
+            Some((known, matches)) if Arc::ptr_eq(known, pattern) => *matches,
+            _ => {
+                let matches = self.subject().is_some_and(|subject| pattern.is_match(subject.as_bytes()));
+                *matched = (!work::is_exhausted()).then(|| (pattern.clone(), matches));
+                matches
+            }
+        }
+    }
+
+    /// Subject in the format of [`distinguished_name`].
+    pub fn subject(&self) -> Option<&HeaderValue> {
+        self.names.as_ref().map(|names| &names.subject)
+    }
+
+    pub fn issuer(&self) -> Option<&HeaderValue> {
+        self.names.as_ref().map(|names| &names.issuer)
+    }
+
+    /// The certificate as percent-encoded PEM.
+    pub fn escaped(&self) -> Option<&HeaderValue> {
+        let escaped = || HeaderValue::try_from(client_element::escaped_pem(self.chain.first()?)).ok();
+        self.escaped.get_or_init(escaped).as_ref()
+    }
+}
+
+impl Names {
+    fn of(leaf: &CertificateDer<'_>) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(leaf).ok()?;
+        let value = |name| {
+            let text = distinguished_name::text(name);
+            HeaderValue::try_from(text).ok().filter(|value| value.len() <= MAX_NAME_LENGTH)
+        };
+        Some(Self { subject: value(certificate.subject())?, issuer: value(certificate.issuer())? })
+    }
+}

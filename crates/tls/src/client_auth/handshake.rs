@@ -1,0 +1,119 @@
+//! Handshakes with client authentication at the edge. Any client that proves possession of its private key is
+//! accepted; the verification result is stored for its requests.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use rustls::server::ProducesTickets;
+use rustls::{CertificateError, DistinguishedName, Error};
+
+use super::{ChainTrust, ClientAuthorities, Verification};
+use crate::peer_verifier::{ExpectedClient, ExpectedPeer, PresentedChain};
+use crate::tickets::Tickets;
+
+tokio::task_local! {
+    /// Verification result of the current handshake.
+    static VERIFICATION: Cell<Option<Verification>>;
+}
+
+/// Runs a handshake and returns the result of its certificate verification. The verifier and the ticketer are shared
+/// by all handshakes of a policy, so the result is passed in a task-local variable.
+pub async fn with_verification<H: Future>(handshake: H) -> (H::Output, Option<Verification>) {
+    let handshake = async {
+        let output = handshake.await;
+        (output, VERIFICATION.with(Cell::get))
+    };
+    VERIFICATION.scope(Cell::new(None), handshake).await
+}
+
+/// Like [`with_verification`], for one step of a handshake that does not run in a task of its own.
+pub fn continue_verification<T>(verification: &mut Option<Verification>, step: impl FnOnce() -> T) -> T {
+    VERIFICATION.sync_scope(Cell::new(*verification), || {
+        let output = step();
+        *verification = VERIFICATION.with(Cell::get);
+        output
+    })
+}
+
+/// Accepts clients without a certificate or with an invalid one, and stores the verification result.
+#[derive(Debug)]
+pub struct AnyClient(pub Arc<ClientAuthorities>);
+
+impl AnyClient {
+    fn verify(&self, PresentedChain { leaf, above, now }: &PresentedChain<'_>) -> ChainTrust {
+        let chain: Vec<_> = [*leaf].into_iter().chain(*above).cloned().collect();
+        let verification = self.0.verify(&chain, now.as_secs());
+        // Fails outside of `with_verification`; then the first request verifies the certificate.
+        let _ = VERIFICATION.try_with(|current| current.set(Some(verification)));
+        verification.trust
+    }
+}
+
+impl ExpectedPeer for AnyClient {
+    fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
+        self.verify(chain);
+        Ok(())
+    }
+}
+
+impl ExpectedClient for AnyClient {
+    fn authorities(&self) -> &[DistinguishedName] {
+        self.0.hints()
+    }
+}
+
+/// Accepts only clients with a valid certificate.
+#[derive(Debug)]
+pub struct ValidClient(pub AnyClient);
+
+impl ExpectedPeer for ValidClient {
+    fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
+        match self.0.verify(chain) {
+            ChainTrust::Good { .. } => Ok(()),
+            ChainTrust::Bad(fault) if fault.is_unknown_authority() => {
+                Err(CertificateError::UnknownIssuer.into())
+            }
+            ChainTrust::Bad(_) => Err(CertificateError::ApplicationVerificationFailure.into()),
+        }
+    }
+}
+
+impl ExpectedClient for ValidClient {
+    fn authorities(&self) -> &[DistinguishedName] {
+        self.0.authorities()
+    }
+
+    fn is_required(&self) -> bool {
+        true
+    }
+}
+
+/// Session tickets that are only valid for hosts with the same authorities; rustls binds them to the server name. Only
+/// clients with a valid certificate get one, so that others can present another certificate next time.
+#[derive(Debug)]
+pub struct BoundTickets {
+    pub tickets: Arc<Tickets>,
+    pub authorities: Arc<ClientAuthorities>,
+}
+
+impl ProducesTickets for BoundTickets {
+    fn enabled(&self) -> bool {
+        true
+    }
+
+    fn lifetime(&self) -> u32 {
+        self.tickets.lifetime()
+    }
+
+    fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
+        let verification = VERIFICATION.try_with(Cell::get).ok().flatten()?;
+        match verification.trust {
+            ChainTrust::Good { .. } => self.tickets.seal(plain, self.authorities.id()),
+            ChainTrust::Bad(_) => None,
+        }
+    }
+
+    fn decrypt(&self, cipher: &[u8]) -> Option<Vec<u8>> {
+        self.tickets.open(cipher, self.authorities.id())
+    }
+}

@@ -1,0 +1,126 @@
+//! TLS of tunnels that the gateway opens to workloads. Both sides present their mesh certificates, and the workload
+//! must have the expected SPIFFE ID.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use imbl::HashMap;
+use portcullis_certs::keys::KeyPair;
+use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
+use rustls::{CertificateError, ClientConfig, Error};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use super::client::{BackendTlsStream, ClientTlsError, explain};
+use super::mesh::MeshTrust;
+use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
+use super::spiffe::SpiffeId;
+
+pub struct HboneClient {
+    trust: Arc<MeshTrust>,
+    own: Arc<KeyPair>,
+    /// Configurations by expected workload, created on first use.
+    configs: ArcSwap<HashMap<SpiffeId, Arc<ClientConfig>>>,
+}
+
+/// TLS parameters of a tunnel. Connections are shared between equal ones.
+#[derive(Clone, Debug)]
+pub struct Via {
+    pub client: Arc<HboneClient>,
+    /// SPIFFE ID that the workload must present.
+    pub peer: SpiffeId,
+}
+
+impl HboneClient {
+    /// Presents `own` to workloads and verifies them against `trust`.
+    pub fn new(trust: Arc<MeshTrust>, own: Arc<KeyPair>) -> Self {
+        Self { trust, own, configs: ArcSwap::default() }
+    }
+
+    fn config(&self, peer: &SpiffeId) -> Arc<ClientConfig> {
+        if let Some(config) = self.configs.load().get(peer) {
+            return config.clone();
+        }
+        let config = Arc::new(self.new_config(peer));
+        self.configs.rcu(|configs| configs.update(peer.clone(), config.clone()));
+        config
+    }
+
+    fn new_config(&self, peer: &SpiffeId) -> ClientConfig {
+        let expected = Workload { trust: self.trust.clone(), id: peer.clone() };
+        let mut config = ClientConfig::builder_with_provider(portcullis_certs::crypto::provider())
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .unwrap_or_else(|_| unreachable!("the provider has suites for TLS 1.3"))
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(PeerVerifier::new(expected)))
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(self.own.certified.clone())));
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        // On a resumed session the workload would not present its certificate again.
+        config.resumption = rustls::client::Resumption::disabled();
+        config.enable_sni = false;
+        config
+    }
+
+    /// Whether it was created from these.
+    pub fn is_made_of(&self, trust: &Arc<MeshTrust>, own: &Arc<KeyPair>) -> bool {
+        Arc::ptr_eq(&self.trust, trust) && Arc::ptr_eq(&self.own, own)
+    }
+}
+
+impl Via {
+    /// Performs the handshake. Cancel-safe.
+    pub async fn connect(&self, tcp: TcpStream, address: IpAddr) -> Result<BackendTlsStream, ClientTlsError> {
+        let name = ServerName::IpAddress(address.into());
+        let connector = TlsConnector::from(self.client.config(&self.peer));
+        let stream = connector.connect(name, tcp).await.map_err(explain)?;
+        match stream.get_ref().1.alpn_protocol() {
+            Some(b"h2") => Ok(stream),
+            _ => Err(ClientTlsError::Protocol),
+        }
+    }
+}
+
+impl PartialEq for Via {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.client, &other.client) && self.peer == other.peer
+    }
+}
+
+impl Eq for Via {}
+
+impl Hash for Via {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        Arc::as_ptr(&self.client).hash(state);
+        self.peer.hash(state);
+    }
+}
+
+impl fmt::Debug for HboneClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HboneClient").finish_non_exhaustive()
+    }
+}
+
+/// Expects a valid certificate with this SPIFFE ID.
+#[derive(Debug)]
+struct Workload {
+    trust: Arc<MeshTrust>,
+    id: SpiffeId,
+}
+
+impl ExpectedPeer for Workload {
+    fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
+        self.trust.verify_server(chain)?;
+        match self.trust.identity(chain.leaf) {
+            Ok(id) if id == self.id => Ok(()),
+            _ => Err(CertificateError::NotValidForName.into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

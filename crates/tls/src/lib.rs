@@ -1,0 +1,26 @@
+//! TLS: handshakes, session tickets, verification of peers, and server and client configurations. Only this crate and
+//! `portcullis-certs` use rustls.
+
+pub mod accept;
+pub mod acme;
+pub mod client;
+pub mod client_auth;
+mod client_element;
+mod distinguished_name;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
+pub mod hbone;
+pub mod hbone_client;
+pub mod hello;
+pub mod mesh;
+pub mod own_identity;
+pub mod path;
+mod peer_verifier;
+pub mod policy;
+pub mod quic;
+pub mod services;
+pub mod spiffe;
+pub mod stream;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod tickets;

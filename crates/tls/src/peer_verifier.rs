@@ -1,0 +1,190 @@
+//! Verification of peers in a handshake, for clients and servers. [`PeerVerifier`] verifies that the peer has the
+//! private key of its certificate, and an [`ExpectedPeer`] decides whether the certificate is accepted.
+
+use std::fmt;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
+};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use webpki::{EndEntityCert, RawPublicKeyEntity};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// Decides which peers are accepted.
+pub trait ExpectedPeer: fmt::Debug + Send + Sync {
+    /// Verifies the presented certificates.
+    fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error>;
+
+    /// Verifies the name of a server. Mesh identities do not depend on it.
+    fn admits_name(&self, _leaf: &CertificateDer<'_>, _name: &ServerName<'_>) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Whether the peer must prove that it has the private key.
+    fn proves_key(&self) -> bool {
+        true
+    }
+}
+
+/// An [`ExpectedPeer`] that is a client.
+pub trait ExpectedClient: ExpectedPeer {
+    /// Names of the authorities in the CertificateRequest.
+    fn authorities(&self) -> &[DistinguishedName];
+
+    /// Whether the handshake fails without a certificate.
+    fn is_required(&self) -> bool {
+        false
+    }
+}
+
+/// The certificates that a peer presents, and the current time.
+pub struct PresentedChain<'a> {
+    pub leaf: &'a CertificateDer<'a>,
+    pub above: &'a [CertificateDer<'a>],
+    pub now: UnixTime,
+}
+
+#[derive(Debug)]
+pub struct PeerVerifier<E> {
+    expected: E,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl<E: ExpectedPeer> PeerVerifier<E> {
+    pub fn new(expected: E) -> Self {
+        Self { expected, algorithms: portcullis_certs::crypto::provider().signature_verification_algorithms }
+    }
+
+    fn verify_tls12(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if !self.expected.proves_key() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        if EndEntityCert::try_from(certificate).is_ok() {
+            return verify_tls12_signature(message, certificate, signature, &self.algorithms);
+        }
+        let key = key_of(certificate)?;
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| bad_encoding())?;
+        let all = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signature.scheme);
+        let mut algorithms = all.flat_map(|(_, algorithms)| algorithms.iter());
+        if algorithms
+            .any(|algorithm| key.verify_signature(*algorithm, message, signature.signature()).is_ok())
+        {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
+    }
+
+    fn verify_tls13(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if !self.expected.proves_key() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        if EndEntityCert::try_from(certificate).is_ok() {
+            return verify_tls13_signature(message, certificate, signature, &self.algorithms);
+        }
+        verify_tls13_signature_with_raw_key(message, &key_of(certificate)?, signature, &self.algorithms)
+    }
+}
+
+impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        above: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.expected.admits(&PresentedChain { leaf, above, now })?;
+        self.expected.admits_name(leaf, name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_tls12(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_tls13(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+impl<E: ExpectedClient> ClientCertVerifier for PeerVerifier<E> {
+    fn client_auth_mandatory(&self) -> bool {
+        self.expected.is_required()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.expected.authorities()
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        above: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.expected.admits(&PresentedChain { leaf, above, now })?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_tls12(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_tls13(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// The public key of a certificate that webpki cannot parse.
+fn key_of(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
+    let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| bad_encoding())?;
+    Ok(SubjectPublicKeyInfoDer::from(certificate.public_key().raw.to_vec()))
+}
+
+fn bad_encoding() -> Error {
+    CertificateError::BadEncoding.into()
+}

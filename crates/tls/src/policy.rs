@@ -1,0 +1,464 @@
+//! TLS policy of hosts: versions, cipher suites, key exchange groups, application protocols and client certificates.
+//! Hosts with equal settings share one [`TlsPolicy`], which is created when the settings change.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use portcullis_certs::keys::ClientKeys;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::TlsVersion;
+use rustls::crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ClientHello, NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls::{CipherSuite, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls_pki_types::CertificateDer;
+
+use super::client_auth::{AnyClient, BoundTickets, ClientAuthorities, ValidClient};
+use super::mesh::{ClientOfMesh, MeshClient, MeshTrust};
+use super::peer_verifier::PeerVerifier;
+use super::tickets::Tickets;
+
+pub struct TlsPolicy {
+    /// Without a certificate, which is added for each handshake.
+    base: ServerConfig,
+    clients: ClientPolicy,
+    versions: Vec<&'static SupportedProtocolVersion>,
+    tickets: Option<Arc<Tickets>>,
+    /// Policies derived from this one. Only used by the control plane.
+    variants: Mutex<HashMap<Variant, Weak<Self>>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Variant {
+    ClientAuth { authorities: [u8; 32], is_required: bool },
+    Ciphers(CipherPreference),
+}
+
+/// Cipher suites of a host that differ from the settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct CipherPreference {
+    /// OpenSSL names for TLS 1.2. Empty means those of the settings.
+    pub suites: Box<[String]>,
+    /// The client's order of preference applies.
+    pub follows_client: bool,
+}
+
+/// Client certificates that are requested.
+#[derive(Clone, Debug)]
+enum ClientPolicy {
+    None,
+    /// Optional, verified against the roots of the mesh.
+    Mesh(Arc<MeshTrust>),
+    /// Verified against these authorities; the result applies to each request.
+    Edge(Arc<ClientAuthorities>),
+}
+
+impl ClientPolicy {
+    /// Whether a connection with this policy satisfies the other one as well. All mesh policies are equivalent, because
+    /// changed roots are checked separately.
+    fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::None | Self::Edge(_), Self::None) | (Self::Mesh(_), Self::Mesh(_)) => true,
+            (Self::Edge(requested), Self::Edge(wanted)) => requested.is_same(wanted),
+            (Self::None | Self::Mesh(_) | Self::Edge(_), _) => false,
+        }
+    }
+}
+
+/// A TLS setting that is not supported.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TlsPolicyError {
+    #[error("ssl-ciphers: {0} is not supported; supported are {available}", available = suite_names())]
+    Cipher(String),
+    #[error("ssl-ecdh-curve: {0} is not supported; supported are {available}", available = group_names())]
+    Group(String),
+    #[error("ssl-protocols: no supported version; use TLSv1.2 or TLSv1.3")]
+    NoVersion,
+    #[error("none of the ssl-ciphers can be used with the ssl-protocols")]
+    NothingInCommon,
+}
+
+impl TlsPolicy {
+    /// All policies without client authentication share `tickets`.
+    pub fn new(settings: &Settings, tickets: &Arc<Tickets>) -> Result<Self, TlsPolicyError> {
+        let versions = versions(&settings.ssl_protocols);
+        let mut base = base(settings, &versions, Arc::new(NoClientAuth))?;
+        let tickets = settings.ssl_session_tickets.then(|| tickets.clone());
+        match &tickets {
+            Some(tickets) => base.ticketer = tickets.clone(),
+            None => base.send_tls13_tickets = 0,
+        }
+        Ok(Self { base, clients: ClientPolicy::None, versions, tickets, variants: Mutex::default() })
+    }
+
+    /// This policy with client authentication by `authorities`. Hosts with equal authorities share the result.
+    pub fn with_client_auth(
+        &self,
+        authorities: &Arc<ClientAuthorities>,
+    ) -> Result<Arc<Self>, TlsPolicyError> {
+        self.with_client_validation(authorities, false)
+    }
+
+    /// With `is_required`, the handshake fails for clients without a valid certificate.
+    pub fn with_client_validation(
+        &self,
+        authorities: &Arc<ClientAuthorities>,
+        is_required: bool,
+    ) -> Result<Arc<Self>, TlsPolicyError> {
+        self.variant(Variant::ClientAuth { authorities: *authorities.id(), is_required }, || {
+            let any = AnyClient(authorities.clone());
+            let verifier: Arc<dyn ClientCertVerifier> = if is_required {
+                Arc::new(PeerVerifier::new(ValidClient(any)))
+            } else {
+                Arc::new(PeerVerifier::new(any))
+            };
+            let mut policy = self.rebuild(self.base.crypto_provider().clone(), verifier)?;
+            policy.clients = ClientPolicy::Edge(authorities.clone());
+            if let Some(tickets) = self.tickets.clone() {
+                policy.base.ticketer = Arc::new(BoundTickets { tickets, authorities: authorities.clone() });
+            }
+            Ok(policy)
+        })
+    }
+
+    /// This policy with other cipher suites. Hosts with equal preferences share the result.
+    pub fn with_ciphers(&self, preference: &CipherPreference) -> Result<Arc<Self>, TlsPolicyError> {
+        self.variant(Variant::Ciphers(preference.clone()), || {
+            let mut provider = CryptoProvider::clone(self.base.crypto_provider());
+            if !preference.suites.is_empty() {
+                provider.cipher_suites = cipher_suites(&preference.suites)?;
+                provider.cipher_suites.retain(|suite| self.versions.contains(&suite.version()));
+            }
+            let mut policy = self.rebuild(Arc::new(provider), Arc::new(NoClientAuth))?;
+            policy.base.ignore_client_order = !preference.follows_client;
+            Ok(policy)
+        })
+    }
+
+    fn variant(
+        &self,
+        key: Variant,
+        build: impl FnOnce() -> Result<Self, TlsPolicyError>,
+    ) -> Result<Arc<Self>, TlsPolicyError> {
+        let mut variants = self.variants.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = variants.get(&key).and_then(Weak::upgrade) {
+            return Ok(known);
+        }
+        variants.retain(|_, policy| policy.strong_count() > 0);
+        let policy = Arc::new(build()?);
+        variants.insert(key, Arc::downgrade(&policy));
+        Ok(policy)
+    }
+
+    /// rustls cannot change the provider or the verifier of an existing configuration.
+    fn rebuild(
+        &self,
+        provider: Arc<CryptoProvider>,
+        verifier: Arc<dyn ClientCertVerifier>,
+    ) -> Result<Self, TlsPolicyError> {
+        let mut base = config(provider, &self.versions, verifier)?;
+        base.alpn_protocols.clone_from(&self.base.alpn_protocols);
+        base.ignore_client_order = self.base.ignore_client_order;
+        base.send_tls13_tickets = self.base.send_tls13_tickets;
+        base.ticketer = self.base.ticketer.clone();
+        let (versions, tickets) = (self.versions.clone(), self.tickets.clone());
+        Ok(Self { base, clients: ClientPolicy::None, versions, tickets, variants: Mutex::default() })
+    }
+
+    /// The policy of the mesh port. It uses no session tickets, so that each connection verifies the client's identity.
+    pub fn mesh(settings: &Settings, trust: Arc<MeshTrust>) -> Result<Self, TlsPolicyError> {
+        let verifier = PeerVerifier::new(ClientOfMesh { trust: trust.clone(), required: false });
+        let versions = versions(&settings.ssl_protocols);
+        let mut base = base(settings, &versions, Arc::new(verifier))?;
+        base.send_tls13_tickets = 0;
+        let clients = ClientPolicy::Mesh(trust);
+        Ok(Self { base, clients, versions, tickets: None, variants: Mutex::default() })
+    }
+
+    /// The configuration of the HBONE port: HTTP/2 over TLS 1.3, with the gateway's own certificate and, like
+    /// [`mesh`](Self::mesh), without session tickets.
+    pub(super) fn hbone(
+        settings: &Settings,
+        trust: Arc<MeshTrust>,
+        own: Arc<CertifiedKey>,
+    ) -> Result<ServerConfig, TlsPolicyError> {
+        let expected = ClientOfMesh { trust, required: settings.hbone_client_certificate };
+        let verifier = PeerVerifier::new(expected);
+        let mut config = base(settings, &[&rustls::version::TLS13], Arc::new(verifier))?;
+        config.send_tls13_tickets = 0;
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        config.cert_resolver = Arc::new(FixedCertificate(own));
+        Ok(config)
+    }
+
+    /// The mesh identity of a client that presented `certificates` in a handshake of this policy, if any.
+    pub(super) fn client(&self, certificates: Option<&[CertificateDer<'static>]>) -> Option<MeshClient> {
+        let ClientPolicy::Mesh(trust) = &self.clients else { return None };
+        client_of(trust, certificates?)
+    }
+
+    /// The authorities for client authentication at the edge, if it is enabled.
+    pub fn authorities(&self) -> Option<&Arc<ClientAuthorities>> {
+        match &self.clients {
+            ClientPolicy::Edge(authorities) => Some(authorities),
+            ClientPolicy::None | ClientPolicy::Mesh(_) => None,
+        }
+    }
+
+    /// Whether a connection with this policy may carry requests for a host with the other one. Only client
+    /// authentication matters; versions and cipher suites of an open connection do not.
+    pub fn admits(&self, other: &Self) -> bool {
+        self.clients.covers(&other.clients)
+    }
+
+    /// Whether handshakes with both policies request the same client certificates and offer the same cipher suites.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|policy| &policy.base.crypto_provider().cipher_suites);
+        self.admits(other)
+            && other.admits(self)
+            && own.len() == others.len()
+            && own.iter().all(|suite| others.contains(suite))
+    }
+
+    /// The key types of certificates that the client accepts. In TLS 1.3 they depend only on the signature schemes, in
+    /// TLS 1.2 also on the cipher suites (RFC 5246, section 7.4.2) and curves. The common cipher suites determine the
+    /// version.
+    pub(super) fn keys(&self, hello: &ClientHello<'_>) -> ClientKeys {
+        let keys = ClientKeys::of_schemes(hello.signature_schemes());
+        let mut of_suites = ClientKeys::NONE;
+        for suite in &self.base.crypto_provider().cipher_suites {
+            if hello.cipher_suites().contains(&suite.suite()) {
+                match suite {
+                    SupportedCipherSuite::Tls13(_) => return keys,
+                    SupportedCipherSuite::Tls12(suite) => {
+                        of_suites = of_suites.or(ClientKeys::of_schemes(suite.sign));
+                    }
+                }
+            }
+        }
+        keys.and(of_suites).on_curves(hello.named_groups())
+    }
+
+    /// The configuration for a handshake with this certificate.
+    pub(super) fn for_certificate(&self, certified: Arc<CertifiedKey>) -> Arc<ServerConfig> {
+        let mut config = self.base.clone();
+        config.cert_resolver = Arc::new(FixedCertificate(certified));
+        Arc::new(config)
+    }
+}
+
+/// The mesh client that presented `chain`.
+pub(super) fn client_of(trust: &Arc<MeshTrust>, chain: &[CertificateDer<'static>]) -> Option<MeshClient> {
+    // The handshake has verified that there is an identity.
+    let id = trust.identity(chain.first()?).ok()?;
+    Some(MeshClient::new(id, chain).verified_by(trust.clone()))
+}
+
+fn base(
+    settings: &Settings,
+    versions: &[&'static SupportedProtocolVersion],
+    clients: Arc<dyn ClientCertVerifier>,
+) -> Result<ServerConfig, TlsPolicyError> {
+    let mut cipher_suites = cipher_suites(&settings.ssl_ciphers)?;
+    cipher_suites.retain(|suite| versions.contains(&suite.version()));
+    let provider = CryptoProvider {
+        cipher_suites,
+        kx_groups: groups(&settings.ssl_ecdh_curve)?,
+        ..CryptoProvider::clone(&portcullis_certs::crypto::provider())
+    };
+    if versions.is_empty() {
+        return Err(TlsPolicyError::NoVersion);
+    }
+    let mut base = config(Arc::new(provider), versions, clients)?;
+    let protocols = settings.use_http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
+    base.alpn_protocols = protocols.map(Vec::from).collect();
+    Ok(base)
+}
+
+fn config(
+    provider: Arc<CryptoProvider>,
+    versions: &[&'static SupportedProtocolVersion],
+    clients: Arc<dyn ClientCertVerifier>,
+) -> Result<ServerConfig, TlsPolicyError> {
+    let mut config = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(versions)
+        .map_err(|_| TlsPolicyError::NothingInCommon)?
+        .with_client_cert_verifier(clients)
+        .with_cert_resolver(Arc::new(NoCertificate));
+    config.ignore_client_order = true;
+    // Sessions are only stored in tickets: a cache would need a lock, and memory that clients control.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    Ok(config)
+}
+
+/// Serves a certificate that was selected after reading the ClientHello.
+struct FixedCertificate(Arc<CertifiedKey>);
+
+impl ResolvesServerCert for FixedCertificate {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.0.clone())
+    }
+}
+
+impl fmt::Debug for FixedCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FixedCertificate")
+    }
+}
+
+#[derive(Debug)]
+struct NoCertificate;
+
+impl ResolvesServerCert for NoCertificate {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        None
+    }
+}
+
+/// Versions and cipher suites for connections to backends; an empty list means all.
+pub(super) fn for_backends(
+    wanted: &[TlsVersion],
+    ciphers: &[String],
+) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), TlsPolicyError> {
+    let all = [TlsVersion::Tls12, TlsVersion::Tls13];
+    let versions = versions(if wanted.is_empty() { &all } else { wanted });
+    let mut cipher_suites = cipher_suites(ciphers)?;
+    cipher_suites.retain(|suite| versions.contains(&suite.version()));
+    let provider =
+        CryptoProvider { cipher_suites, ..CryptoProvider::clone(&portcullis_certs::crypto::provider()) };
+    Ok((Arc::new(provider), versions))
+}
+
+fn versions(wanted: &[TlsVersion]) -> Vec<&'static SupportedProtocolVersion> {
+    let all = [(TlsVersion::Tls13, &rustls::version::TLS13), (TlsVersion::Tls12, &rustls::version::TLS12)];
+    all.into_iter().filter(|(version, _)| wanted.contains(version)).map(|(_, version)| version).collect()
+}
+
+/// The requested TLS 1.2 cipher suites in their order, and all of TLS 1.3, which OpenSSL-style lists do not cover.
+/// AES-128-GCM comes first, because it is the fastest.
+fn cipher_suites(wanted: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsPolicyError> {
+    let all = aws_lc_rs::ALL_CIPHER_SUITES;
+    let first = |suite: &&SupportedCipherSuite| suite.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256;
+    let tls13 = all.iter().filter(|suite| suite.tls13().is_some());
+    let mut suites: Vec<_> =
+        tls13.clone().filter(first).chain(tls13.filter(|s| !first(s))).copied().collect();
+    if wanted.is_empty() {
+        suites.extend(all.iter().filter(|suite| suite.tls13().is_none()));
+        suites.sort_by_key(|suite| !format!("{:?}", suite.suite()).contains("AES_128_GCM"));
+        return Ok(suites);
+    }
+    for name in wanted {
+        let found = all.iter().find(|suite| openssl_name(suite.suite()) == *name);
+        match found {
+            Some(suite) if !suites.contains(suite) => suites.push(*suite),
+            Some(_) => {}
+            None => return Err(TlsPolicyError::Cipher(name.clone())),
+        }
+    }
+    Ok(suites)
+}
+
+/// OpenSSL's name of a cipher suite: `TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256` is `ECDHE-ECDSA-AES128-GCM-SHA256`.
+/// TLS 1.3 names are the same.
+fn openssl_name(suite: CipherSuite) -> String {
+    let name = format!("{suite:?}");
+    match name.strip_prefix("TLS_") {
+        Some(name) => name
+            .replace("_WITH", "")
+            .replace("AES_", "AES")
+            .replace("CHACHA20_POLY1305_SHA256", "CHACHA20_POLY1305")
+            .replace('_', "-"),
+        None => name.replace("TLS13_", "TLS_"),
+    }
+}
+
+fn suite_names() -> String {
+    aws_lc_rs::ALL_CIPHER_SUITES
+        .iter()
+        .map(|suite| openssl_name(suite.suite()))
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+/// Group names of OpenSSL and the IANA registry.
+const GROUPS: [(&str, &dyn SupportedKxGroup); 7] = [
+    ("X25519MLKEM768", aws_lc_rs::kx_group::X25519MLKEM768),
+    ("X25519", aws_lc_rs::kx_group::X25519),
+    ("prime256v1", aws_lc_rs::kx_group::SECP256R1),
+    ("secp384r1", aws_lc_rs::kx_group::SECP384R1),
+    ("P-256", aws_lc_rs::kx_group::SECP256R1),
+    ("P-384", aws_lc_rs::kx_group::SECP384R1),
+    ("secp256r1", aws_lc_rs::kx_group::SECP256R1),
+];
+
+fn groups(wanted: &[String]) -> Result<Vec<&'static dyn SupportedKxGroup>, TlsPolicyError> {
+    if wanted.is_empty() || wanted == ["auto"] {
+        return Ok(GROUPS.iter().take(4).map(|(_, group)| *group).collect());
+    }
+    let find = |name: &String| {
+        let group = GROUPS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        group.map(|(_, group)| *group).ok_or_else(|| TlsPolicyError::Group(name.clone()))
+    };
+    wanted.iter().map(find).collect()
+}
+
+fn group_names() -> String {
+    GROUPS.iter().take(4).map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use portcullis_settings::openssl::{self, SUITES};
+
+    use super::*;
+
+    fn policy(change: impl FnOnce(&mut Settings)) -> Result<TlsPolicy, TlsPolicyError> {
+        let mut settings = Settings::default();
+        change(&mut settings);
+        TlsPolicy::new(&settings, &Tickets::new(Duration::from_secs(60)).unwrap())
+    }
+
+    #[test]
+    fn defaults_prefer_the_post_quantum_group_and_aes_128() {
+        let policy = policy(|_| {}).unwrap();
+        let provider = policy.base.crypto_provider();
+        assert_eq!(provider.kx_groups[0].name(), rustls::NamedGroup::X25519MLKEM768);
+        assert_eq!(provider.cipher_suites[0].suite(), CipherSuite::TLS13_AES_128_GCM_SHA256);
+        assert!(policy.base.ticketer.enabled());
+        assert_eq!(policy.base.max_early_data_size, 0);
+    }
+
+    /// The settings only accept what is in these lists.
+    #[test]
+    fn the_settings_support_all_suites_and_groups() {
+        for (name, _) in SUITES {
+            let policy = policy(|s| s.ssl_ciphers = vec![name.into()]).unwrap();
+            let suites = &policy.base.crypto_provider().cipher_suites;
+            assert_eq!(suites.iter().filter(|suite| suite.tls13().is_none()).count(), 1, "{name}");
+        }
+        let known = aws_lc_rs::ALL_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_none()).count();
+        assert_eq!(SUITES.len(), known);
+        assert_eq!(GROUPS.map(|(name, _)| name), openssl::GROUPS);
+    }
+
+    #[test]
+    fn unsupported_values_are_named() {
+        let cipher = policy(|s| s.ssl_ciphers = vec!["AES128-SHA".into()]).err().unwrap();
+        assert!(cipher.to_string().contains("AES128-SHA is not supported"), "{cipher}");
+        assert!(cipher.to_string().contains("ECDHE-RSA-CHACHA20-POLY1305"), "{cipher}");
+        let group = policy(|s| s.ssl_ecdh_curve = vec!["sect571r1".into()]).err().unwrap();
+        assert_eq!(group, TlsPolicyError::Group("sect571r1".into()));
+        assert_eq!(policy(|s| s.ssl_protocols.clear()).err(), Some(TlsPolicyError::NoVersion));
+    }
+
+    #[test]
+    fn groups_keep_the_configured_order() {
+        let policy = policy(|s| s.ssl_ecdh_curve = vec!["P-384".into(), "x25519".into()]).unwrap();
+        let names: Vec<_> = policy.base.crypto_provider().kx_groups.iter().map(|g| g.name()).collect();
+        assert_eq!(names, [rustls::NamedGroup::secp384r1, rustls::NamedGroup::X25519]);
+    }
+}

@@ -1,0 +1,308 @@
+//! TLS handshakes inside QUIC (RFC 9001). As over TCP, the certificate and the policy are selected when the
+//! ClientHello is complete. quinn's own session needs its configuration before that.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::{io, mem};
+
+use portcullis_base::names::HostName;
+use portcullis_certs::map::Certificate;
+use portcullis_net::quic::QuicConnection;
+use quinn_proto::crypto::rustls::QuicServerConfig;
+use quinn_proto::crypto::{
+    self, ExportKeyingMaterialError, HeaderKey, KeyPair, Keys, PacketKey, UnsupportedVersion,
+};
+use quinn_proto::transport_parameters::TransportParameters;
+use quinn_proto::{ConnectionError, ConnectionId, Side, TransportError, TransportErrorCode};
+use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
+use rustls::quic::{KeyChange, Secrets, ServerConnection, Suite, Version};
+use rustls::server::{Accepted, Acceptor, ResolvesServerCertUsingSni};
+use rustls::{AlertDescription, HandshakeKind, ServerConfig};
+use rustls_pki_types::CertificateDer;
+
+use super::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
+use super::client_auth::{ClientCertificate, Verification, continue_verification};
+use super::policy::TlsPolicy;
+
+/// Maximum size of a ClientHello: one TLS record.
+const MAX_HELLO: usize = 16 * 1024;
+/// Type of the extension `quic_transport_parameters`.
+const TRANSPORT_PARAMETERS: [u8; 2] = [0, 0x39];
+
+type Decide = dyn Fn(&Hello<'_>) -> Result<HandshakeParameters, HandshakeError> + Send + Sync;
+
+/// Starts the TLS sessions of an endpoint.
+pub struct QuicTls {
+    decide: Box<Decide>,
+    /// Protects Initial and Retry packets, which depend on no certificate.
+    public: QuicServerConfig,
+    initial: Suite,
+}
+
+pub struct Established {
+    pub identity: ServedIdentity,
+    pub resumed: bool,
+    pub stapled: bool,
+}
+
+/// Completes the handshake of a connection whose endpoint uses [`QuicTls`].
+pub async fn accept(connection: &mut QuicConnection) -> Result<Box<Established>, HandshakeError> {
+    let established = connection.handshake().await?.and_then(|data| data.downcast().ok());
+    established.ok_or(HandshakeError::NotTls)
+}
+
+impl From<ConnectionError> for HandshakeError {
+    fn from(error: ConnectionError) -> Self {
+        let unrecognized = TransportErrorCode::crypto(AlertDescription::UnrecognisedName.into());
+        match error {
+            ConnectionError::TransportError(error) if error.code == unrecognized => Self::UnrecognizedName,
+            // The reason may be text from the client.
+            error => Self::Failed(io::Error::other(error.to_string().escape_debug().to_string())),
+        }
+    }
+}
+
+impl QuicTls {
+    pub fn new(decide: Box<Decide>) -> io::Result<Self> {
+        let config = ServerConfig::builder_with_provider(portcullis_certs::crypto::provider())
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
+        let public = QuicServerConfig::try_from(config).map_err(io::Error::other)?;
+        let initial = TLS13_AES_128_GCM_SHA256.tls13().and_then(|suite| suite.quic_suite());
+        Ok(Self { decide, public, initial: initial.ok_or(io::ErrorKind::Unsupported)? })
+    }
+}
+
+impl crypto::ServerConfig for QuicTls {
+    fn initial_keys(&self, version: u32, id: &ConnectionId) -> Result<Keys, UnsupportedVersion> {
+        self.public.initial_keys(version, id)
+    }
+
+    fn retry_tag(&self, version: u32, id: &ConnectionId, packet: &[u8]) -> [u8; 16] {
+        self.public.retry_tag(version, id, packet)
+    }
+
+    fn start_session(self: Arc<Self>, _: u32, ours: &TransportParameters) -> Box<dyn crypto::Session> {
+        let mut parameters = Vec::new();
+        ours.write(&mut parameters);
+        let phase = Phase::Hello { received: Vec::new(), parameters };
+        Box::new(Session { tls: self, phase, selected: None, verification: None, secrets: None })
+    }
+}
+
+struct Session {
+    tls: Arc<QuicTls>,
+    phase: Phase,
+    selected: Option<Selected>,
+    verification: Option<Verification>,
+    /// For key updates.
+    secrets: Option<Secrets>,
+}
+
+enum Phase {
+    Hello {
+        received: Vec<u8>,
+        parameters: Vec<u8>,
+    },
+    Handshake(Box<ServerConnection>),
+    /// Clients send no TLS messages after the handshake, so the memory of rustls is released.
+    Done {
+        resumed: bool,
+        chain: Vec<CertificateDer<'static>>,
+    },
+}
+
+/// A [`HandshakeParameters`] without the parts that are not `Send`, which quinn requires of a session.
+#[derive(Clone)]
+struct Selected {
+    sni: Option<HostName>,
+    certificate: Arc<Certificate>,
+    default: bool,
+    known: bool,
+    policy: Arc<TlsPolicy>,
+    listener: Option<Arc<str>>,
+    stapled: bool,
+}
+
+impl Session {
+    fn start(&mut self, hello: &Accepted, parameters: Vec<u8>) -> Result<(), TransportError> {
+        let HandshakeParameters { identity, certified, stapled } =
+            (self.tls.decide)(&Hello(hello.client_hello()))
+                .map_err(|_| alert(AlertDescription::UnrecognisedName, "no HTTP/3 for this server name"))?;
+        let mut config = identity.policy.for_certificate(certified);
+        Arc::make_mut(&mut config).alpn_protocols = vec![b"h3".to_vec()];
+        let connection = ServerConnection::new(config, Version::V1, parameters)
+            .map_err(|error| alert(AlertDescription::ProtocolVersion, error))?;
+        let ServedIdentity { sni, certificate, default, known, policy, listener, .. } = identity;
+        self.selected = Some(Selected { sni, certificate, default, known, policy, listener, stapled });
+        self.phase = Phase::Handshake(Box::new(connection));
+        Ok(())
+    }
+}
+
+/// Returns `None` while the ClientHello is incomplete.
+pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, TransportError> {
+    let Some(&[kind, a, b, c]) = received.first_chunk() else { return Ok(None) };
+    let length = 4 + u32::from_be_bytes([0, a, b, c]) as usize;
+    if kind != 1 {
+        return Err(alert(AlertDescription::UnexpectedMessage, "expected a ClientHello"));
+    }
+    if length > MAX_HELLO {
+        return Err(alert(AlertDescription::IllegalParameter, "the ClientHello is too long"));
+    }
+    let Some(message) = received.get(..length) else { return Ok(None) };
+    // The acceptor only reads TLS records, which QUIC does not have.
+    let record = [&[22, 3, 1][..], &(length as u16).to_be_bytes(), message].concat();
+    let (mut acceptor, mut rest) = (Acceptor::default(), &record[..]);
+    while !rest.is_empty() && matches!(acceptor.read_tls(&mut rest), Ok(1..)) {}
+    match acceptor.accept() {
+        // rustls also accepts the extension from drafts of QUIC, which RFC 9001, section 8.2, does not allow.
+        Ok(Some(_)) if find_extension(message, TRANSPORT_PARAMETERS).is_none() => {
+            Err(alert(AlertDescription::MissingExtension, "no transport parameters"))
+        }
+        Ok(Some(hello)) => Ok(Some(hello)),
+        Ok(None) | Err(_) => Err(alert(AlertDescription::DecodeError, "invalid ClientHello")),
+    }
+}
+
+fn find_extension(hello: &[u8], wanted: [u8; 2]) -> Option<&[u8]> {
+    // Follows the message header, the version and the random (RFC 8446, section 4.1.2).
+    let mut rest = hello.get(38..)?;
+    let [_session, _suites, _compression, extensions] =
+        [1, 2, 1, 2].map(|width| take_vector(&mut rest, width));
+    let mut rest = extensions?;
+    std::iter::from_fn(|| Some((rest.split_off(..2)?, take_vector(&mut rest, 2)?)))
+        .find_map(|(kind, content)| (kind == wanted).then_some(content))
+}
+
+/// Takes a vector whose length has `width` bytes.
+fn take_vector<'a>(rest: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
+    let length = rest.split_off(..width)?.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
+    rest.split_off(..length)
+}
+
+fn alert(description: AlertDescription, reason: impl ToString) -> TransportError {
+    let code = TransportErrorCode::crypto(description.into());
+    TransportError { code, frame: None, reason: reason.to_string() }
+}
+
+fn keys(rustls::quic::Keys { local, remote }: rustls::quic::Keys) -> Keys {
+    Keys {
+        header: KeyPair { local: Box::new(local.header), remote: Box::new(remote.header) },
+        packet: KeyPair { local: Box::new(local.packet), remote: Box::new(remote.packet) },
+    }
+}
+
+impl crypto::Session for Session {
+    fn read_handshake(&mut self, bytes: &[u8]) -> Result<bool, TransportError> {
+        match &mut self.phase {
+            Phase::Hello { received, parameters } => {
+                received.extend_from_slice(bytes);
+                let Some(hello) = parse_hello(received)? else { return Ok(false) };
+                let (received, parameters) = (mem::take(received), mem::take(parameters));
+                self.start(&hello, parameters)?;
+                self.read_handshake(&received)
+            }
+            Phase::Handshake(tls) => {
+                match continue_verification(&mut self.verification, || tls.read_hs(bytes)) {
+                    Ok(()) => Ok(false),
+                    Err(error) => Err(alert(tls.alert().unwrap_or(AlertDescription::DecodeError), error)),
+                }
+            }
+            Phase::Done { .. } => {
+                Err(alert(AlertDescription::UnexpectedMessage, "the handshake is complete"))
+            }
+        }
+    }
+
+    fn write_handshake(&mut self, output: &mut Vec<u8>) -> Option<Keys> {
+        let Phase::Handshake(tls) = &mut self.phase else { return None };
+        match tls.write_hs(output) {
+            Some(KeyChange::Handshake { keys: new }) => Some(keys(new)),
+            Some(KeyChange::OneRtt { keys: new, next }) => {
+                self.secrets = Some(next);
+                Some(keys(new))
+            }
+            None if tls.is_handshaking() => None,
+            None => {
+                let resumed = tls.handshake_kind() == Some(HandshakeKind::Resumed);
+                self.phase =
+                    Phase::Done { resumed, chain: tls.peer_certificates().unwrap_or_default().to_vec() };
+                None
+            }
+        }
+    }
+
+    fn is_handshaking(&self) -> bool {
+        !matches!(self.phase, Phase::Done { .. })
+    }
+
+    fn handshake_data(&self) -> Option<Box<dyn Any>> {
+        let Phase::Done { resumed, chain } = &self.phase else { return None };
+        let Selected { sni, certificate, default, known, policy, listener, stapled } =
+            self.selected.clone()?;
+        // A resumed session has no verification result; its first request verifies the certificates again.
+        let client_certificate = policy.authorities().and_then(|authorities| {
+            ClientCertificate::new(chain, self.verification.map(|result| (authorities.clone(), result)))
+                .map(Into::into)
+        });
+        let identity = ServedIdentity {
+            sni,
+            certificate,
+            default,
+            known,
+            policy,
+            port: TlsPort::Https,
+            version: "TLSv1.3",
+            listener,
+            client: None,
+            client_certificate,
+        };
+        Some(Box::new(Established { identity, resumed: *resumed, stapled }))
+    }
+
+    fn transport_parameters(&self) -> Result<Option<TransportParameters>, TransportError> {
+        let Phase::Handshake(tls) = &self.phase else { return Ok(None) };
+        let Some(mut encoded) = tls.quic_transport_parameters() else { return Ok(None) };
+        Ok(Some(TransportParameters::read(Side::Server, &mut encoded)?))
+    }
+
+    fn initial_keys(&self, id: &ConnectionId, side: Side) -> Keys {
+        keys(self.tls.initial.keys(id, side.into(), Version::V1))
+    }
+
+    fn next_1rtt_keys(&mut self) -> Option<KeyPair<Box<dyn PacketKey>>> {
+        let next = self.secrets.as_mut()?.next_packet_keys();
+        Some(KeyPair { local: Box::new(next.local), remote: Box::new(next.remote) })
+    }
+
+    /// No 0-RTT: its requests can be replayed.
+    fn early_crypto(&self) -> Option<(Box<dyn HeaderKey>, Box<dyn PacketKey>)> {
+        None
+    }
+
+    fn early_data_accepted(&self) -> Option<bool> {
+        None
+    }
+
+    /// It is part of [`Established`].
+    fn peer_identity(&self) -> Option<Box<dyn Any>> {
+        None
+    }
+
+    /// Only clients receive Retry packets.
+    fn is_valid_retry(&self, _: &ConnectionId, _: &[u8], _: &[u8]) -> bool {
+        false
+    }
+
+    fn export_keying_material(
+        &self,
+        _: &mut [u8],
+        _: &[u8],
+        _: &[u8],
+    ) -> Result<(), ExportKeyingMaterialError> {
+        Err(ExportKeyingMaterialError)
+    }
+}

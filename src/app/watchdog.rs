@@ -1,0 +1,58 @@
+//! Detects a generation that hangs. Probes cannot, because they do not wait for the control loop.
+//!
+//! A hang while an object is applied ends the process, and the next one refuses the object. Any other, such as on an
+//! unresponsive file system, only fails `/healthz`: the workers still serve, and a new generation might not start.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use portcullis_admin::view::View;
+use portcullis_base::crash_marks::{Activity, HANG, MarkWatch, MemoryUse};
+use portcullis_net::memory::{self, MemoryProbe};
+use tokio::sync::watch;
+
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// A longer interval between two samples means that the process was stopped.
+const MAX_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Must be called on the control runtime.
+pub(super) fn start(view: watch::Sender<Arc<View>>) -> io::Result<()> {
+    let heartbeat = Arc::new(AtomicBool::new(false));
+    let beats = heartbeat.clone();
+    tokio::task::spawn_local(async move {
+        loop {
+            beats.store(true, Relaxed);
+            tokio::time::sleep(HEARTBEAT).await;
+        }
+    });
+    thread::Builder::new().name("watchdog".into()).spawn(move || run(&heartbeat, &view)).map(drop)
+}
+
+fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
+    let Some(mut marks) = MarkWatch::new() else { return };
+    let (probe, limit) = (MemoryProbe::open(), memory::limit());
+    let (mut last, mut silence) = (Instant::now(), Duration::ZERO);
+    loop {
+        let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed().min(MAX_INTERVAL);
+        let activity = marks.sample(elapsed, || MemoryUse { used: probe.resident(), limit });
+        if activity == Activity::Hangs {
+            tracing::error!("this generation hangs while it applies an object: aborting");
+            // For the log's thread.
+            thread::sleep(Duration::from_millis(100));
+            std::process::abort();
+        }
+        let is_alive = heartbeat.swap(false, Relaxed) || activity == Activity::Applying;
+        silence = if is_alive { Duration::ZERO } else { silence + elapsed };
+        let is_stalled = silence >= HANG;
+        if view.borrow().is_stalled != is_stalled {
+            if is_stalled {
+                tracing::error!("the control loop has not run for {} s: /healthz fails", HANG.as_secs());
+            }
+            view.send_modify(|view| Arc::make_mut(view).is_stalled = is_stalled);
+        }
+        marks.wait(activity);
+    }
+}

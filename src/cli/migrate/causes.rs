@@ -1,0 +1,56 @@
+//! Counts the Ingresses of each cause, because many of them usually share a few.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use portcullis_base::diagnostics::Diagnostic;
+use serde::Serialize;
+
+use super::served::short;
+use super::verdict::{Cause, Compatibility, IngressReport};
+
+#[derive(Debug, Serialize)]
+pub(super) struct CountedCause {
+    pub verdict: Compatibility,
+    #[serde(flatten)]
+    pub cause: Cause,
+    pub ingresses: usize,
+}
+
+/// Refusals first, then the most frequent.
+pub(super) fn count(ingresses: &[IngressReport]) -> Vec<CountedCause> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for ingress in ingresses {
+        let causes =
+            ingress.differences.iter().flat_map(|it| it.causes.iter().map(|cause| (it.verdict, cause)));
+        causes.collect::<BTreeSet<_>>().into_iter().for_each(|key| *counts.entry(key).or_default() += 1);
+    }
+    let counted = |((verdict, cause), ingresses): ((_, &Cause), _)| CountedCause {
+        verdict,
+        cause: cause.clone(),
+        ingresses,
+    };
+    let mut all: Vec<_> = counts.into_iter().map(counted).collect();
+    all.sort_by_key(|it| (it.verdict, Reverse(it.ingresses)));
+    all
+}
+
+/// Each directive and variable that the diagnostic names, or else its field without indexes.
+pub(super) fn of_diagnostic(diagnostic: &Diagnostic) -> Vec<Cause> {
+    let mut subjects = Vec::new();
+    for kind in ["directive", "variable"] {
+        let start = format!("{kind} \"");
+        let names = diagnostic.message.split(&start).skip(1).filter_map(|it| it.split('"').next());
+        subjects.extend(names.map(|name| format!("{kind} {name}")));
+    }
+    if let Some((_, names)) =
+        diagnostic.message.split_once("directives are not supported and have no effect: ")
+    {
+        subjects.extend(names.trim_end_matches('.').split(", ").map(|name| format!("directive {name}")));
+    }
+    if subjects.is_empty() {
+        let parts = short(&diagnostic.field).split(['[', ']']).step_by(2);
+        subjects.push(parts.collect());
+    }
+    subjects.into_iter().map(|subject| Cause { reason: diagnostic.reason, subject }).collect()
+}

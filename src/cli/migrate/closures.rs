@@ -1,0 +1,131 @@
+//! What the compiled routes and the settings do not serve.
+
+use std::collections::HashSet;
+
+use portcullis_admin::monitor::checks::policies::denial;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::hosts::{HttpsRedirect, REFUSED_OBJECT, RouteAction};
+use portcullis_snapshot::paths::canonical_path;
+use portcullis_store::objects::Ingress;
+
+use super::served::{Served, short, url};
+
+/// The reason for which a route serves no request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Closure<'a> {
+    Setting(&'a str),
+    /// An annotation of this or another Ingress of the host, or a part of the object.
+    Field(&'a str),
+    /// `auth-tls-*` of an Ingress of the host.
+    ClientCertificates,
+    /// TLS connections are passed through, so this annotation cannot be enforced.
+    Passthrough(&'a str),
+    /// A policy of the mesh denies all clients without an identity.
+    Policy,
+}
+
+impl<'a> Closure<'a> {
+    pub fn all_of(served: &Served<'a>, snapshot: &'a Snapshot) -> Vec<Self> {
+        let Served { host, route, .. } = served;
+        let mut all = Vec::new();
+        if route.policy.redirect != HttpsRedirect::Exempt {
+            all.extend(snapshot.settings.unenforced_restrictions.iter().map(|key| Self::Setting(key)));
+            all.extend(
+                host.client_auth.iter().filter(|it| it.check().is_none()).map(|_| Self::ClientCertificates),
+            );
+        }
+        all.extend(host.passthrough.as_ref().and_then(|it| it.closed_by).map(Self::Passthrough));
+        match &route.action {
+            RouteAction::Refuse(name) if name.starts_with("global-auth") => all.push(Self::Setting(name)),
+            RouteAction::Refuse(name) => all.push(Self::Field(name)),
+            RouteAction::Fail => all.push(Self::Field("path")),
+            RouteAction::Forward(key)
+                if snapshot.clusters.get(key).is_some_and(|it| is_denied(snapshot, it)) =>
+            {
+                all.push(Self::Policy);
+            }
+            _ => {}
+        }
+        all
+    }
+
+    pub fn is_explained_by(self, diagnostic: &Diagnostic) -> bool {
+        let field = short(&diagnostic.field);
+        diagnostic.severity == Severity::Error
+            && match self {
+                Self::Field(REFUSED_OBJECT) => true,
+                Self::Field("path") => field.starts_with("spec."),
+                Self::Field(name) => field == name,
+                Self::ClientCertificates => field.starts_with("auth-tls-"),
+                Self::Passthrough(_) => diagnostic.reason == "PassthroughRefused",
+                Self::Setting(_) | Self::Policy => false,
+            }
+    }
+
+    /// Reason, field and message, for an Ingress without a diagnostic that explains it.
+    pub fn describe(self) -> (&'static str, &'a str, String) {
+        match self {
+            Self::Setting(key) => (
+                "SettingRefused",
+                key,
+                format!("The setting {key} is invalid or not supported: requests get 503."),
+            ),
+            Self::Field(name) => ("HostRefused", name, format!("Requests get 503 because of {name}.")),
+            Self::ClientCertificates => (
+                "HostRefused",
+                "auth-tls-secret",
+                "Client certificates cannot be verified: requests get 403.".into(),
+            ),
+            Self::Passthrough(name) => {
+                let message =
+                    format!("{name} cannot be enforced with ssl-passthrough: TLS connections are closed.");
+                ("HostRefused", "ssl-passthrough", message)
+            }
+            Self::Policy => {
+                let message = "An AuthorizationPolicy or a PeerAuthentication of the backend applies to the clients of \
+                               the gateway, which have no identity in the mesh: requests get 403. See docs/policy.md.";
+                ("PolicyDenies", "", message.into())
+            }
+        }
+    }
+}
+
+fn is_denied(snapshot: &Snapshot, cluster: &Cluster) -> bool {
+    !cluster.endpoints.is_empty()
+        && cluster.endpoints.iter().all(|it| denial(snapshot, cluster, it, None).is_some())
+}
+
+/// Whether a diagnostic means that requests fail although their routes exist, or that a rule has no route.
+pub(super) fn prevents_requests(diagnostic: &Diagnostic) -> bool {
+    let field = short(&diagnostic.field);
+    let is_login = diagnostic.reason.starts_with("Subrequest") && field != "mirror-target";
+    diagnostic.reason == "CanaryOfOtherNamespace"
+        || diagnostic.severity == Severity::Error && (field.starts_with("spec") || is_login)
+}
+
+/// The hosts and paths of all routes.
+pub(super) struct ServedPaths<'a>(HashSet<(&'a HostPattern, &'a str)>);
+
+impl<'a> ServedPaths<'a> {
+    pub fn new(routes: impl Iterator<Item = &'a Served<'a>>) -> Self {
+        Self(routes.map(|it| (&it.host.pattern, it.path())).collect())
+    }
+
+    /// URLs of the rules for which no Ingress has a route. Diagnostics are limited in number, so they may not tell.
+    pub fn missing(&self, ingress: &Ingress) -> Vec<String> {
+        let mut urls = Vec::new();
+        for rule in &ingress.rules {
+            let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or_default()) else { continue };
+            for path in rule.paths.iter().map(|it| if it.path.is_empty() { "/" } else { it.path.as_str() }) {
+                let canonical = canonical_path(path).unwrap_or_default();
+                if !self.0.contains(&(&host, path)) && !self.0.contains(&(&host, &*canonical)) {
+                    urls.push(url(&host, !ingress.tls.is_empty(), path));
+                }
+            }
+        }
+        urls
+    }
+}

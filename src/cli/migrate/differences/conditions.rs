@@ -1,0 +1,261 @@
+//! The conditions under which a known difference affects an Ingress. Each returns a request that shows it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use http::StatusCode;
+use portcullis_base::names::HostPattern;
+use portcullis_compile::is_served;
+use portcullis_settings::Settings;
+use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
+use portcullis_snapshot::hosts::{BackendProtocol, HttpsRedirect, RouteAction};
+use portcullis_snapshot::paths::PathMatch;
+use portcullis_store::Store;
+use portcullis_store::objects::Ingress;
+use portcullis_store::routes::RouteSet;
+use regex_syntax::ast::Ast;
+use regex_syntax::ast::parse::Parser;
+
+use crate::cli::migrate::controller::Controller;
+use crate::cli::migrate::served::{Served, annotation, url};
+
+/// An Ingress with its compiled routes.
+pub struct Case<'a> {
+    pub ingress: &'a Ingress,
+    /// Has the options also if a Secret is missing from the input, unlike the policy of a route.
+    pub set: &'a RouteSet,
+    pub routes: &'a [Served<'a>],
+    pub store: &'a Store,
+    pub settings: &'a Settings,
+    pub controller: &'a Controller,
+}
+
+impl Case<'_> {
+    fn find(&self, is_affected: impl Fn(&Served<'_>) -> bool) -> Option<String> {
+        self.routes.iter().find(|it| is_affected(it)).map(Served::own_url)
+    }
+
+    /// Any request for the Ingress. A canary has no routes of its own.
+    fn when(&self, is_affected: bool) -> Option<String> {
+        let of_rules = || Some(url(&self.set.hosts.first()?.host, !self.set.tls.is_empty(), "/"));
+        self.find(|_| true).or_else(of_rules).filter(|_| is_affected)
+    }
+
+    fn annotation(&self, name: &str) -> Option<&str> {
+        annotation(self.ingress, name)
+    }
+
+    /// A route on a host whose served Ingresses, the oldest first, satisfy `are_affected`.
+    fn on_host(&self, are_affected: impl Fn(&[&Arc<RouteSet>]) -> bool) -> Option<String> {
+        let mut hosts =
+            self.routes.chunk_by(|a, b| a.host.pattern == b.host.pattern).filter_map(<[_]>::first);
+        hosts.find(|it| are_affected(&self.sets_of(&it.host.pattern))).map(Served::own_url)
+    }
+
+    fn sets_of(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
+        let mut sets = self.store.routes_for(host);
+        sets.retain(|set| !set.is_canary() && is_served(self.store, self.settings, set));
+        sets
+    }
+}
+
+pub fn alternatives_from_start(case: &Case<'_>) -> Option<String> {
+    let has_alternatives = |pattern: &str| matches!(Parser::new().parse(pattern), Ok(Ast::Alternation(_)));
+    case.find(|it| it.kind == PathMatch::Pattern && has_alternatives(it.path()))
+}
+
+pub fn pattern_of_escapes(case: &Case<'_>) -> Option<String> {
+    let has_escape =
+        |pattern: &str| pattern.contains([' ', '%']) || pattern.contains("\\s") || !pattern.is_ascii();
+    case.find(|it| it.kind == PathMatch::Pattern && has_escape(it.path()))
+}
+
+pub fn password_without_type(case: &Case<'_>) -> Option<String> {
+    case.when(
+        case.set.effects.password.is_some()
+            && case.annotation("auth-type").is_none()
+            && !case.set.is_canary(),
+    )
+}
+
+pub fn certificate_over_http(case: &Case<'_>) -> Option<String> {
+    let is_plain = |it: &Served<'_>| {
+        let redirect = it.route.policy.redirect;
+        it.host.client_auth.as_ref().is_some_and(|auth| auth.requires_tls())
+            && (redirect == HttpsRedirect::Never || redirect == HttpsRedirect::IfTls && !it.host.has_tls)
+    };
+    case.find(is_plain).map(|url| url.replace("https://", "http://"))
+}
+
+pub fn secret_without_namespace(case: &Case<'_>) -> Option<String> {
+    let mut names = ["auth-tls-secret", "proxy-ssl-secret"].into_iter().filter_map(|it| case.annotation(it));
+    case.when(names.any(|name| !name.contains('/')))
+}
+
+pub fn cors_by_gateway(case: &Case<'_>) -> Option<String> {
+    case.find(|it| it.route.policy.cors.is_some()).map(|url| format!("OPTIONS {url} without Origin"))
+}
+
+pub fn prefix_without_rewrite(case: &Case<'_>) -> Option<String> {
+    case.find(|it| it.route.rewrite.as_ref().is_some_and(|it| it.prefix.is_some() && it.target.is_none()))
+}
+
+pub fn canary_of_own_paths(case: &Case<'_>) -> Option<String> {
+    let with_canary = case.routes.iter().filter(|it| it.route.canary.is_some());
+    let backends: BTreeSet<_> = with_canary.filter_map(|it| it.route.backends().first().copied()).collect();
+    case.find(|it| {
+        it.route.canary.is_none()
+            && matches!(&it.route.action, RouteAction::Forward(key) if backends.contains(&**key))
+    })
+}
+
+pub fn canary_balanced_like_main(case: &Case<'_>) -> Option<String> {
+    let balances = case.annotation("load-balance").or(case.annotation("upstream-hash-by")).is_some();
+    case.when(case.set.is_canary() && balances)
+}
+
+pub fn session_starts_again(case: &Case<'_>) -> Option<String> {
+    case.find(|it| it.route.policy.affinity.is_some())
+        .map(|url| format!("{url} with a cookie of ingress-nginx"))
+}
+
+pub fn stricter_login_cache(case: &Case<'_>) -> Option<String> {
+    case.when(case.annotation("auth-cache-key").is_some()).map(|url| format!("{url} without credentials"))
+}
+
+pub fn sign_in_only_for_auth_url(case: &Case<'_>) -> Option<String> {
+    let other_401 = case.annotation("auth-type").or(case.annotation("custom-http-errors"));
+    case.when(case.annotation("auth-signin").and(other_401).is_some())
+}
+
+pub fn variables_of_client(case: &Case<'_>) -> Option<String> {
+    let names = ["auth-url", "auth-cache-key", "auth-request-redirect", "auth-snippet"];
+    let texts = names.into_iter().filter_map(|name| case.annotation(name));
+    let mut variables = texts.flat_map(|text| text.split('$').skip(1)).map(|it| it.trim_start_matches('{'));
+    let starts = ["uri", "document_uri", "arg", "is_args", "query_string"];
+    case.when(variables.any(|it| starts.iter().any(|start| it.starts_with(start))))
+}
+
+pub fn custom_header_variables(case: &Case<'_>) -> Option<String> {
+    let fields = case.store.config_map(case.set.effects.policy.response_fields.as_ref()?)?;
+    case.when(fields.data.values().any(|value| value.contains('$')))
+}
+
+pub fn verified_without_secret(case: &Case<'_>) -> Option<String> {
+    let tls = case.set.effects.backend.tls.as_ref()?;
+    case.when(has_backend_tls(case.set) && tls.verify && tls.secret.is_none())
+}
+
+pub fn backend_tls_of_own_paths(case: &Case<'_>) -> Option<String> {
+    let has_secret = |set: &RouteSet| set.effects.backend.tls.as_ref().is_some_and(|it| it.secret.is_some());
+    if !has_backend_tls(case.set) || has_secret(case.set) {
+        return None;
+    }
+    case.on_host(|sets| sets.iter().any(|set| has_secret(set)))
+}
+
+fn has_backend_tls(set: &RouteSet) -> bool {
+    !matches!(set.effects.backend.protocol(), BackendProtocol::Http1 | BackendProtocol::H2c)
+}
+
+pub fn error_without_page(case: &Case<'_>) -> Option<String> {
+    case.find(|it| it.route.policy.error_pages.as_ref().is_some_and(|it| it.default_backend.is_none()))
+}
+
+pub fn rules_for_passthrough(case: &Case<'_>) -> Option<String> {
+    let is_affected = |it: &Served<'_>| {
+        it.host.passthrough.as_ref().is_some_and(|passthrough| {
+            let policy = &passthrough.route.policy;
+            policy.sources.is_some()
+                || policy.limits.is_some()
+                || matches!(it.host.pattern, HostPattern::Wildcard(_))
+        })
+    };
+    case.find(is_affected).map(|url| url.replace("http://", "https://"))
+}
+
+pub fn passthrough_backend_tls(case: &Case<'_>) -> Option<String> {
+    case.annotation("ssl-passthrough")?;
+    let stated = case.annotation("backend-protocol").unwrap_or_default().trim().to_ascii_uppercase();
+    let is_affected = |it: &Served<'_>| {
+        let (policy, host) = (&it.route.policy, it.host);
+        let is_redirected = policy.redirect == HttpsRedirect::Always
+            || policy.redirect == HttpsRedirect::IfTls && host.has_tls;
+        matches!(policy.protocol, BackendProtocol::Https | BackendProtocol::Grpcs)
+            && !matches!(&*stated, "HTTPS" | "GRPCS")
+            && !policy.backend_mtls
+            && (host.passthrough.is_none() || !is_redirected)
+    };
+    case.find(is_affected)
+}
+
+pub fn all_server_snippets(case: &Case<'_>) -> Option<String> {
+    case.find(|it| it.host.snippet.is_some())?;
+    case.on_host(|sets| {
+        let mut snippets = sets.iter().filter_map(|set| set.host_effects.snippet.as_ref());
+        snippets.next().is_some_and(|first| snippets.any(|other| other != first))
+    })
+}
+
+pub fn server_header_rules(case: &Case<'_>) -> Option<String> {
+    let adds = |rules: &HeaderRules| rules.response.iter().any(ResponseRule::is_added);
+    let effects = &case.set.effects;
+    let hides = effects.login.is_some() || effects.snippet.as_ref().is_some_and(|it| adds(&it.headers));
+    case.find(|it| {
+        it.host
+            .snippet
+            .as_ref()
+            .is_some_and(|it| !it.headers.request.is_empty() || hides && adds(&it.headers))
+    })
+}
+
+pub fn locations_of_snippets(case: &Case<'_>) -> Option<String> {
+    let mut snippets = case.set.host_effects.snippet.iter().chain(&case.set.effects.snippet);
+    case.when(snippets.any(|it| !it.services.is_empty() && !it.locations.is_empty()))
+}
+
+pub fn forbidden_instead_of_close(case: &Case<'_>) -> Option<String> {
+    let mut snippets =
+        ["server-snippet", "configuration-snippet"].into_iter().filter_map(|it| case.annotation(it));
+    case.when(snippets.any(|text| text.split("return").skip(1).any(|it| it.trim_start().starts_with("444"))))
+}
+
+pub fn temporal_redirect_code(case: &Case<'_>) -> Option<String> {
+    let status = case.set.effects.redirect.as_ref()?.status;
+    case.when(case.annotation("temporal-redirect").is_some() && status == StatusCode::PERMANENT_REDIRECT)
+}
+
+pub fn www_beside_rules(case: &Case<'_>) -> Option<String> {
+    let redirected = &case.set.host_effects.redirected;
+    let has_rules = |host: &HostPattern| case.sets_of(host).iter().any(|set| !set.index.is_solver);
+    case.find(|it| redirected.contains(&it.host.pattern) && has_rules(&it.host.pattern))
+}
+
+pub fn blocked_despite_list(case: &Case<'_>) -> Option<String> {
+    case.find(|it| it.route.policy.sources.is_some() && !case.settings.block_cidrs.is_empty())
+}
+
+pub fn rate_without_buffering(case: &Case<'_>) -> Option<String> {
+    case.find(|it| {
+        it.route.policy.download_rate.is_some() && case.annotation("proxy-buffering") != Some("on")
+    })
+}
+
+pub fn snippet_was_forbidden(case: &Case<'_>) -> Option<String> {
+    let runs = case.set.effects.snippet_annotation.is_some() && case.settings.allow_snippet_annotations;
+    case.when(runs && case.controller.forbids_snippets())
+}
+
+pub fn no_redirect_by_wildcard(case: &Case<'_>) -> Option<String> {
+    case.find(|it| it.route.policy.redirect == HttpsRedirect::IfTls && !it.host.has_tls)?;
+    let has_certificate = |host: &HostPattern| case.sets_of(host).iter().any(|set| !set.tls.is_empty());
+    let mut hosts = case.routes.chunk_by(|a, b| a.host.pattern == b.host.pattern).filter_map(<[_]>::first);
+    let is_covered = |it: &&Served<'_>| it.host.pattern.wildcard().is_some_and(|it| has_certificate(&it));
+    hosts.find(|it| !it.host.has_tls && is_covered(it)).map(Served::own_url)
+}
+
+pub fn own_annotations(case: &Case<'_>) -> Option<String> {
+    let only_here =
+        ["backend-mtls", "proxy-protocol"].into_iter().any(|name| case.annotation(name).is_some());
+    case.when(only_here || !case.set.own_annotations.is_empty())
+}

@@ -1,0 +1,92 @@
+//! The file with the [crash marks](portcullis_base::crash_marks) of one generation.
+//!
+//! It is in the state directory, where it outlives the container, or else in memory. The generation sends its descriptor
+//! to the supervisor, which knows how the generation ended. The file is locked until both have closed it.
+
+use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::atomic::AtomicU64;
+
+use portcullis_base::clock::now;
+use portcullis_base::crash_marks::{self, Exit, Record, Refusal, WORDS};
+use portcullis_base::state_files;
+use portcullis_net::mapped::zeroed_words;
+
+use super::memory;
+
+const FOLDER: &str = "crash-marks";
+
+#[derive(Debug)]
+pub struct MarksFile(File);
+
+impl MarksFile {
+    /// Installs the marks of this process. Without `inherited` refusals, they come from the files of earlier processes.
+    pub fn install(state_dir: Option<&Path>, inherited: Option<&[Refusal]>) -> io::Result<Self> {
+        let folder = state_dir.map(|state_dir| state_dir.join(FOLDER));
+        let files = folder.iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
+        let unlocked = |path: &Path| File::open(path).ok().filter(|file| file.try_lock().is_ok());
+        let left: Vec<_> = files.filter_map(|path| Some((Self(unlocked(&path)?), path))).collect();
+        let mut refusals = inherited.unwrap_or_default().to_vec();
+        for (file, _) in left.iter().filter(|_| inherited.is_none()) {
+            crash_marks::merge(&mut refusals, file.refusals(Exit::Killed));
+        }
+        let map = |file: File| Ok::<_, io::Error>((zeroed_words(&file)?, file));
+        let (words, file) = match folder.map(|folder| create_in(&folder).and_then(map)) {
+            Some(Ok(mapped)) => mapped,
+            failed => {
+                if let Some(Err(error)) = failed {
+                    tracing::warn!(%error, "cannot keep crash marks in the state directory");
+                }
+                map(memory::holding("portcullis-crash-marks", &[])?)?
+            }
+        };
+        crash_marks::install(words, refusals);
+        left.iter().for_each(|(_, path)| _ = fs::remove_file(path));
+        Ok(Self(file))
+    }
+
+    fn read(&self) -> Option<[AtomicU64; WORDS]> {
+        let mut bytes = [[0; 8]; WORDS];
+        self.0.read_exact_at(bytes.as_flattened_mut(), 0).ok()?;
+        Some(bytes.map(|word| u64::from_ne_bytes(word).into()))
+    }
+
+    /// The refusals for the next generation, if this one ends with `exit` now.
+    pub fn refusals(&self, exit: Exit) -> Vec<Refusal> {
+        self.read().map(|words| Record::new(&words).refusals_after(exit, now())).unwrap_or_default()
+    }
+
+    /// Replaces the marks of a generation that has ended by their result, for the next supervisor.
+    pub fn settle(self, exit: Exit) -> Vec<Refusal> {
+        let (refusals, words) = (self.refusals(exit), [const { AtomicU64::new(0) }; WORDS]);
+        Record::new(&words).reset(&refusals);
+        let bytes = words.map(|word| word.into_inner().to_ne_bytes());
+        if let Err(error) = self.0.write_all_at(bytes.as_flattened(), 0) {
+            tracing::warn!(%error, "cannot update the crash marks");
+        }
+        refusals
+    }
+}
+
+fn create_in(folder: &Path) -> io::Result<File> {
+    state_files::create_folder(folder)?;
+    let file = File::create_new(folder.join(format!("{:016x}", RandomState::new().hash_one(()))))?;
+    file.try_lock()?;
+    Ok(file)
+}
+
+impl AsFd for MarksFile {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+impl From<OwnedFd> for MarksFile {
+    fn from(file: OwnedFd) -> Self {
+        Self(file.into())
+    }
+}

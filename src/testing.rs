@@ -1,0 +1,16 @@
+//! Support for the tests of the program (feature `testing`): certificates, backends that record requests, and clients
+//! that send arbitrary bytes. Functions block, and panic on errors.
+
+pub mod backend;
+pub mod client;
+pub mod fuzz;
+pub mod hbone;
+pub mod openssl;
+pub mod pebble;
+pub mod recording;
+pub mod tcp;
+
+pub use portcullis_certs::testing::certificates;
+pub use portcullis_net::testing::{TEST_TIMEOUT, eventually, eventually_async, ports, unreachable};
+pub use portcullis_proxy::testing::{frames, grpc, http2, message};
+pub use portcullis_tls::testing::{quic, wire};

@@ -1,0 +1,102 @@
+//! The status within the limits of the CRDs and beside other controllers, with the permissions of the Helm chart.
+
+use serde_json::{Value, json};
+
+use super::control_plane::ControlPlane;
+use super::eventually;
+use super::gateway::Gateway;
+use super::gateway_api::{expect, get, object, plane};
+use super::rights::kubeconfig;
+use super::secrets::ingress;
+
+const OF_GATEWAY: &str = "{.status.addresses[*].value}";
+const OF_INGRESS: &str = "{.status.loadBalancer.ingress[*].ip}";
+
+/// Makes the CRD of GatewayClasses like those before 1.4.
+fn remove_supported_features(plane: &ControlPlane) {
+    let field = "schema/openAPIV3Schema/properties/status/properties/supportedFeatures";
+    let patch =
+        json!([0, 1].map(|at| json!({ "op": "remove", "path": format!("/spec/versions/{at}/{field}") })));
+    plane.kubectl(&[
+        "patch",
+        "crd",
+        "gatewayclasses.gateway.networking.k8s.io",
+        "--type=json",
+        "-p",
+        &patch.to_string(),
+    ]);
+    eventually("the published schema", || {
+        let text =
+            plane.try_kubectl(&["get", "--raw", "/openapi/v3/apis/gateway.networking.k8s.io/v1"], "")?;
+        let is_old = text.contains("v1.GatewayClass\"") && !text.contains("\"supportedFeatures\":");
+        is_old.then_some(()).ok_or_else(|| "not updated".to_owned())
+    });
+}
+
+#[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
+fn the_status_fits_the_crds_and_leaves_the_work_of_others() {
+    let plane = plane("");
+    remove_supported_features(&plane);
+    let edge = |name: &str, class: &str| {
+        let listener = format!("{{name: http, protocol: HTTP, port: 80, hostname: {name}.example}}");
+        object("Gateway", name, &format!("gatewayClassName: {class}, listeners: [{listener}]"))
+    };
+    let site = |name: &str, class: &str| {
+        let manifest = ingress("default", name, &format!("{name}.example.com"), "tls");
+        manifest.replace("ingressClassName: portcullis", &format!("ingressClassName: {class}"))
+    };
+    let route = |path| {
+        let rules = format!("rules: [{{matches: [{{path: {{value: {path}}}}}]}}]");
+        object("HTTPRoute", "web", &format!("parentRefs: [{{name: stays}}], {rules}"))
+    };
+    for (name, class) in [("stays", "portcullis"), ("leaves", "portcullis"), ("foreign", "other")] {
+        plane.apply(&edge(name, class));
+        plane.apply(&site(name, class));
+    }
+    plane.apply(&route("/a"));
+    // Another controller on the same nodes.
+    let shared =
+        json!({ "status": { "loadBalancer": { "ingress": [{ "ip": "203.0.113.10" }] } } }).to_string();
+    plane.patch_status("default", "ingress", "foreign", &shared);
+
+    let addresses: Vec<_> = (10..30).map(|last| format!("203.0.113.{last}")).collect();
+    let published = format!("--publish-status-address={}", addresses.join(","));
+    let gateway = Gateway::start(&kubeconfig(&plane, "portcullis"), &[&published]);
+    expect(&plane, "gatewayclass portcullis", "{.status.conditions[0].status}", "True");
+    expect(&plane, "gateway leaves", OF_GATEWAY, &addresses[..16].join(" "));
+    expect(&plane, "ingress leaves", OF_INGRESS, &addresses.join(" "));
+
+    let conditions = "{.status.parents[0].conditions[*]['type','observedGeneration']}";
+    expect(&plane, "httproute web", conditions, "Accepted ResolvedRefs 1 1");
+    let mut status: Value = serde_json::from_str(&get(&plane, "httproute web", "{.status}")).unwrap();
+    status["parents"][0]["conditions"].as_array_mut().unwrap().push(json!({
+        "type": "example.com/Affected", "status": "True", "reason": "Policy", "message": "",
+        "observedGeneration": 1, "lastTransitionTime": "2026-01-02T03:04:05Z",
+    }));
+    plane.patch_status("default", "httproute", "web", &json!({ "status": status }).to_string());
+    plane.apply(&route("/b"));
+    expect(&plane, "httproute web", conditions, "Accepted ResolvedRefs example.com/Affected 2 2 1");
+
+    plane.apply(&edge("leaves", "other"));
+    plane.apply(&site("leaves", "other"));
+    expect(
+        &plane,
+        "gateway leaves",
+        &format!("{OF_GATEWAY}{{.status.conditions[*].reason}}"),
+        "Pending Pending",
+    );
+    expect(&plane, "ingress leaves", OF_INGRESS, "");
+    plane.patch_status("default", "ingress", "leaves", &shared);
+    // A later pass has seen that status.
+    plane.apply(&site("late", "portcullis"));
+    expect(&plane, "ingress late", OF_INGRESS, &addresses.join(" "));
+    plane.apply(&route("/c"));
+    expect(&plane, "httproute web", conditions, "Accepted ResolvedRefs example.com/Affected 3 3 1");
+    for name in ["leaves", "foreign"] {
+        assert_eq!(get(&plane, &format!("ingress {name}"), OF_INGRESS), "203.0.113.10", "{name}");
+    }
+    assert_eq!(get(&plane, "gateway stays", OF_GATEWAY), addresses[..16].join(" "));
+    let log = gateway.log();
+    assert!(!log.contains("status not written") && !log.contains("status refused"), "{log}");
+}

@@ -1,0 +1,14 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: controller, namespace: edge }
+spec:
+  template:
+    spec:
+      containers:
+      - image: registry.example.com/controller:v1.12.1
+        args: [/nginx-ingress-controller, --configmap=edge/controller, --enable-ssl-passthrough]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: { name: controller, namespace: edge }
+data: { block-cidrs: 192.0.2.0/24, use-geoip2: "true", server-name-hash-bucket-size: "128" }

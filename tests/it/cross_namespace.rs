@@ -1,0 +1,42 @@
+//! Annotations that name objects of another namespace (`allow-cross-namespace-resources`).
+
+use portcullis::testing::backend::Backend;
+use portcullis::testing::certificates::Authority;
+use portcullis::testing::eventually;
+
+use crate::client_certificates::setup::{Edge, ca, client};
+use crate::gateway::Setup;
+use crate::manifests::Ingress;
+use crate::nginx_class::{PASSWORD, USERS};
+
+const FIELDS: &str = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: fields, namespace: default}\ndata: {X-Shared: a}\n";
+
+#[test]
+fn objects_of_other_namespaces_need_the_setting() {
+    let (web, clients) = (Backend::echo(), Authority::new("clients"));
+    let objects = (format!("{USERS}{FIELDS}") + &ca("ca", &clients.pem(), None)).replace("default", "shared");
+    let site = |host| Ingress::new(host, host).path("Prefix", "/", "web");
+    for (is_allowed, expected) in [(false, [503, 503, 403]), (true, [401, 200, 200])] {
+        let gateway = Setup::new()
+            .setting(&format!("allow-cross-namespace-resources: {is_allowed}"))
+            .service("web", &[web.address()])
+            .named("shared.yaml", &objects)
+            .ingress(
+                &site("password").annotation("auth-type", "basic").annotation("auth-secret", "shared/users"),
+            )
+            .ingress(&site("mutual.example").annotation("auth-tls-secret", "shared/ca"))
+            .ingress(&site("fields").annotation("custom-headers", "shared/fields"))
+            .start();
+        let edge = Edge { gateway };
+        let ask = |host, fields| {
+            edge.gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n"))
+        };
+        let mutual = edge.show("mutual.example", &client(&clients, "web")).get("mutual.example", "/");
+        assert_eq!([ask("password", "").status, ask("password", PASSWORD).status, mutual.status], expected);
+        assert_eq!(ask("fields", "").field("x-shared"), is_allowed.then_some("a"));
+        if is_allowed {
+            edge.gateway.write("shared.yaml", &objects.replace("'ann:", "'bob:"));
+            eventually("the changed Secret", || ask("password", PASSWORD).status == 401);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Session affinity on rules with several backends.
+
+use std::collections::BTreeMap;
+
+use super::*;
+
+const STICKY: &str =
+    "web, annotations: {portcullis.dev/affinity: cookie, portcullis.dev/session-cookie-path: /}";
+
+/// Keeps its cookie, like a browser.
+#[derive(Default)]
+struct Visitor(String);
+
+impl Visitor {
+    fn get(&mut self, client: &mut Client, path: &str) -> String {
+        let response =
+            client.ask(format!("GET {path} HTTP/1.1\r\nHost: a.example\r\nCookie: a=b; {}\r\n\r\n", self.0));
+        if let Some(cookie) = response.field("set-cookie") {
+            self.0 = cookie.split(';').next().unwrap().into();
+        }
+        response.text() + response.field("x-variant").unwrap_or_default()
+    }
+}
+
+/// One visitor for each of `count` different responses.
+fn visitors(client: &mut Client, count: usize) -> BTreeMap<String, Visitor> {
+    let mut all = BTreeMap::new();
+    eventually("a session with each backend", || {
+        let mut visitor = Visitor::default();
+        all.insert(visitor.get(client, "/"), visitor);
+        all.len() == count
+    });
+    all
+}
+
+fn weighted(old: u32, new: u32) -> String {
+    let backends = format!("{{name: old, port: 80, weight: {old}}}, {{name: new, port: 80, weight: {new}}}");
+    http_route(STICKY, &format!("{{backendRefs: [{backends}]}}"))
+}
+
+#[test]
+fn a_session_keeps_its_backend_while_that_has_endpoints() {
+    let (old, new) = (backend("old"), backend("new"));
+    let gateway = setup(&old)
+        .named("old.yaml", &crate::manifests::service("old", &[old.address()]))
+        .service("new", &[new.address()])
+        .named("route.yaml", &weighted(1, 1))
+        .start();
+    let client = &mut gateway.client();
+    let mut sessions = visitors(client, 2);
+    let mut assert_unmoved = |client: &mut Client| {
+        for (backend, visitor) in &mut sessions {
+            (0..20).for_each(|_| assert_eq!(visitor.get(client, "/"), *backend));
+        }
+    };
+    assert_unmoved(client);
+
+    let marker = http_route("marker", "{matches: [{path: {value: /marker}}]}");
+    gateway.write("route.yaml", &(weighted(0, 1) + &marker));
+    eventually("the new weights", || client.get("a.example", "/marker").status == 500);
+    assert_unmoved(client);
+    (0..20).for_each(|_| assert_eq!(Visitor::default().get(client, "/"), "new"));
+
+    let visitor = sessions.get_mut("old").unwrap();
+    gateway.write("old.yaml", &crate::manifests::service("old", &[]));
+    eventually("the session moves", || visitor.get(client, "/") == "new");
+}
+
+#[test]
+fn backends_with_one_service_and_rules_with_one_cookie_keep_their_sessions() {
+    let [web, one, two] = ["web", "one", "two"].map(backend);
+    let variant = |name| {
+        let header = format!("responseHeaderModifier: {{set: [{{name: x-variant, value: {name}}}]}}");
+        format!("{{name: web, port: 80, filters: [{{type: ResponseHeaderModifier, {header}}}]}}")
+    };
+    let rules = format!(
+        "{{backendRefs: [{}, {}]}},
+         {{matches: [{{path: {{value: /api}}}}], backendRefs: [{{name: one, port: 80}}, {{name: two, port: 80, weight: 2}}]}}",
+        variant("a"),
+        variant("b")
+    );
+    let gateway = setup(&web)
+        .service("one", &[one.address()])
+        .service("two", &[two.address()])
+        .manifest(http_route(STICKY, &rules))
+        .start();
+    let client = &mut gateway.client();
+    for (page, mut visitor) in visitors(client, 2) {
+        let api = visitor.get(client, "/api");
+        for _ in 0..20 {
+            assert_eq!(["/", "/", "/api"].map(|path| visitor.get(client, path)), [&*page, &*page, &*api]);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The certificates of clients and backends, which are the same for nginx and Portcullis.
+
+use std::sync::LazyLock;
+
+use portcullis::testing::certificates::{Authority, PemPair};
+
+pub struct Certificates {
+    /// Its certificate is in the Secrets `ca` and `client`.
+    pub authority: Authority,
+    /// Also the certificate in the Secret `client`.
+    pub ann: PemPair,
+    bob: PemPair,
+    /// Of another CA.
+    stranger: PemPair,
+    /// Of the Services with TLS, for `secure.example`.
+    pub backend: PemPair,
+}
+
+pub static CERTIFICATES: LazyLock<Certificates> = LazyLock::new(|| {
+    let (authority, other) = (Authority::new("Staff"), Authority::new("Other"));
+    let client = |issuer: &Authority, name| issuer.leaf(&[]).common_name(name).for_clients().issue();
+    Certificates {
+        ann: client(&authority, "ann"),
+        bob: client(&authority, "bob"),
+        stranger: client(&other, "stranger"),
+        backend: authority.leaf(&["secure.example"]).issue(),
+        authority,
+    }
+});
+
+impl Certificates {
+    pub fn of_client(&self, name: &str) -> &PemPair {
+        match name {
+            "ann" => &self.ann,
+            "bob" => &self.bob,
+            "stranger" => &self.stranger,
+            _ => panic!("no certificate for {name}"),
+        }
+    }
+}

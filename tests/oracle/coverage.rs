@@ -1,0 +1,42 @@
+//! Every annotation has a written case, unless this model cannot run it.
+
+use std::collections::BTreeSet;
+
+use portcullis_store::annotations;
+
+use crate::case;
+
+/// Starts of names.
+const WITHOUT_CASE: &[&str] = &[
+    // The balancer of ingress-nginx is Lua.
+    "affinity",
+    "canary",
+    "load-balance",
+    "proxy-next-upstream",
+    "service-upstream",
+    "session-cookie-",
+    "upstream-hash-by",
+    // So are these redirects.
+    "from-to-www-redirect",
+    "preserve-trailing-slash",
+    "ssl-redirect",
+    "use-port-in-redirects",
+    // The nginx of the test lacks this module.
+    "enable-opentelemetry",
+    "opentelemetry-",
+    // Only Portcullis has these.
+    "backend-mtls",
+    "issue-certificate",
+    "prefer-gateway-api",
+    "proxy-protocol",
+];
+
+#[test]
+fn every_annotation_that_needs_no_lua_has_a_case() {
+    let ingresses = case::written().into_iter().flat_map(|case| case.ingresses);
+    let used: BTreeSet<_> = ingresses.flat_map(|ingress| ingress.annotations.into_keys()).collect();
+    let is_excused = |name: &str| WITHOUT_CASE.iter().any(|start| name.starts_with(start));
+    let names = annotations::rows().map(|row| row.name);
+    let missing: Vec<_> = names.filter(|name| !used.contains(*name) && !is_excused(name)).collect();
+    assert!(missing.is_empty(), "add cases for {missing:?} to tests/oracle/cases");
+}

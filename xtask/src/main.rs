@@ -1,0 +1,51 @@
+//! `cargo xtask`: the development tasks. A task turns its arguments into a [`plan::Plan`], which checks its
+//! requirements and then starts Cargo or scripts in the root of the repository.
+
+mod menu;
+mod plan;
+mod requirements;
+mod step;
+mod tasks;
+
+use std::env;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use menu::Usage;
+
+fn main() -> ExitCode {
+    env::set_current_dir(root()).expect("the root of the repository");
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let (dry_run, arguments): (Vec<_>, Vec<_>) =
+        arguments.iter().map(String::as_str).partition(|argument| *argument == "--dry-run");
+    match tasks::plan(&arguments) {
+        Ok(plan) if !dry_run.is_empty() => plan.commands().iter().for_each(|command| println!("{command}")),
+        Ok(plan) => {
+            if let Err(error) = plan.run() {
+                eprintln!("error: {error}");
+                return ExitCode::FAILURE;
+            }
+        }
+        Err(Usage { problem: None, text }) => print!("{text}"),
+        Err(Usage { problem: Some(problem), text }) => {
+            eprint!("error: {problem}\n\n{text}");
+            return ExitCode::from(2);
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+/// Read at run time, because Cargo reuses the program for a clone that has moved or shares its target folder.
+fn root() -> PathBuf {
+    let manifest = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("started with `cargo xtask`"));
+    manifest.parent().expect("a folder in the repository").to_owned()
+}
+
+/// Sorted names in a folder of the repository, without extensions.
+fn names_in(folder: &str) -> Vec<String> {
+    let entries = root().join(folder).read_dir().into_iter().flatten().flatten();
+    let mut names: Vec<_> =
+        entries.filter_map(|entry| Some(entry.path().file_stem()?.to_str()?.to_owned())).collect();
+    names.sort();
+    names
+}

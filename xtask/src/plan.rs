@@ -1,0 +1,196 @@
+//! The requirements and steps of a task, and their execution.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use crate::requirements::{System, Tool};
+use crate::step::Step;
+
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    system: Vec<System>,
+    /// Required by only some of the selected tests, or by none. If one is missing, the task warns.
+    optional: Vec<System>,
+    tools: Vec<Tool>,
+    /// Run first, while the tools are built in the background.
+    early_steps: Vec<Step>,
+    steps: Vec<Step>,
+    /// Run in the background, beside `steps`.
+    side_steps: Vec<Step>,
+}
+
+impl Plan {
+    pub fn requiring(system: &[System]) -> Self {
+        Self { system: system.to_vec(), ..Self::default() }
+    }
+
+    pub fn of(line: &str) -> Self {
+        Self::default().line(line)
+    }
+
+    pub fn tools(self, tools: &[Tool]) -> Self {
+        self.then(Self { tools: tools.to_vec(), ..Self::default() })
+    }
+
+    pub fn line(self, line: &str) -> Self {
+        self.step(Step::new(line))
+    }
+
+    pub fn step(mut self, step: Step) -> Self {
+        self.steps.push(step);
+        self
+    }
+
+    pub fn then(mut self, next: Self) -> Self {
+        add_new(&mut self.system, next.system);
+        add_new(&mut self.optional, next.optional);
+        add_new(&mut self.tools, next.tools);
+        self.early_steps.extend(next.early_steps);
+        self.steps.extend(next.steps);
+        self.side_steps.extend(next.side_steps);
+        self
+    }
+
+    /// Adds arguments to the last step.
+    pub fn args(mut self, arguments: &[&str]) -> Self {
+        let last = self.steps.pop().expect("a step that takes the arguments");
+        self.step(last.args(arguments))
+    }
+
+    /// Marks the steps so far as independent of all tools.
+    pub fn early(mut self) -> Self {
+        self.early_steps.append(&mut self.steps);
+        self
+    }
+
+    /// Adds a step that gets the CPU time which the others leave idle.
+    pub fn meanwhile(mut self, line: &str) -> Self {
+        self.side_steps.push(Step::new(line));
+        self
+    }
+
+    /// Makes the system requirements optional, except those of the tools.
+    pub fn lenient(mut self) -> Self {
+        self.optional.append(&mut self.system);
+        self
+    }
+
+    pub fn without_steps(self) -> Self {
+        Self { early_steps: Vec::new(), steps: Vec::new(), side_steps: Vec::new(), ..self }
+    }
+
+    pub fn required(&self) -> Vec<System> {
+        let mut required = self.system.clone();
+        add_new(&mut required, self.tools.iter().map(|tool| tool.requires));
+        required
+    }
+
+    pub fn commands(&self) -> Vec<String> {
+        self.early_steps
+            .iter()
+            .chain(&self.builds())
+            .chain(&self.side_steps)
+            .chain(&self.steps)
+            .map(Step::to_string)
+            .collect()
+    }
+
+    pub fn run(&self) -> Result<(), String> {
+        if let Some(list) = missing(&self.required()) {
+            return Err(format!("missing requirements:{list}"));
+        }
+        if let Some(list) = missing(&self.optional) {
+            eprintln!("warning: tests that require one of these will fail:{list}");
+        }
+        let started = Instant::now();
+        if self.early_steps.is_empty() {
+            run_all(&self.builds(), started)?;
+        } else {
+            run_beside(&self.early_steps, &self.builds(), started)?;
+        }
+        run_beside(&self.steps, &self.side_steps, started)?;
+        eprintln!("\n== done ({}s)", started.elapsed().as_secs());
+        Ok(())
+    }
+
+    fn builds(&self) -> Vec<Step> {
+        self.tools.iter().map(|tool| Step::new(tool.script)).collect()
+    }
+}
+
+/// `builds` get the CPU time that downloads, waiting tests and long compilations of one crate leave idle.
+fn run_beside(steps: &[Step], builds: &[Step], started: Instant) -> Result<(), String> {
+    let has_failed = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let background = scope.spawn(|| {
+            let mut builds = builds.iter().take_while(|_| !has_failed.load(Ordering::Relaxed));
+            builds.try_for_each(Step::run_in_background)
+        });
+        let foreground = run_all(steps, started);
+        has_failed.store(foreground.is_err(), Ordering::Relaxed);
+        if !builds.is_empty() {
+            eprintln!("\n== waiting for the builds in the background ({}s)", started.elapsed().as_secs());
+        }
+        foreground.and(background.join().expect("builds do not panic"))
+    })
+}
+
+fn run_all(steps: &[Step], started: Instant) -> Result<(), String> {
+    steps.iter().try_for_each(|step| {
+        eprintln!("\n== {step} ({}s)", started.elapsed().as_secs());
+        step.run()
+    })
+}
+
+/// An indented line for each requirement that is not met.
+fn missing(requirements: &[System]) -> Option<String> {
+    let problems = requirements.iter().filter_map(|requirement| requirement.problem());
+    problems.map(|problem| format!("\n  {problem}")).reduce(|list, line| list + &line)
+}
+
+fn add_new<T: PartialEq>(list: &mut Vec<T>, items: impl IntoIterator<Item = T>) {
+    for item in items {
+        if !list.contains(&item) {
+            list.push(item);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ABSENT: System = System::Debian("absent-program", "its-package");
+    const SHELL: System = System::Debian("sh", "dash");
+
+    #[test]
+    fn missing_programs_are_reported_before_any_step() {
+        let tool = Tool { script: "false", requires: System::Other("absent-compiler", "download it") };
+        let error = Plan::requiring(&[SHELL, ABSENT]).tools(&[tool]).line("false").run().unwrap_err();
+        let list = "\n  absent-program: apt-get install its-package\n  absent-compiler: download it";
+        assert_eq!(error, format!("missing requirements:{list}"));
+    }
+
+    #[test]
+    fn a_lenient_plan_runs_without_its_programs() {
+        assert_eq!(Plan::requiring(&[ABSENT]).line("true").lenient().run(), Ok(()));
+    }
+
+    #[test]
+    fn a_failure_in_the_background_fails_the_plan() {
+        let run = |side| Plan::of("true").meanwhile(side).run().is_ok();
+        assert_eq!(["true", "false"].map(run), [true, false]);
+    }
+
+    #[test]
+    fn a_failure_in_any_phase_fails_the_plan() {
+        let run = |early, script, late| {
+            Plan::of(early).early().tools(&[Tool { script, requires: SHELL }]).line(late).run()
+        };
+        assert!(run("true", "true", "true").is_ok());
+        assert!(run("false", "true", "true").is_err());
+        assert!(run("true", "false", "true").is_err());
+        assert!(run("true", "true", "false").is_err());
+    }
+}

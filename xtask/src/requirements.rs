@@ -1,0 +1,66 @@
+//! What tasks require besides Rust: parts of the system, and tools that scripts build.
+
+use std::os::unix::fs::MetadataExt;
+use std::{env, fs};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum System {
+    /// A program on `PATH`, and its Debian packages.
+    Debian(&'static str, &'static str),
+    /// A program on `PATH`, and how to get it.
+    Other(&'static str, &'static str),
+    Root,
+}
+
+pub const APT: System = System::Other("apt-get", "use Debian 12 or later");
+pub const CARGO_DENY: System = System::Other("cargo-deny", "cargo install --locked cargo-deny");
+pub const CERTUTIL: System = System::Debian("certutil", "libnss3-tools");
+pub const CHROMIUM: System = System::Debian("chromium", "chromium");
+pub const CURL: System = System::Debian("curl", "curl");
+pub const CXX: System = System::Debian("c++", "g++");
+pub const DNSMASQ: System = System::Debian("dnsmasq", "dnsmasq-base");
+pub const DPKG: System = System::Debian("dpkg-deb", "dpkg");
+pub const GIT: System = System::Debian("git", "git");
+pub const GO: System = System::Other("go", "install Go 1.26 (Debian package golang, or https://go.dev/dl)");
+pub const IP: System = System::Debian("ip", "iproute2");
+pub const JAVA: System = System::Debian("javac", "default-jdk-headless");
+pub const JQ: System = System::Debian("jq", "jq");
+pub const NODE: System = System::Debian("node", "nodejs");
+pub const NPM: System = System::Debian("npm", "npm");
+pub const OPENSSL: System = System::Debian("openssl", "openssl");
+pub const PODMAN: System = System::Debian("podman", "podman");
+pub const PYTHON: System = System::Debian("python3", "python3 python3-venv");
+pub const ROOT: System = System::Root;
+pub const SHELLCHECK: System = System::Debian("shellcheck", "shellcheck");
+pub const VALGRIND: System = System::Debian("valgrind", "valgrind");
+
+impl System {
+    /// If the requirement is not met: what is missing, and the remedy.
+    pub fn problem(self) -> Option<String> {
+        match self {
+            Self::Debian(name, _) | Self::Other(name, _) if is_installed(name) => None,
+            Self::Debian(name, packages) => Some(format!("{name}: apt-get install {packages}")),
+            Self::Other(name, remedy) => Some(format!("{name}: {remedy}")),
+            Self::Root if fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) => None,
+            Self::Root => Some("root: run the task as root, for example in a virtual machine".to_owned()),
+        }
+    }
+}
+
+fn is_installed(program: &str) -> bool {
+    env::split_paths(&env::var_os("PATH").unwrap_or_default()).any(|folder| folder.join(program).is_file())
+}
+
+/// A program that tests run. Its script returns quickly if the program is up to date.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Tool {
+    pub script: &'static str,
+    pub requires: System,
+}
+
+pub const CONFORMANCE_SUITE: Tool = Tool { script: "e2e/gatewayapi/build.sh", requires: GO };
+pub const CONTROL_PLANE: Tool = Tool { script: "e2e/tools/controlplane/build.sh", requires: GO };
+pub const HELM: Tool = Tool { script: "e2e/tools/helm/build.sh", requires: GO };
+pub const NGINX: Tool = Tool { script: "e2e/tools/nginx/build.sh", requires: APT };
+pub const OAUTH2_PROXY: Tool = Tool { script: "e2e/tools/oauth2-proxy/build.sh", requires: GO };
+pub const PEBBLE: Tool = Tool { script: "e2e/tools/pebble/build.sh", requires: GO };

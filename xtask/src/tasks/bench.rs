@@ -1,0 +1,62 @@
+//! Measurements.
+
+use std::env;
+
+use crate::menu::Menu;
+use crate::names_in;
+use crate::plan::Plan;
+use crate::requirements::{APT, CONTROL_PLANE, GO, IP, OPENSSL, PYTHON, ROOT, System, VALGRIND};
+use crate::step::Step;
+
+const MICROMAMBA: System = System::Other("micromamba", "see https://mamba.readthedocs.io");
+
+pub fn menu() -> Menu {
+    let (build, program) = gateway();
+    let python = Plan::requiring(&[PYTHON]);
+    let harness = |script| {
+        let measure = Step::new(script).env("BENCH_PORTCULLIS", &program);
+        python.clone().then(build.clone()).line("bench/setup.sh").step(measure)
+    };
+    let scale = Plan::requiring(&[PYTHON, OPENSSL])
+        .tools(&[CONTROL_PLANE])
+        .then(build.clone())
+        .step(Step::new("bench/scale/scale.py").args(&[&program]));
+    let inputs = Plan::requiring(&[PYTHON, OPENSSL])
+        .then(build.clone())
+        .step(Step::new("bench/inputs.py").env("BENCH_PORTCULLIS", &program));
+    let soak = Step::new("bench/soak/run.sh").args(&[&program]);
+    let soak = Plan::requiring(&[GO, IP]).then(build.clone()).step(soak);
+    let peers = Plan::requiring(&[ROOT, APT, MICROMAMBA]).line("bench/setup.sh peers");
+
+    let menu = Menu::new("bench NAME [ARGUMENT…]")
+        .open_choice("compare", "CPU time per operation, beside other servers", harness("bench/run.py"))
+        .choice("install-peers", "install those servers", peers)
+        .open_choice("report", "the table of an earlier comparison", python.clone().line("bench/report.py"))
+        .open_choice("growth", "costs with up to 100,000 hosts", harness("bench/growth.py"))
+        .open_choice("inputs", "time and memory for each kind of input, at several sizes", inputs)
+        .choice("instructions", "instructions per request and handshake, with limits", instructions())
+        .open_choice("scale", "a cluster with 10,000 hosts, with limits", scale)
+        .open_choice("soak", "all kinds of overload at once, under a memory limit", soak)
+        .choice("micro", "all microbenchmarks", Plan::of("cargo bench --bench *").tools(&[CONTROL_PLANE]));
+    names_in("bench/micro").iter().fold(menu, |menu, name| {
+        let tools: &[_] = if name == "cluster" { &[CONTROL_PLANE] } else { &[] };
+        menu.open_choice(
+            name,
+            "one microbenchmark",
+            Plan::of(&format!("cargo bench --bench {name} --")).tools(tools),
+        )
+    })
+}
+
+pub fn instructions() -> Plan {
+    Plan::requiring(&[GO, VALGRIND]).line("bench/instructions/run.sh")
+}
+
+/// The build and the path of the measured program: `$BENCH_PORTCULLIS`, or else a release build.
+fn gateway() -> (Plan, String) {
+    if let Ok(program) = env::var("BENCH_PORTCULLIS") {
+        return (Plan::default(), program);
+    }
+    let target = env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
+    (Plan::of("cargo build --release --locked"), format!("{target}/release/portcullis"))
+}

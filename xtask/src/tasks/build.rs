@@ -1,0 +1,29 @@
+//! Builds that Cargo alone cannot do.
+
+use crate::menu::Menu;
+use crate::plan::Plan;
+use crate::requirements::{CONTROL_PLANE, HELM, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON};
+
+pub fn menu() -> Menu {
+    let tool = |tool| Plan::default().tools(&[tool]);
+    Menu::new("build NAME")
+        .open_choice(
+            "static",
+            "the static program; an argument selects the profile",
+            Plan::of(".ci/build-static"),
+        )
+        .choice(
+            "pgo",
+            "the static program with profile-guided optimization",
+            Plan::requiring(&[PYTHON]).line(".ci/build-pgo"),
+        )
+        .choice(
+            "controlplane",
+            "etcd, kube-apiserver, kube-controller-manager and kubectl",
+            tool(CONTROL_PLANE),
+        )
+        .choice("helm", "Helm", tool(HELM))
+        .choice("nginx", "nginx from Debian testing", tool(NGINX))
+        .choice("oauth2-proxy", "oauth2-proxy", tool(OAUTH2_PROXY))
+        .choice("pebble", "the ACME test server", tool(PEBBLE))
+}

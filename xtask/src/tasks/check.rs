@@ -1,0 +1,32 @@
+//! Format and linters, the fastest first.
+
+use crate::menu::Menu;
+use crate::plan::Plan;
+use crate::requirements::{CARGO_DENY, CXX, GIT, GO, JAVA, NODE, NPM, PYTHON, SHELLCHECK};
+
+pub fn menu() -> Menu {
+    Menu::new("check [NAME]")
+        .choice("format", "rustfmt", Plan::of("cargo fmt --all --check"))
+        .choice("shell", "all shell scripts", Plan::requiring(&[GIT, SHELLCHECK]).line(".ci/lint-shell"))
+        .choice(
+            "dependencies",
+            "licenses, bans and sources in deny.toml",
+            Plan::requiring(&[CARGO_DENY]).line("cargo deny --locked check bans licenses sources"),
+        )
+        .choice(
+            "page",
+            "the admin page and its tests",
+            Plan::requiring(&[NODE, NPM]).line("tests/page/lint.sh"),
+        )
+        .choice(
+            "clippy",
+            "all targets of the workspace",
+            Plan::requiring(&[CXX]).line("cargo clippy --locked --workspace --all-targets -- -D warnings"),
+        )
+        .choice(
+            "clients",
+            "test programs in Go, Python, JavaScript and Java",
+            Plan::requiring(&[GO, PYTHON, NODE, NPM, JAVA]).line("tests/clients/lint.sh"),
+        )
+        .choice("bench", "the benchmark harness", Plan::requiring(&[PYTHON]).line("bench/lint.sh"))
+}

@@ -1,0 +1,35 @@
+//! Suites that scripts run.
+
+use crate::menu::Menu;
+use crate::plan::Plan;
+use crate::requirements::{
+    CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DNSMASQ, DPKG, GIT, IP, JQ, OPENSSL, PODMAN, PYTHON, ROOT,
+};
+
+pub fn menu() -> Menu {
+    let image = Plan::requiring(&[ROOT, PODMAN, IP, CURL, OPENSSL, PYTHON, DNSMASQ])
+        .tools(&[CONTROL_PLANE])
+        .line("e2e/image/run.sh");
+    let control_plane =
+        Plan::requiring(&[OPENSSL]).tools(&[CONTROL_PLANE]).line("e2e/tools/controlplane/start.sh");
+    Menu::new("e2e NAME [ARGUMENT…]")
+        .open_choice(
+            "gatewayapi",
+            "the conformance suite of the Gateway API",
+            Plan::of("cargo build --locked").then(gateway_api()),
+        )
+        .choice("image", "the container image, run as in Kubernetes; $IMAGE selects an existing one", image)
+        .choice("package", "the contents of the Debian package", package())
+        .open_choice("controlplane", "run an API server for manual tests, until Ctrl-C", control_plane)
+}
+
+/// Tests the debug build that exists.
+pub fn gateway_api() -> Plan {
+    Plan::requiring(&[ROOT, IP, OPENSSL, PYTHON])
+        .tools(&[CONTROL_PLANE, CONFORMANCE_SUITE])
+        .line("e2e/gatewayapi/run.sh")
+}
+
+pub fn package() -> Plan {
+    Plan::requiring(&[DPKG, GIT, JQ]).line("cargo build --release --locked").line(".ci/test-package")
+}

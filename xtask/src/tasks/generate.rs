@@ -1,0 +1,29 @@
+//! Generated files. The tests that compare them rewrite them instead if a variable is set.
+
+use crate::menu::Menu;
+use crate::plan::Plan;
+use crate::requirements::{HELM, OPENSSL};
+use crate::step::Step;
+
+pub fn menu() -> Menu {
+    let pages = Plan::requiring(&[OPENSSL])
+        .step(updating("--lib").env("PORTCULLIS_UPDATE_DOCS", "1").env("PORTCULLIS_REGENERATE", "1"))
+        .step(updating("--test it -- gateway_api::the_documentation").env("PORTCULLIS_UPDATE_DOCS", "1"));
+    let golden = |selection| Plan::default().step(updating(selection).env("PORTCULLIS_UPDATE_GOLDEN", "1"));
+    Menu::new("generate [NAME]")
+        .choice("pages", "reference pages in docs, protobuf code, and snapshots of unit tests", pages)
+        .choice(
+            "outputs",
+            "expected outputs of commands",
+            golden("--test it -- check:: diff:: ingress_nginx:: migrate::"),
+        )
+        .choice(
+            "chart",
+            "expected notes of the Helm chart",
+            golden("--test cluster -- --ignored chart::values_that_work_unedited").tools(&[HELM]),
+        )
+}
+
+fn updating(selection: &str) -> Step {
+    Step::new(&format!("cargo test {selection}")).env("INSTA_UPDATE", "always")
+}

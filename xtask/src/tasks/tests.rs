@@ -1,0 +1,132 @@
+use std::fs;
+
+use super::*;
+use crate::requirements::{GO, ROOT, System};
+use crate::root;
+
+fn parse(line: &str) -> Result<Plan, Usage> {
+    plan(&line.split_whitespace().collect::<Vec<_>>())
+}
+
+fn commands(line: &str) -> Vec<String> {
+    parse(line).unwrap().commands()
+}
+
+/// The names that the help of a task lists.
+fn choices(task: &str) -> Vec<String> {
+    let text = parse(&format!("{task} --help")).unwrap_err().text;
+    text.lines().skip(2).map(|line| line.split_whitespace().next().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn a_task_without_a_name_lists_its_choices() {
+    for (line, choice) in [
+        ("", "check"),
+        ("--help", "ci"),
+        ("test", "cluster"),
+        ("e2e", "gatewayapi"),
+        ("bench", "staples"),
+        ("fuzz", "client_hello"),
+        ("build", "pebble"),
+        ("check -h", "clippy"),
+        ("bench compare --help", "staples"),
+        ("ci --help", "ci"),
+        ("release --help", "--program"),
+    ] {
+        let usage = parse(line).unwrap_err();
+        assert!(
+            usage.problem.is_none() && usage.text.contains(&format!("\n  {choice}")),
+            "{line}: {usage:?}"
+        );
+    }
+}
+
+#[test]
+fn wrong_arguments_are_named() {
+    for (line, problem) in [
+        ("tset", "unknown task `tset`"),
+        ("test clutser", "unknown name `clutser`"),
+        ("test --all acme", "`--all` takes no arguments"),
+        ("ci now", "`ci` takes no arguments"),
+        ("fuzz host", "expected the seconds for each target, found `host`"),
+        ("fuzz 0", "expected the seconds for each target, found `0`"),
+        ("fuzz 5 host hots", "unknown target `hots`"),
+        ("release --program", "unexpected arguments `--program`"),
+        ("release amd64 riscv", "unexpected arguments `amd64 riscv`"),
+    ] {
+        assert_eq!(parse(line).unwrap_err().problem.as_deref(), Some(problem));
+    }
+}
+
+#[test]
+fn a_suite_builds_its_tools_and_includes_ignored_tests() {
+    assert_eq!(
+        commands("test oracle random -- --nocapture"),
+        ["e2e/tools/nginx/build.sh", "cargo test --test oracle -- --include-ignored random --nocapture"]
+    );
+}
+
+#[test]
+fn a_crate_is_tested_with_the_features_of_the_workspace() {
+    assert_eq!(
+        test::plan(&["compile".to_owned()], &["compile", "canary"]).unwrap().commands(),
+        ["cargo test -p portcullis-compile -p portcullis-features -- --include-ignored canary"]
+    );
+}
+
+#[test]
+fn a_filter_requires_only_what_builds_the_tools() {
+    assert!(parse("test it --nocapture").unwrap().required().contains(&ROOT));
+    assert_eq!(parse("test it acme").unwrap().required(), [GO]);
+}
+
+#[test]
+fn arguments_reach_the_script() {
+    assert_eq!(commands("fuzz 5 host path"), ["fuzz/run.sh 5 host path"]);
+    assert_eq!(commands("release --program a"), [".ci/release --program a"]);
+    assert!(commands("bench scale --hosts 9").last().unwrap().ends_with(" --hosts 9"));
+}
+
+#[test]
+fn names_are_unique_and_their_scripts_exist() {
+    for task in ["check", "test", "generate", "e2e", "bench", "build"] {
+        let names = choices(task);
+        for name in &names {
+            assert_eq!(names.iter().filter(|other| *other == name).count(), 1, "{task} {name}");
+            for command in commands(&format!("{task} {name}")) {
+                let program = command.split(' ').find(|word| !word.contains('=')).unwrap();
+                assert!(program == "cargo" || root().join(program).is_file(), "{command}");
+            }
+        }
+    }
+}
+
+#[test]
+fn each_suite_in_the_tests_folder_has_a_name() {
+    let is_suite = |name: &String| root().join(format!("tests/{name}/main.rs")).exists();
+    for suite in names_in("tests").into_iter().filter(is_suite) {
+        assert!(choices("test").contains(&suite), "add {suite} to xtask/src/tasks/test.rs");
+    }
+}
+
+#[test]
+fn ci_repeats_no_command() {
+    let all = commands("ci");
+    for command in &all {
+        assert_eq!(all.iter().filter(|other| *other == command).count(), 1, "{command}");
+    }
+}
+
+#[test]
+fn the_ci_script_installs_what_ci_requires() {
+    let script = fs::read_to_string(root().join(".ci/run")).unwrap();
+    for requirement in ci().required() {
+        if let System::Debian(program, packages) = requirement {
+            let has = |entry: String| script.contains(&entry);
+            assert!(
+                has(format!("[{program}]={packages}")) || has(format!("[{program}]=\"{packages}\"")),
+                "{program}"
+            );
+        }
+    }
+}
