@@ -7,6 +7,7 @@ pub mod fuzz;
 pub mod hbone;
 pub mod openssl;
 pub mod pebble;
+pub mod process;
 pub mod recording;
 pub mod tcp;
 

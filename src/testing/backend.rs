@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use portcullis_certs::testing::certificates::{Authority, PemPair};
-use portcullis_net::testing::eventually;
+use portcullis_net::testing::{eventually, ports};
 use portcullis_proxy::testing::message::Request;
 use portcullis_tls::testing::wire::{Wire, mutual_server_config, server_config};
 use rustls::ServerConfig;
@@ -155,10 +155,10 @@ impl Drop for Backend {
     }
 }
 
-/// Returns an address that refuses connections.
+/// Returns an address that refuses connections. The kernel could give a released ephemeral port to another test.
 pub fn refusing_address() -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-    listener.local_addr().expect("an address")
+    let [address] = ports::free_addresses();
+    address
 }
 
 fn serve(tcp: TcpStream, tls: Option<Arc<ServerConfig>>, bodies: Bodies, handler: &Handler, log: &Log) {

@@ -23,8 +23,14 @@ fn replicas_order_once_with_the_provided_permissions() {
     let arguments = ["--acme-secret=portcullis/portcullis-acme", "--settings", settings.to_str().unwrap()];
     let replicas = [(); 2].map(|()| Gateway::start(&kubeconfig, &arguments));
     pebble.start(replicas[0].http_address(), replicas[0].https_address(), json!({}));
-    let problems = format!("{:?}", replicas[0].general_diagnostics());
-    assert!(problems.contains("cannot read Secret portcullis/portcullis-acme"), "{problems}");
+    eventually("the missing permission is not reported", || {
+        let problems = format!("{:?}", replicas[0].general_diagnostics());
+        if problems.contains("cannot read Secret portcullis/portcullis-acme") {
+            Ok(())
+        } else {
+            Err(problems)
+        }
+    });
 
     plane.apply(include_str!("../../config/kubernetes/optional/acme.yaml"));
     plane.apply(&ingress("portcullis", "shop", "shop.example", "null"));

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
-use portcullis::testing::ports;
+use portcullis::testing::{ports, process};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -96,8 +96,8 @@ impl ControlPlane {
 
     /// Stops or continues the process.
     pub fn freeze_api_server(&self, frozen: bool) {
-        let signal = if frozen { Signal::STOP } else { Signal::CONT };
-        kill_process(self.api_server.as_ref().unwrap().pid, signal).unwrap();
+        let pid = self.api_server.as_ref().unwrap().pid;
+        if frozen { process::freeze(pid) } else { kill_process(pid, Signal::CONT).unwrap() }
     }
 
     /// Path in the folder of the control plane. `etcd` contains the data.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis::testing::client::Client;
-use portcullis::testing::ports;
+use portcullis::testing::{ports, process};
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -242,13 +242,7 @@ impl Gateway {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
         // The generation exits itself and releases the ports.
-        eventually("the generation outlives its supervisor", || {
-            let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-            match stat.rsplit_once(") ") {
-                Some((_, rest)) if !rest.starts_with('Z') => Err(stat),
-                _ => Ok(()),
-            }
-        });
+        wait_for_exit(Pid::from_raw(pid).unwrap());
     }
 
     /// HTTP, HTTPS and admin ports.
@@ -275,18 +269,19 @@ impl Gateway {
         let _ = self.child.kill();
         let _ = kill_process(generation, Signal::KILL);
         let _ = self.child.wait();
+        wait_for_exit(generation);
     }
 
     /// Stops or continues the generation.
     pub fn freeze(&self, pids: &[i32], frozen: bool) {
-        let signal = if frozen { Signal::STOP } else { Signal::CONT };
-        for pid in pids {
-            kill_process(Pid::from_raw(*pid).unwrap(), signal).unwrap();
+        for pid in pids.iter().map(|pid| Pid::from_raw(*pid).unwrap()) {
+            if frozen { process::freeze(pid) } else { kill_process(pid, Signal::CONT).unwrap() }
         }
     }
 
     pub fn workers(&self) -> Vec<i32> {
-        let status = self.admin_json("/api/v1/status");
+        // A generation is ready before it has the list from the supervisor.
+        let status = self.until("no generation is listed", |status| status["generations"][0].is_object());
         let generations = status["generations"].as_array().unwrap().iter();
         generations.map(|generation| generation["pid"].as_i64().unwrap().try_into().unwrap()).collect()
     }
@@ -313,6 +308,12 @@ impl Drop for Gateway {
             eprintln!("--- log of the gateway\n{}", fs::read_to_string(&self.log).unwrap_or_default());
         }
     }
+}
+
+fn wait_for_exit(generation: Pid) {
+    eventually("the generation outlives its supervisor", || {
+        if process::has_exited(generation) { Ok(()) } else { Err("it still runs".into()) }
+    });
 }
 
 fn ours([http, _, admin]: [u16; 3], arguments: &[&str]) -> Vec<String> {

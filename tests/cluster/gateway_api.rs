@@ -99,6 +99,7 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
     let service = |name| format!("services -n portcullis -l of={name}");
     let target = "{.items[0].spec.ports[?(@.port==80)].targetPort}";
     for (name, replica) in [("one", 1), ("one", 2), ("two", 1), ("two", 2)] {
+        expect(&plane, &service(name), "{.items[*].spec.ports[*].name}", "tcp-80");
         let address =
             SocketAddr::from(([127, 81, 0, replica], get(&plane, &service(name), target).parse().unwrap()));
         eventually("the target port", || TcpStream::connect(address).map_err(|error| error.to_string()));

@@ -14,12 +14,13 @@ use std::time::{Duration, Instant};
 
 use portcullis::settings::Class;
 use portcullis::settings::schema::FIELDS;
-use portcullis::testing::ports;
-use rustix::process::Signal;
+use portcullis::testing::process::{freeze, has_exited};
+use portcullis::testing::{eventually, ports};
+use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 
 use crate::manifests;
-use gateway::{Gateway, Plan, TEST_TIMEOUT, in_state, is_alive, kill, own_memory};
+use gateway::{Gateway, Plan, TEST_TIMEOUT, in_state, kill, own_memory, process};
 use load::{Clients, Load, during};
 
 /// Each client opens a new connection as soon as it has the response.
@@ -42,8 +43,7 @@ fn ten_restarts_under_load_lose_nothing() {
         gateway.set("mesh-port", &port.to_string());
         serving = gateway.until_after(serving);
         TcpStream::connect(("127.0.0.1", port)).expect("the port that was added");
-        gateway.unset("mesh-port");
-        gateway.set("bind-address", "127.0.0.1");
+        gateway.edit([("mesh-port", None), ("bind-address", Some("127.0.0.1"))]);
         serving = gateway.until_after(serving);
         for _ in 0..3 {
             gateway.replace_program(env!("CARGO_BIN_EXE_portcullis"));
@@ -69,8 +69,8 @@ fn ten_restarts_under_load_lose_nothing() {
 fn a_generation_that_hangs_does_not_block_a_restart() {
     let gateway = Plan::new(backend::start()).start();
     let before = gateway.serving();
-    let (_, pid) = in_state(&gateway.status().unwrap(), "serving")[0];
-    kill(pid, Signal::STOP);
+    let pid = gateway.serving_pid();
+    freeze(process(pid));
     gateway.signal(Signal::HUP);
     assert_eq!(gateway.until_after(before), before + 1);
     kill(pid, Signal::KILL);
@@ -81,7 +81,7 @@ fn dynamic_changes_close_no_connections() {
     let backend = backend::start();
     let gateway = Plan::new(backend).start();
     let (address, root, before) = (gateway.https, gateway.root.clone(), gateway.serving());
-    let (_, pid) = in_state(&gateway.status().unwrap(), "serving")[0];
+    let pid = gateway.serving_pid();
     let load = Load { downloads: 50, websockets: 200, ..Load::default() };
     let (tally, gateway) = during(address, &root, load, move || {
         let mut memory = 0;
@@ -141,23 +141,22 @@ fn reports_why_a_generation_failed() {
             gateway.until("the port is in use", |status| restart_error(status).contains("cannot listen"));
         assert!(restart_error(&status).contains("127.0.0.9"), "{status}");
         assert_eq!(status["pending_restart"][0]["key"], "bind-address");
-        drop(taken);
 
         gateway.set("bind-address", "127.0.0.1");
         gateway.until("the edit is reverted", |status| status["last_restart_error"].is_null());
+        // Only now, because the supervisor retries the restart.
+        drop(taken);
 
         // An API server that accepts connections but never responds.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let kubeconfig = gateway.folder.path().join("kubeconfig");
         fs::write(&kubeconfig, manifests::kubeconfig(silent.local_addr().unwrap())).unwrap();
-        gateway.set("kubeconfig", &kubeconfig.display().to_string());
-        gateway.set("source", "kubernetes");
+        gateway.edit([("kubeconfig", kubeconfig.to_str()), ("source", Some("kubernetes"))]);
         let status = gateway.until("the restart is abandoned", |status| {
             !restart_error(status).is_empty() && in_state(status, "starting").is_empty()
         });
         assert!(!restart_error(&status).is_empty());
-        gateway.unset("source");
-        gateway.unset("kubeconfig");
+        gateway.edit([("kubeconfig", None), ("source", None)]);
         gateway.until("the edit is reverted", |status| status["last_restart_error"].is_null());
     });
     assert_eq!(gateway.serving(), before, "it was never replaced");
@@ -179,7 +178,7 @@ fn a_broken_executable_is_not_used() {
     assert_eq!(gateway.serving(), before);
 
     // A crashed generation is replaced by the running version, not by the file on disk.
-    let (_, pid) = in_state(&gateway.status().unwrap(), "serving")[0];
+    let pid = gateway.serving_pid();
     kill(pid, Signal::KILL);
     assert!(gateway.until_after(before) > before);
     gateway.replace_program(env!("CARGO_BIN_EXE_portcullis"));
@@ -196,7 +195,7 @@ fn replaces_killed_generations() {
     let gateway = Plan::new(backend::start()).start();
     let mut serving = gateway.serving();
     for _ in 0..4 {
-        let (_, pid) = in_state(&gateway.status().unwrap(), "serving")[0];
+        let pid = gateway.serving_pid();
         kill(pid, Signal::KILL);
         // The kernel queues the connection for the next generation.
         answered(&gateway);
@@ -214,9 +213,9 @@ fn large_settings_survive_a_crash() {
     let networks: Vec<_> = (0..8000).map(|n| format!("10.{}.{}.0/24", n / 256, n % 256)).collect();
     gateway.set("proxy-real-ip-cidr", &format!("[{}]", networks.join(", ")));
     let taken = |status: &Value| status["changes"]["dynamic"].as_u64() > Some(0);
-    let status = gateway.until("the setting is taken over", taken);
-    let (serving, pid) = in_state(&status, "serving")[0];
-    kill(pid, Signal::KILL);
+    gateway.until("the setting is taken over", taken);
+    let serving = gateway.serving();
+    kill(gateway.serving_pid(), Signal::KILL);
     let after = gateway.until_after(serving);
     assert!(after > serving);
     assert_eq!(gateway.stop(), Some(0));
@@ -234,9 +233,8 @@ fn a_kill_at_any_moment_of_a_handover_leaves_a_serving_gateway() {
         let status = gateway.until("a generation serves", |status| status["generations"].is_array());
         let new = in_state(&status, "starting").into_iter().chain(in_state(&status, "serving")).max();
         let hit = if round % 2 == 0 { new.map_or(old, |(_, pid)| pid) } else { old };
-        if is_alive(hit) {
-            kill(hit, Signal::KILL);
-        }
+        // The old generation may have exited.
+        let _ = kill_process(process(hit), Signal::KILL);
         answered(&gateway);
         gateway.signal(Signal::HUP);
         gateway.until_after(serving);
@@ -262,14 +260,10 @@ fn answered(gateway: &Gateway) {
 #[test]
 fn a_generation_exits_without_its_supervisor() {
     let mut gateway = Plan::new(backend::start()).start();
-    let (_, pid) = in_state(&gateway.status().unwrap(), "serving")[0];
+    let pid = gateway.serving_pid();
     gateway.process.kill().unwrap();
     gateway.process.wait().unwrap();
-    let killed = Instant::now();
-    while is_alive(pid) {
-        assert!(killed.elapsed() < TEST_TIMEOUT, "the generation outlives its supervisor");
-        sleep(Duration::from_millis(20));
-    }
+    eventually("the exit of the generation", || has_exited(process(pid)));
     for address in [gateway.http, gateway.https, gateway.admin] {
         TcpListener::bind(address).unwrap();
     }
@@ -306,8 +300,7 @@ fn tls_sessions_survive_a_restart() {
     gateway.signal(Signal::HUP);
     gateway.until_after(serving);
     assert!(runtime.block_on(clients.resumes()).unwrap(), "the next generation has other ticket keys");
-    let status = gateway.status().unwrap();
-    kill(in_state(&status, "serving")[0].1, Signal::KILL);
+    kill(gateway.serving_pid(), Signal::KILL);
     gateway.until_after(serving + 1);
     assert!(runtime.block_on(clients.resumes()).unwrap(), "sessions are lost in a crash");
 }
@@ -319,13 +312,14 @@ fn reaps_orphaned_processes() {
     let orphan = plan.folder.path().join("orphan");
     let serve = plan.command();
     let mut command = Command::new("sh");
-    command.args(["-c", "sleep 1 & echo $! > \"$0\"; exec \"$@\""]).arg(&orphan);
+    command.args(["-c", "sleep 120 & echo $! > \"$0\"; exec \"$@\""]).arg(&orphan);
     command.arg(serve.get_program()).args(serve.get_args());
     command.envs(serve.get_envs().filter_map(|(key, value)| Some((key, value?))));
     command.stdin(Stdio::null()).stdout(Stdio::null());
     command.stderr(fs::File::create(plan.folder.path().join("log")).unwrap());
     let gateway = plan.start_as(command);
-    let pid = fs::read_to_string(&orphan).unwrap().trim().to_owned();
+    let pid = fs::read_to_string(&orphan).unwrap().trim().parse().unwrap();
+    kill(pid, Signal::KILL);
     let started_at = Instant::now();
     while fs::exists(format!("/proc/{pid}")).unwrap() {
         assert!(
@@ -363,10 +357,9 @@ fn settings_apply_according_to_their_class() {
     // Set by flags or environment variables, which take precedence over the file.
     let fixed = ["manifests", "http-port", "https-port", "admin-port"];
     let fields = || FIELDS.iter().filter(|field| !fixed.contains(&field.key) && field.key != "restart");
-    for field in fields() {
-        // YAML strings in quotes.
-        gateway.set(field.key, &format!("{:?}", field.example));
-    }
+    // YAML strings in quotes.
+    let examples: Vec<_> = fields().map(|field| (field.key, format!("{:?}", field.example))).collect();
+    gateway.edit(examples.iter().map(|(key, value)| (*key, Some(value.as_str()))));
     let mut expected: Vec<_> = fields().filter(|f| f.class != Class::Dynamic).map(|f| f.key).collect();
     let pending = |status: &Value| -> Vec<String> {
         let pending = status["pending_restart"].as_array().cloned().unwrap_or_default();

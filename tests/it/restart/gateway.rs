@@ -1,9 +1,10 @@
 //! A gateway on free loopback ports, with a site that has one backend.
 
+use std::cell::Cell;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -26,6 +27,8 @@ pub struct Gateway {
     pub https: SocketAddr,
     pub admin: SocketAddr,
     pub process: Child,
+    /// The newest generation that was seen to serve alone.
+    newest: Cell<u64>,
     settings: Vec<(String, String)>,
 }
 
@@ -67,7 +70,7 @@ impl Plan {
     /// Runs a copy of the executable that can be replaced.
     pub fn with_program(mut self) -> Self {
         self.program = self.folder.path().join("portcullis");
-        fs::copy(env!("CARGO_BIN_EXE_portcullis"), &self.program).unwrap();
+        copy_program(env!("CARGO_BIN_EXE_portcullis"), &self.program);
         self
     }
 
@@ -102,7 +105,7 @@ impl Plan {
         }
         let process = command.spawn().unwrap();
         let Self { folder, root, ports: [http, https, admin], settings, .. } = self;
-        let gateway = Gateway { folder, root, http, https, admin, process, settings };
+        let gateway = Gateway { folder, root, http, https, admin, process, newest: Cell::new(0), settings };
         gateway.until("the gateway is ready", |status| status["ready"] == true);
         gateway
     }
@@ -111,12 +114,17 @@ impl Plan {
 impl Gateway {
     /// Atomically replaces the settings file.
     pub fn set(&mut self, key: &str, value: &str) {
-        set(&mut self.settings, key, value);
-        write_settings(&self.folder, &self.settings);
+        self.edit([(key, Some(value))]);
     }
 
-    pub fn unset(&mut self, key: &str) {
-        self.settings.retain(|(known, _)| known != key);
+    /// Writes all changes at once, so that the gateway cannot act on a part. `None` removes the key.
+    pub fn edit<'a>(&mut self, changes: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) {
+        for (key, value) in changes {
+            match value {
+                Some(value) => set(&mut self.settings, key, value),
+                None => self.settings.retain(|(known, _)| known != key),
+            }
+        }
         write_settings(&self.folder, &self.settings);
     }
 
@@ -155,17 +163,27 @@ impl Gateway {
 
     /// Returns the number of the only generation.
     pub fn serving(&self) -> u64 {
-        let alone = |status: &Value| in_state(status, "serving").len() == 1;
-        in_state(&self.until("one generation serves", alone), "serving")[0].0
+        self.serving_from(0).0
+    }
+
+    /// Returns the process ID of the only generation.
+    pub fn serving_pid(&self) -> u32 {
+        self.serving_from(0).1
     }
 
     /// Waits until a generation after `before` has replaced it.
     pub fn until_after(&self, before: u64) -> u64 {
-        let later = |status: &Value| {
-            let serving = in_state(status, "serving");
-            serving.len() == 1 && serving[0].0 > before
-        };
-        in_state(&self.until("a new generation serves", later), "serving")[0].0
+        self.serving_from(before + 1).0
+    }
+
+    /// Ignores the outdated status of a replaced generation, which accepts connections until it starts to drain.
+    fn serving_from(&self, first: u64) -> (u64, u32) {
+        let first = first.max(self.newest.get());
+        let alone = |status: &Value| matches!(in_state(status, "serving")[..], [(only, _)] if only >= first);
+        let status = self.until(&format!("generation {first} or a later one serves"), alone);
+        let serving = in_state(&status, "serving")[0];
+        self.newest.set(serving.0);
+        serving
     }
 
     pub fn log(&self) -> String {
@@ -179,7 +197,7 @@ impl Gateway {
     /// Replaces the executable.
     pub fn replace_program(&self, with: &str) {
         let staged = self.folder.path().join("portcullis.new");
-        fs::copy(with, &staged).unwrap();
+        copy_program(with, &staged);
         fs::rename(staged, self.folder.path().join("portcullis")).unwrap();
     }
 
@@ -218,15 +236,18 @@ pub fn in_state(status: &Value, state: &str) -> Vec<(u64, u32)> {
     of_state.map(|g| (number(&g["generation"]), u32::try_from(number(&g["pid"])).unwrap())).collect()
 }
 
-pub fn kill(pid: u32, signal: Signal) {
-    let pid = Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
-    kill_process(pid, signal).unwrap();
+pub fn process(pid: u32) -> Pid {
+    Pid::from_raw(i32::try_from(pid).unwrap()).unwrap()
 }
 
-/// Zombies do not count.
-pub fn is_alive(pid: u32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
+pub fn kill(pid: u32, signal: Signal) {
+    kill_process(process(pid), signal).unwrap();
+}
+
+/// Copies in another process. A child that another test is starting would inherit a descriptor of this one, and a file
+/// that is open for writing cannot be executed (`ETXTBSY`).
+fn copy_program(from: &str, to: &Path) {
+    assert!(Command::new("cp").arg(from).arg(to).status().unwrap().success());
 }
 
 /// Private memory of a process in KiB.

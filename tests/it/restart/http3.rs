@@ -14,14 +14,15 @@ use portcullis::supervisor::messages::{FromGeneration, ToGeneration};
 use portcullis::testing::backend::Backend;
 use portcullis::testing::client::Client;
 use portcullis::testing::eventually_async;
+use portcullis::testing::process::has_exited;
 use quinn::{ConnectionError, ReadError, TransportConfig};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
 use super::backend::{self, PIECE, PIECES};
-use super::gateway::{Gateway, HOST, Plan, in_state, is_alive, kill, own_memory};
-use crate::http3::client::{DATA, Http3, config, frame, head, receive};
+use super::gateway::{Gateway, HOST, Plan, kill, own_memory, process};
+use crate::http3::client::{DATA, Http3, config, control, frame, head, receive};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Habit {
@@ -42,6 +43,15 @@ struct Load {
     repeated: Cell<u32>,
 }
 
+impl Load {
+    /// Resolves when more than `count` crashes have ended.
+    async fn crash_after(&self, count: u32) {
+        while self.crashes_ended.get() <= count {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
 /// Sends requests without a pause for crashes. Like a browser, the client pings while it waits, and repeats a request
 /// after a stateless reset. Only a connection that is older than a crash may fail.
 async fn work(address: SocketAddr, habit: Habit, load: &Load) {
@@ -56,7 +66,16 @@ async fn work(address: SocketAddr, habit: Habit, load: &Load) {
         let has_crashed = || load.crashes_started.get() > before;
         let mut config = config(None);
         config.transport_config(transport.clone());
-        let mut client = Http3::with(address, HOST, config).await;
+        // A handshake has no stateless reset: it stalls if the process has acknowledged a part of it and then dies.
+        let handshake = tokio::select! {
+            handshake = Http3::handshake(address, HOST, config) => handshake,
+            () = load.crash_after(before) => continue,
+        };
+        let mut client = match handshake {
+            Err(ConnectionError::Reset) if has_crashed() => continue,
+            handshake => handshake.expect("a handshake"),
+        };
+        client.open_uni(&control(&[])).await;
         loop {
             let response = match client.ask(&head("GET", HOST, path, &[])).await {
                 Err(ReadError::ConnectionLost(ConnectionError::Reset)) if has_crashed() => {
@@ -83,10 +102,9 @@ async fn work(address: SocketAddr, habit: Habit, load: &Load) {
 
 /// Returns before the replacement serves.
 async fn crash(gateway: &Gateway) {
-    let status = gateway.until("one serves", |status| in_state(status, "serving").len() == 1);
-    let (_, pid) = in_state(&status, "serving")[0];
+    let pid = gateway.serving_pid();
     kill(pid, Signal::KILL);
-    eventually_async("it has exited", || !is_alive(pid)).await;
+    eventually_async("it has exited", || has_exited(process(pid))).await;
 }
 
 /// Changes a setting and waits for the next generation, while the clients of this thread continue.
@@ -174,7 +192,7 @@ async fn switching_off_finishes_downloads_and_closes_the_port() {
 #[tokio::test]
 async fn an_idle_connection_takes_at_most_40_kib() {
     let gateway = Plan::new(backend::start()).with("use-http3", "true").with("workers", "1").start();
-    let status = gateway.until("one serves", |status| in_state(status, "serving").len() == 1);
+    let pid = gateway.serving_pid();
     let mut clients = Vec::new();
     let mut memory_with = async |count| {
         while clients.len() < count {
@@ -182,7 +200,7 @@ async fn an_idle_connection_takes_at_most_40_kib() {
             assert_eq!(client.get(HOST, "/").await.status, 200);
             clients.push(client);
         }
-        own_memory(in_state(&status, "serving")[0].1)
+        own_memory(pid)
     };
     let (before, after) = (memory_with(50).await, memory_with(250).await);
     assert!(after - before <= 200 * 40, "{} KiB each", (after - before) / 200);

@@ -14,6 +14,7 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::TokioIo;
+use portcullis::testing::eventually_async;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -68,6 +69,8 @@ pub fn during<T: Send + 'static>(
         let tasks = clients.start(load);
         // Starts with load, because restarting an idle gateway is easy.
         sleep(Duration::from_millis(500)).await;
+        eventually_async("a handshake for each client", || tally.handshakes.get() >= tasks.len() as u64)
+            .await;
         let done = tokio::task::spawn_blocking(meanwhile).await.unwrap();
         sleep(Duration::from_millis(500)).await;
         clients.over.set(true);

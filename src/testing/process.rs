@@ -1,0 +1,24 @@
+//! States of other processes. A signal takes effect in one thread after the other, later than `kill` returns.
+
+use std::fs;
+
+use portcullis_net::testing::eventually;
+use rustix::process::{Pid, Signal, kill_process};
+
+/// Sends SIGSTOP and waits until no thread can accept a connection or read a datagram.
+pub fn freeze(process: Pid) {
+    kill_process(process, Signal::STOP).expect("a process");
+    eventually("all threads to stop", || {
+        let threads = fs::read_dir(format!("/proc/{}/task", process.as_raw_nonzero())).expect("a process");
+        let mut states = threads.flatten().filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
+        states.all(|stat| stat.contains(") T "))
+    });
+}
+
+/// Whether all threads have exited. Sockets and locks stay open while only the first thread is a zombie.
+pub fn has_exited(process: Pid) -> bool {
+    let Ok(status) = fs::read_to_string(format!("/proc/{}/status", process.as_raw_nonzero())) else {
+        return true;
+    };
+    status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
+}
