@@ -59,7 +59,7 @@ fn begin(gateway: &Gateway) -> (String, String) {
 fn sets_one_cookie_and_keeps_the_endpoint() {
     let (gateway, backends) = start(&ingress(&[]));
     let mut served = BTreeSet::new();
-    for _ in 0..30 {
+    for _ in 0..60 {
         let (cookie, name) = begin(&gateway);
         for _ in 0..3 {
             let again = ask(&gateway, &format!("a=b; {cookie}; c=d"));
@@ -117,7 +117,7 @@ fn replicas_accept_the_same_cookies() {
 fn only_sessions_of_removed_endpoints_move() {
     for mode in ["balanced", "persistent"] {
         let (gateway, backends) = start(&ingress(&[("affinity-mode", mode)]));
-        let sessions: Vec<_> = (0..30).map(|_| begin(&gateway)).collect();
+        let sessions: Vec<_> = (0..60).map(|_| begin(&gateway)).collect();
         // An endpoint that is not ready counts as removed.
         let [one, two, three] = backends.each_ref().map(Backend::address);
         let unready = service("web", &[one, two]) + &endpoint_slice("web", 2, three, "{ready: false}");

@@ -221,7 +221,9 @@ fn an_invalid_file_does_not_affect_others() {
     wait_for(|| good(&secret("web")) && good(&map));
 
     // An invalid manifest keeps its last valid content.
-    std::fs::write(state.path("manifests/db.yaml"), "kind: [\n").unwrap();
+    // Renamed, because a file that was just truncated is valid and has no account.
+    std::fs::write(state.path("staged"), "kind: [\n").unwrap();
+    std::fs::rename(state.path("staged"), state.path("manifests/db.yaml")).unwrap();
     std::fs::write(state.path("manifests/api.yaml"), account("api")).unwrap();
     std::fs::remove_file(secret("web")).unwrap();
     wait_for(|| good(&secret("web")) && good(&secret("api")));

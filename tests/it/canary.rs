@@ -155,7 +155,7 @@ fn sessions_stay_at_canary_or_main() {
         (format!("Cookie: {cookie}\r\n"), response.text())
     };
     let mut seen = Vec::new();
-    for _ in 0..20 {
+    for _ in 0..40 {
         let (cookie, name) = begin("");
         for field in ["", "X-Canary: always\r\n", "X-Canary: never\r\n"] {
             let again = ask(&gateway, &format!("{cookie}{field}"));

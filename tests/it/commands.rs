@@ -151,7 +151,7 @@ fn invalid_roots_and_chains_have_clear_messages() {
 fn reports_an_unusable_state_directory() {
     let backend = Backend::echo();
     let gateway = Gateway::with(&backend, &["state-dir: /dev/null/state"]);
-    assert!(gateway.log().contains("the state directory is not usable"), "{}", gateway.log());
+    eventually("the warning", || gateway.log().contains("the state directory is not usable"));
     assert_eq!(gateway.client().get("a.example", "/").status, 200);
 }
 

@@ -11,6 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::gateway::{Gateway, Setup};
+use crate::verdicts::api;
 
 /// Returns clients that are connected, idle after a response, or within a request head, each with the rest of `request`.
 fn probes(address: SocketAddr, request: &str) -> [(Client, &str); 4] {
@@ -28,10 +29,6 @@ fn get(path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")
 }
 
-fn wait_for_drain(gateway: &Gateway) {
-    eventually("the drain", || gateway.log().contains("draining connections"));
-}
-
 #[test]
 fn probes_succeed_across_a_restart_and_silent_clients_do_not_prevent_it() {
     let gateway = Setup::new().start();
@@ -39,7 +36,8 @@ fn probes_succeed_across_a_restart_and_silent_clients_do_not_prevent_it() {
     let requests = ["/healthz", "/readyz"].map(get);
     let probes = requests.each_ref().map(|request| probes(gateway.admin, request));
     gateway.hang_up();
-    wait_for_drain(&gateway);
+    // A generation logs its drain before its admin port knows, and reports its connections after that.
+    eventually("the drain", || api(&gateway, "status")["generations"][0]["connections"].is_number());
     for (mut client, rest) in probes.into_iter().flatten() {
         let response = client.ask(rest);
         assert_eq!((response.status, response.fields.get("connection")), (200, Some("close")));
@@ -54,7 +52,7 @@ fn probes_are_answered_after_sigterm() {
     let request = get("/readyz");
     let probes = probes(gateway.admin, &request);
     gateway.terminate();
-    wait_for_drain(&gateway);
+    eventually("the drain", || TcpStream::connect(gateway.admin).is_err());
     for (mut client, rest) in probes {
         let response = client.ask(rest);
         assert_eq!((response.status, response.text().as_str()), (503, "draining\n"));
@@ -106,7 +104,7 @@ fn calls_to_the_ca_of_a_gateway_are_answered_during_a_drain() {
         let gateway = setup.setting(&format!("state-dir: {}", state.path().display())).start();
         let callers = Callers::connect(address);
         signal(&gateway);
-        wait_for_drain(&gateway);
+        eventually("the drain", || gateway.log().contains("draining connections"));
         callers.assert_answered();
     }
 }

@@ -9,9 +9,10 @@ use portcullis::sources::directory::Directory;
 use portcullis::store::objects::{Kind, ObjectName};
 use portcullis::testing::backend::Backend;
 use portcullis::testing::eventually;
+use portcullis::testing::process::{freeze, has_exited};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
-use crate::gateway::{Gateway, Setup};
+use crate::gateway::{Gateway, Setup, eventually_compiled};
 use crate::manifests::{Ingress, service};
 
 const REFUSED: &str = "RefusedAfterCrash";
@@ -60,7 +61,7 @@ fn the_next_generation_refuses_the_object_until_it_changes() {
     let gateway = Setup::new().manifest(site(&backend)).start();
     limit_memory(gateway.processes()[1]);
     gateway.write("large.yaml", &large());
-    eventually("the refusal in the log", || gateway.log().contains(REFUSED));
+    eventually_compiled("the refusal in the log", || gateway.log().contains(REFUSED));
     assert_eq!(statuses(&gateway, ["/", "/large/1"]), [200, 503]);
     eventually("the problem", || gateway.admin("/api/v1/problems").contains(REFUSED));
     gateway.restart();
@@ -78,17 +79,15 @@ fn the_state_directory_keeps_the_mark_if_the_supervisor_dies_too() {
     let folder = folder_with(&site(&backend));
     let gateway = start_with_state(folder.path());
     let [supervisor, generation] = gateway.processes();
-    kill_process(supervisor, Signal::STOP).unwrap();
+    freeze(supervisor);
     limit_memory(generation);
     fs::write(folder.path().join("staged"), large()).unwrap();
     fs::rename(folder.path().join("staged"), folder.path().join("manifests/large.yaml")).unwrap();
-    eventually("the crash", || {
-        status_field(generation, "State:") == "Z" && status_field(generation, "Threads:") == "1"
-    });
+    eventually_compiled("the crash", || has_exited(generation));
     drop(gateway);
 
     let gateway = start_with_state(folder.path());
-    eventually("the refusal in the log", || gateway.log().contains(REFUSED));
+    eventually_compiled("the refusal in the log", || gateway.log().contains(REFUSED));
     assert_eq!(statuses(&gateway, ["/"]), [200]);
     assert_eq!(fs::read_dir(folder.path().join("state/crash-marks")).unwrap().count(), 1);
 }

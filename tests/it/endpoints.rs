@@ -40,6 +40,7 @@ fn an_unreachable_endpoint_is_skipped_by_all_workers() {
     assert_eq!((&reported[0]["reason"], reported.as_array().unwrap().len()), (&json!("connect"), 1));
     let status: Value = serde_json::from_str(&gateway.admin("/api/v1/status")).unwrap();
     assert_eq!((&status["endpoints"], &status["endpoints_unhealthy"]), (&json!(2), &json!(1)));
+    eventually("the log line", || gateway.log().contains("endpoint is unreachable"));
     assert_eq!(gateway.log().matches("endpoint is unreachable").count(), 1);
 }
 
@@ -100,7 +101,7 @@ fn skips_endpoints_until_the_health_check_succeeds() {
         assert_eq!(client.get("a.example", "/x").status, 200);
     }
     assert_eq!(request_count(), before + 5);
-    assert!(gateway.log().contains("endpoint is healthy again"), "{}", gateway.log());
+    eventually("the log line", || gateway.log().contains("endpoint is healthy again"));
 }
 
 #[test]

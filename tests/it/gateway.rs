@@ -21,6 +21,15 @@ use tempfile::TempDir;
 
 use crate::manifests::{Ingress, secret, service};
 
+/// Like [`eventually`], for a gateway that may be compiling a large manifest. That takes seconds of CPU time.
+pub fn eventually_compiled(what: &str, mut condition: impl FnMut() -> bool) {
+    let started_at = Instant::now();
+    while !condition() {
+        assert!(started_at.elapsed() < 6 * TEST_TIMEOUT, "timeout: {what}");
+        thread::sleep(Duration::from_millis(10));
+    }
+}
+
 pub struct Setup {
     folder: TempDir,
     settings: String,
@@ -224,7 +233,9 @@ impl Gateway {
             before.is_some()
         });
         self.hang_up();
-        eventually("another generation", || self.serving().is_some_and(|(now, _)| Some(now) > before));
+        eventually_compiled("another generation", || {
+            self.serving().is_some_and(|(now, _)| Some(now) > before)
+        });
     }
 
     /// Returns the number of the generation that serves, and how many there are.
@@ -314,14 +325,10 @@ impl Gateway {
     }
 
     fn wait_until_it_answers(&mut self, proxied: bool) {
-        let started_at = Instant::now();
-        while TcpStream::connect(self.http).is_err() {
-            if let Some(status) = self.process.try_wait().unwrap() {
-                panic!("the gateway ended with {status}:\n{}", self.log());
-            }
-            assert!(started_at.elapsed() < TEST_TIMEOUT, "the gateway does not listen:\n{}", self.log());
-            thread::sleep(Duration::from_millis(10));
-        }
+        eventually_compiled("the HTTP port", || {
+            assert_eq!(self.process.try_wait().unwrap(), None, "the gateway ended");
+            TcpStream::connect(self.http).is_ok()
+        });
         // The port listens just before the workers start.
         let mut client = Client::plain(self.http);
         if proxied {

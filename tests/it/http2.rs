@@ -427,7 +427,7 @@ fn times_out_clients_without_a_window() {
     assert!(grown < 32 * 1024, "{grown} KiB more than before");
     // Reading one byte at a time is too slow as well.
     client.get(41, "a.example", "/");
-    eventually("the request", || backend.open_connections() == 1);
+    eventually("the request", || backend.requests().len() == 21);
     let mut drips = 0;
     while backend.open_connections() > 0 && drips < 600 {
         client.send(WINDOW_UPDATE, 0, 41, 1u32.to_be_bytes());

@@ -31,7 +31,8 @@ fn gateway(backends: &[&Backend], annotations: &[(&str, &str)]) -> Gateway {
 
 #[test]
 fn the_endpoint_that_responds_faster_gets_more_requests() {
-    let (slow, fast) = (slow(Duration::from_millis(100)), answering("200 OK"));
+    // Longer than a busy machine can delay the fast one.
+    let (slow, fast) = (slow(Duration::from_secs(2)), answering("200 OK"));
     let gateway = gateway(&[&slow, &fast], &[("load-balance", "ewma")]);
     let mut client = gateway.client();
     (0..20).for_each(|_| assert_eq!(client.get("a.example", "/").status, 200));

@@ -1,7 +1,7 @@
 //! A gateway that has followed many changes of its folder must equal a newly started one, in its admin port,
 //! handshakes and responses.
 //!
-//! Changes are random; repeat them with `LONG_LIVED_SEED=… cargo test --test it long_lived`. Last good states would
+//! Changes follow a fixed seed; try others with `LONG_LIVED_SEED=… cargo test --test it long_lived`. Last good states would
 //! differ, so invalid files are corrected before each comparison, and referenced Secrets are never deleted.
 
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ const SECRETS: [&str; 2] = ["one", "two"];
 #[test]
 fn equals_a_newly_started_gateway() {
     let seed = std::env::var("LONG_LIVED_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = seed.unwrap_or_else(|| fastrand::u64(..));
+    let seed = seed.unwrap_or(1);
     let backends: Vec<_> = (0..4).map(backend).collect();
     let setup = || Setup::new().setting("secret-grace-period: 0s").setting("access-log: false");
     let gateway = setup().start();

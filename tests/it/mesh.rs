@@ -50,10 +50,10 @@ fn strict_requires_a_client_certificate() {
     assert_eq!(kept.get("a.example", "/").status, 200);
     // An invalid policy keeps the last valid one, which is PERMISSIVE.
     mesh.policy(&peer_authentication("STRIKT"));
-    thread::sleep(Duration::from_millis(500));
+    eventually("the last good policy", || {
+        mesh.gateway.admin("/api/v1/policies").contains(r#""in_force":"last-good""#)
+    });
     assert_eq!(mesh.anonymous().get("a.example", "/").status, 200);
-    let policies = mesh.gateway.admin("/api/v1/policies");
-    assert!(policies.contains(r#""in_force":"last-good""#), "{policies}");
     assert!(mesh.status().contains("1 policies, see /api/v1/policies"), "{}", mesh.status());
 }
 

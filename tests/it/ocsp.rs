@@ -52,6 +52,14 @@ fn stapled(ca: &Ca, responder: &Responder) -> Site {
     site
 }
 
+/// The gateway uses a response before it has written it.
+fn until_cached(site: &Site, extension: &str) {
+    eventually("the response on disk", || {
+        let mut files = fs::read_dir(site.responses()).into_iter().flatten().flatten();
+        files.any(|file| file.path().extension().is_some_and(|it| it == extension))
+    });
+}
+
 #[test]
 fn the_first_handshake_is_stapled() {
     let ca = Arc::new(Ca::new("issuer"));
@@ -65,6 +73,7 @@ fn the_first_handshake_is_stapled() {
     assert_eq!(site.metric("portcullis_ocsp_fetches_total"), 1.0);
     assert!((3000.0..=3600.0).contains(&site.metric("portcullis_ocsp_staple_remaining_seconds")));
 
+    until_cached(&site, "der");
     responder.behave(Manner::Down);
     let site = site.kill().start();
     assert!(is_stapled(&site.handshake("a.example"), &ca, now()), "the first handshake after a restart");
@@ -285,10 +294,7 @@ fn revocations_survive_a_restart() {
         let site = stapled(&ca, &responder);
         responder.behave(Manner::Revoked);
         site.eventually_in("a.example", "revoked");
-        let is_kept = |file: fs::DirEntry| file.path().extension().is_some_and(|it| it == "withdrawn");
-        eventually("the answer on disk", || {
-            fs::read_dir(site.responses()).unwrap().any(|file| file.is_ok_and(is_kept))
-        });
+        until_cached(&site, "withdrawn");
         responder.behave(Manner::Cached);
         let site = if is_reload {
             // The next generation gets the revocation from this one, not from disk.

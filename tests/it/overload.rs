@@ -155,7 +155,9 @@ fn uploads_that_stall_after_their_admission_are_shed() {
         let log = gateway.log();
         log.contains("memory_limit") && log.contains("memory is scarce")
     });
-    assert!(gateway.admin("/api/v1/problems").contains("Connections reset at the memory limit"));
+    eventually("a row in problems", || {
+        gateway.admin("/api/v1/problems").contains("Connections reset at the memory limit")
+    });
     drop(clients);
     eventually("the memory to return", || used_mib(&gateway) < before + 24);
 }

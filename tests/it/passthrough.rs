@@ -240,7 +240,7 @@ fn connections_survive_a_restart_until_idle() {
     let mut client = connect();
     thread::scope(|scope| {
         let restart = scope.spawn(|| gateway.restart());
-        eventually("the next generation", || gateway.admin("/api/v1/status").contains("draining"));
+        eventually("the drain", || gateway.log().contains("draining connections"));
         client.write_all(b"still").unwrap();
         let mut answer = [0; 5];
         client.read_exact(&mut answer).unwrap();

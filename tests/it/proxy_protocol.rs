@@ -4,6 +4,7 @@ use std::net::TcpStream;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
 use portcullis::testing::message::Request;
 use portcullis::testing::wire::Wire;
 
@@ -87,7 +88,7 @@ fn closes_connections_without_a_header() {
     assert!(Client::try_tls(gateway.https, Some("a.example"), &[]).is_err());
     assert!(backend.requests().is_empty());
     // Including a ClientHello instead of a header.
-    assert!(gateway.metric("portcullis_proxy_headers_refused_total") >= 5.0);
+    eventually("the count", || gateway.metric("portcullis_proxy_headers_refused_total") >= 5.0);
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn supports_the_proxy_protocol() {
 fn an_unavailable_port_does_not_affect_others() {
     let backend = TcpBackend::echo();
     let [free] = ports::free::<1>().map(|port| port.to_string());
-    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let other = TcpListener::bind(ports::free_addresses::<1>()[0]).unwrap();
     let taken = other.local_addr().unwrap().port().to_string();
     let gateway = setup(&backend, &[(&taken, "default/db:80"), (&free, "default/db:80")]).start();
     assert_eq!(answer(connect(&free).unwrap(), b""), b"bye");

@@ -175,7 +175,7 @@ fn times_out_clients_that_do_not_read() {
     let gateway = Gateway::with(&backend, &["client-body-timeout: 500ms"]);
     let mut client = gateway.client();
     client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
-    eventually("the request", || backend.open_connections() == 1);
+    eventually("the request", || backend.requests().len() == 1);
     eventually("the end of the response", || backend.open_connections() == 0);
     assert!(!client.response().complete);
 }
@@ -269,7 +269,7 @@ fn closes_idle_connections_without_free_file_descriptors() {
         gateway.forbid_new_files()
     });
     assert_eq!(gateway.client().get("a.example", "/").status, 200);
-    assert!(gateway.log().contains("cannot accept connections"), "there was a file descriptor left");
+    eventually("a failed accept in the log", || gateway.log().contains("cannot accept connections"));
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! UDP services (`udp-services-configmap`).
 
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
 use portcullis::net::udp::dropped;
+use portcullis::testing::process::freeze;
 use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -60,7 +60,7 @@ fn client(port: &str) -> UdpSocket {
     socket
 }
 
-/// Repeats `text` until there is a response.
+/// Repeats `text` until there is a response. Skips late responses to the repetitions of an earlier text.
 fn ask(client: &UdpSocket, text: &str) -> String {
     let (mut buffer, mut answer) = ([0; 2048], None);
     client.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
@@ -68,7 +68,7 @@ fn ask(client: &UdpSocket, text: &str) -> String {
         // Refused while the port is closed.
         let received = client.send(text.as_bytes()).and_then(|_| client.recv(&mut buffer));
         answer = received.ok().map(|length| String::from_utf8_lossy(&buffer[..length]).into_owned());
-        answer.is_some()
+        answer.as_ref().is_some_and(|answer| answer.starts_with(text))
     });
     answer.unwrap()
 }
@@ -91,7 +91,9 @@ fn sessions_close_when_idle() {
     eventually("the end of both", || gateway.metric("portcullis_relayed_connections") == 0.0);
     let line = format!("\"CONNECT udp://:{port} UDP\" 200 ");
     eventually("their lines", || gateway.log().matches(&line).count() == 2);
-    assert_ne!(session(&ask(&one, "c")), session(&first));
+    // The kernel can give the new session the port of the first.
+    ask(&one, "c");
+    assert_eq!(gateway.metric("portcullis_relayed_connections_total"), 3.0);
     let found = gateway.admin("/api/v1/diagnostics");
     assert!(found.contains("InvalidService") && !found.contains("PortUnavailable"), "{found}");
 }
@@ -150,12 +152,7 @@ impl Relay {
     fn burst(&self, send: impl FnOnce()) {
         let status: Value = serde_json::from_str(&self.gateway.admin("/api/v1/status")).unwrap();
         let pid = Pid::from_raw(status["pid"].as_i64().unwrap() as i32).unwrap();
-        kill_process(pid, Signal::STOP).unwrap();
-        eventually("all threads to stop", || {
-            let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())).unwrap().flatten();
-            let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
-            states.all(|stat| stat.contains(") T "))
-        });
+        freeze(pid);
         send();
         kill_process(pid, Signal::CONT).unwrap();
     }

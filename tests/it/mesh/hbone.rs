@@ -225,6 +225,8 @@ async fn policies_apply_to_the_application_port() {
     assert_eq!(text, "access denied: no policy allows this client\n");
     let reason = "tunnel denied: allow policies exist, but none allowed";
     eventually_async("the reason in the log", || mesh.gateway.log().contains(reason)).await;
+    // After the echo, the workload has also counted the tunnels from before the policy.
+    proxy(&mesh, &web).await.tunnel(backend.address).await.echo("allowed").await.unwrap();
     let before = backend.accepted();
     assert_eq!(proxy(&mesh, &job).await.tunnel(backend.address).await.status, 401);
     assert_eq!(backend.accepted(), before, "nothing reaches the workload that is refused");
@@ -308,11 +310,11 @@ async fn forwards_resets_of_clients() {
 #[tokio::test]
 async fn closes_idle_tunnels_only() {
     let backend = TcpBackend::echo();
-    let mesh = Mesh::before(backend.address, &["hbone-idle-timeout: 1s"]);
+    let mesh = Mesh::before(backend.address, &["hbone-idle-timeout: 3s"]);
     let web = mesh.ca.issue(WEB);
     let mut proxy = proxy(&mesh, &web).await;
     let (mut silent, mut used) = (proxy.tunnel(backend.address).await, proxy.tunnel(backend.address).await);
-    for _ in 0..8 {
+    for _ in 0..16 {
         used.echo("tick").await.unwrap();
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
@@ -350,7 +352,7 @@ async fn drains_tunnels() {
     let to = backend.address.to_string();
     // Clients may open tunnels until the GOAWAY arrives.
     let mut refused = false;
-    for _ in 0..200 {
+    for _ in 0..1000 {
         refused = proxy.open(&to).await.is_err();
         if refused {
             break;
