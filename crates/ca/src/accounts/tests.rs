@@ -178,15 +178,15 @@ async fn a_renewal_replaces_key_and_certificate() {
 #[tokio::test]
 async fn jitter_spreads_renewals_of_certificates_issued_together() {
     let mut fixture = Fixture::new().await;
-    fixture.store.contents().accounts = (0..40).map(|i| account("shop", &format!("a{i}"))).collect();
+    fixture.store.contents().accounts = (0..80).map(|i| account("shop", &format!("a{i}"))).collect();
     fixture.options.grace.jitter = 0.1;
     fixture.pass(NOW).await;
     let at = |day: i64| NOW + time::Duration::days(day);
     assert_eq!(fixture.pass(at(35)).await.refreshed, 0);
     let first = fixture.pass(at(41)).await.refreshed;
     let rest = fixture.pass(at(46)).await.refreshed;
-    assert!(first > 5 && rest > 5, "{first} and {rest}");
-    assert_eq!(first + rest, 40);
+    assert!(first > 10 && rest > 10, "{first} and {rest}");
+    assert_eq!(first + rest, 80);
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_net::drain::Drain;
+use portcullis_net::testing::ports;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterKey;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -111,8 +112,17 @@ pub async fn read_head(stream: &mut TcpStream) -> Option<String> {
 }
 
 /// Returns an address that refuses connections.
-pub async fn refusing() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+pub fn refusing() -> SocketAddr {
+    let [address] = ports::free_addresses();
+    address
+}
+
+/// Lets the other tasks of this thread exchange their data. It counts turns of the runtime, because a single sleep can
+/// pass while the thread does not run.
+pub async fn settle() {
+    for _ in 0..30 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
 }
 
 pub fn upstream() -> Upstream {

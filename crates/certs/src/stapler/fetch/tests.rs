@@ -291,9 +291,8 @@ async fn slow_responders_cause_a_timeout() {
 
 #[tokio::test]
 async fn refused_connections_are_reported() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/", listener.local_addr().unwrap());
-    drop(listener);
+    let [address] = portcullis_net::testing::ports::free_addresses();
+    let url = format!("http://{address}/");
     let result = fetch(order(&url, loopback())).await;
     assert!(matches!(result, Err(FetchError::Connect(io::ErrorKind::ConnectionRefused))), "{result:?}");
 }

@@ -26,7 +26,9 @@ use tokio::task::spawn_local;
 
 use super::super::error::FailureReason;
 use super::super::multiplexed::connection::MAX_STREAMS;
-use super::super::tests::{Upload, backend, cluster, collect, gateway, policy, read_head, request, upstream};
+use super::super::tests::{
+    Upload, backend, cluster, collect, gateway, policy, read_head, request, settle, upstream,
+};
 
 /// Runs hyper's tasks on the thread of the test.
 #[derive(Clone, Copy)]
@@ -214,7 +216,7 @@ async fn reports_backends_without_http2() {
 /// Advances the clock by `minutes` after pending work is done.
 async fn wait(deadlines: &Deadlines, minutes: u64) {
     for _ in 0..minutes * 2 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        settle().await;
         deadlines.advance(300);
     }
 }

@@ -109,7 +109,7 @@ async fn a_client_timeout_marks_the_endpoint_as_unreachable() {
 
 #[tokio::test(flavor = "local")]
 async fn retries_an_endpoint_after_a_pause() {
-    let down = refusing().await;
+    let down = refusing();
     let (address, _) = replying(OK).await;
     let (upstream, cluster) = (upstream(), cluster(&[down, address]));
     for _ in 0..4 {
@@ -130,7 +130,7 @@ async fn retries_an_endpoint_after_a_pause() {
 
 #[tokio::test(flavor = "local")]
 async fn tries_all_endpoints_if_all_are_unreachable() {
-    let (one, two) = (refusing().await, refusing().await);
+    let (one, two) = (refusing(), refusing());
     let (upstream, cluster) = (upstream(), cluster(&[one, two]));
     for _ in 0..4 {
         assert!(get(&upstream, &cluster).await.is_err());
@@ -146,7 +146,7 @@ async fn tries_all_endpoints_if_all_are_unreachable() {
 
 #[tokio::test(flavor = "local")]
 async fn a_session_returns_to_its_endpoint() {
-    let (one, two) = (refusing().await, refusing().await);
+    let (one, two) = (refusing(), refusing());
     let (upstream, cluster, policy) = (upstream(), cluster(&[one, two]), policy(BackendProtocol::Http1));
     let affinity = Affinity {
         mode: AffinityMode::Balanced,

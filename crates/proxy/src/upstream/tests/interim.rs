@@ -146,7 +146,7 @@ async fn sends_the_body_after_one_second_without_100_continue() {
         let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
         let log = seen.clone();
         spawn_local(async move {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            settle().await;
             assert!(log.borrow().is_empty(), "too early");
             deadlines.advance(11);
         });

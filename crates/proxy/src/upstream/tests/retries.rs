@@ -128,7 +128,7 @@ async fn discards_connections_with_unexpected_data() {
 #[tokio::test(flavor = "local")]
 async fn skips_endpoints_that_refuse_connections() {
     let (address, _) = replying(&b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"[..]).await;
-    let (upstream, cluster) = (upstream(), cluster(&[refusing().await, address, refusing().await]));
+    let (upstream, cluster) = (upstream(), cluster(&[refusing(), address, refusing()]));
     for _ in 0..6 {
         let post = request(Method::POST, "body");
         upstream.forward_plainly(&cluster, &policy(BackendProtocol::Http1), post).await.unwrap();
@@ -137,7 +137,7 @@ async fn skips_endpoints_that_refuse_connections() {
 
 #[tokio::test(flavor = "local")]
 async fn reports_unavailable_backends() {
-    let error = get(&upstream(), &cluster(&[refusing().await, refusing().await])).await.err().unwrap();
+    let error = get(&upstream(), &cluster(&[refusing(), refusing()])).await.err().unwrap();
     assert_eq!(
         (error.reason.status(), error.to_string()),
         (StatusCode::BAD_GATEWAY, "upstream_connect_refused".into())
@@ -294,7 +294,7 @@ async fn resolves_names() {
 fn keep_advancing(deadlines: Deadlines) {
     spawn_local(async move {
         loop {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            settle().await;
             deadlines.advance(1200);
         }
     });
