@@ -1,6 +1,7 @@
 //! Two namespaces on one host: `shop` owns it, and the objects of `blog` are younger.
 
 mod neighbors;
+mod restrictions;
 
 use std::process::Command;
 

@@ -184,6 +184,7 @@ impl Gateway {
             passthrough: None,
             snippet: None,
             location_route: None,
+            owner: None,
             tenure: None,
         };
         self.snapshot.hosts.set(&pattern, Some(Arc::new(host)));
@@ -207,6 +208,7 @@ impl Gateway {
             passthrough: None,
             snippet: None,
             location_route: None,
+            owner: None,
             tenure: None,
         };
         self.snapshot.hosts.set(&known.pattern, Some(Arc::new(host)));

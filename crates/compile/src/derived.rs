@@ -38,6 +38,8 @@ impl Hash for Identity {
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) enum Change {
     RedirectToHttps,
+    /// For a guest on a host that its owner closes.
+    Closed,
     /// The snippet of a guest, and that of the host.
     GuestSnippet(Identity, Option<Identity>),
     /// The options of the host, and the effects of the route.

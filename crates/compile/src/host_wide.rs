@@ -3,6 +3,7 @@
 //!
 //! The exception is a guest's requirement for client certificates, which covers the host if it can be enforced.
 
+mod guests;
 mod locations;
 pub(super) mod snippets;
 
@@ -15,7 +16,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::Snippet;
 use portcullis_snapshot::client_auth::ClientAuth;
-use portcullis_snapshot::hosts::{HttpsRedirect, RoutePolicy};
+use portcullis_snapshot::hosts::{HostOwner, HttpsRedirect, RoutePolicy};
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::{Effects, StatedTls};
 use portcullis_store::{Store, annotations};
@@ -36,6 +37,7 @@ pub(super) struct HostWide {
     /// When to compile the host again without a change, in seconds since the Unix epoch.
     pub recheck_at: Option<i64>,
     pub snippet: Option<Arc<Snippet>>,
+    pub owner: Option<HostOwner>,
     /// The sets whose snippets forward requests.
     forwarders: Vec<Arc<RouteSet>>,
     /// `proxy_ssl_*` of the oldest snippet that has any.
@@ -74,6 +76,10 @@ impl HostWide {
         found.extend(about_clients);
         let with_snippet = own.iter().filter_map(|set| Some((*set, snippets::of_set(settings, set)?)));
         let forwarders = with_snippet.clone().filter(|(_, snippet)| !snippet.services.is_empty());
+        let owner = HostOwner {
+            namespace: ownership.oldest.name.namespace.clone(),
+            restricts_access: with_snippet.clone().any(|(_, snippet)| !snippet.is_passive()),
+        };
         let backend_tls = with_snippet.filter_map(|(set, _)| set.host_effects.backend_tls.clone()).next();
         let mut host = Self {
             forwarders: forwarders.map(|(set, _)| set.clone()).collect(),
@@ -81,6 +87,7 @@ impl HostWide {
             client_auth: auth,
             recheck_at,
             snippet: snippets::of_host(settings, &own, derived),
+            owner: Some(owner),
             refusal: own.iter().find_map(|set| snippets::refusal(settings, set)),
             guests: BTreeMap::new(),
             tls,
@@ -88,6 +95,7 @@ impl HostWide {
         for (guest, annotation) in closed {
             host.close(&guest, annotation);
         }
+        host.report_bound(settings, ownership, &guests, found);
         for guest in guests {
             let mut report = |annotation, (severity, consequence): (Severity, &str)| {
                 let field = annotations::field_in(guest, annotation, settings);
@@ -176,6 +184,12 @@ impl HostWide {
         // Such as the path of ACME challenges.
         if policy.redirect == HttpsRedirect::Exempt {
             return None;
+        }
+        if self.refusal.is_some() && self.is_guest(object) {
+            // Both could respond in place of the 503.
+            derived
+                .change(policy, Change::Closed, |policy| (policy.snippet, policy.error_pages) = (None, None));
+            return self.refusal;
         }
         let Some(guest) = self.guests.get(&object.namespace) else { return self.refusal };
         if guest.has_tls && policy.redirect == HttpsRedirect::IfTls {

@@ -111,6 +111,7 @@ impl<'a> Hosts<'a> {
             passthrough: None,
             snippet: self.settings.server_snippet.snippet(),
             location_route: None,
+            owner: None,
             tenure: None,
         }))
     }
@@ -150,7 +151,7 @@ impl<'a> Hosts<'a> {
         let routes = self.routes(claims, &canaries, &shared, previous);
         let location_route =
             options.location_route(pattern, &routes, self.store, |it| self.policies.with_refusal(it));
-        let HostWide { tls, client_auth, snippet, recheck_at, .. } = options;
+        let HostWide { tls, client_auth, snippet, owner, recheck_at, .. } = options;
         let routes = routes.reserving(&reservations);
         let mut host = Host {
             pattern: pattern.clone(),
@@ -162,6 +163,7 @@ impl<'a> Hosts<'a> {
             passthrough: None,
             snippet,
             location_route,
+            owner,
             tenure: None,
         };
         host.passthrough = self.passthrough(&host, residents, &mut found);

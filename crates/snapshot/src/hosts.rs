@@ -138,8 +138,18 @@ pub struct Host {
     pub snippet: Option<Arc<Snippet>>,
     /// The route for requests that a `location` of the snippet forwards, without a backend.
     pub location_route: Option<Arc<Route>>,
+    /// `None` for the default backend.
+    pub owner: Option<HostOwner>,
     /// Only on listeners, where requests can fall through to the host of another namespace.
     pub tenure: Option<Tenure>,
+}
+
+/// The namespace that owns a host. Routes of other namespaces are guests.
+#[derive(Clone, PartialEq, Eq)]
+pub struct HostOwner {
+    pub namespace: Arc<str>,
+    /// Its `server-snippet` can deny requests.
+    pub restricts_access: bool,
 }
 
 /// The owner of a host on a listener.
@@ -161,6 +171,17 @@ impl Tenure {
 }
 
 impl Host {
+    pub fn is_guest(&self, route: &Route) -> bool {
+        self.owner.as_ref().is_some_and(|owner| owner.namespace != route.ingress.namespace)
+    }
+
+    /// Whether `route` is a guest below restrictions of the owner, which none of its options may lift.
+    pub fn binds(&self, route: &Route) -> bool {
+        self.owner.as_ref().is_some_and(|owner| owner.restricts_access)
+            && route.policy.redirect != HttpsRedirect::Exempt
+            && self.is_guest(route)
+    }
+
     /// The route for a request whose path was rewritten.
     pub fn route_for<B>(&self, path: &str, request: &Request<B>) -> Option<&Arc<Route>> {
         let unconditional = self.routes.find(path).filter(|route| route.conditional.is_none());
@@ -173,11 +194,19 @@ impl Host {
 
     /// The `location` of the host's snippet that serves a request in place of `route`. `path` is canonical.
     pub fn location_for(&self, path: &str, route: Option<&Arc<Route>>) -> Option<&LocationBlock> {
-        let rival = route.map(|route| CompetingRoute {
-            path: &route.path,
-            is_pattern: self.routes.is_pattern(&route.path),
-            restricts_access: route.restricts_access(),
-            locations: route.policy.snippet.as_ref().map_or(&[], |snippet| &snippet.locations),
+        let rival = route.map(|route| {
+            if self.binds(route) {
+                // Only a more specific path counts for a guest.
+                let path = self.routes.stem(&route.path);
+                return CompetingRoute { path, loses_ties: true, ..CompetingRoute::default() };
+            }
+            CompetingRoute {
+                path: &route.path,
+                is_pattern: self.routes.is_pattern(&route.path),
+                loses_ties: false,
+                restricts_access: route.restricts_access(),
+                locations: route.policy.snippet.as_ref().map_or(&[], |snippet| &snippet.locations),
+            }
         });
         locations::find(&self.snippet.as_ref()?.locations, &decoded_path(path), rival)
     }

@@ -220,6 +220,13 @@ impl<T> PathMap<T> {
         self.routes.binary_search_by(|entry| entry.display_order().cmp(&order)).is_ok()
     }
 
+    /// The literal text with which the matches of this configured path start, without a final slash.
+    pub fn stem<'a>(&'a self, path: &'a str) -> &'a str {
+        let has_path = |it: &&Expression| self.routes.get(it.route).is_some_and(|entry| *entry.path == *path);
+        let expression = self.is_pattern(path).then(|| self.patterns.iter().find(has_path));
+        expression.flatten().map_or(path, |it| it.pattern.stem()).trim_end_matches('/')
+    }
+
     pub fn is_empty(&self) -> bool {
         self.routes.is_empty()
     }

@@ -95,7 +95,7 @@ options! {
         redirect: HttpsRedirect = HttpsRedirect::Never,
         protocol: BackendProtocol = BackendProtocol::Http1,
         persistence: Persistence = Persistence::KeepAlive,
-        /// `X-Accel-Redirect` in a response is followed, and no `X-Accel-*` field reaches the client.
+        /// `X-Accel-Redirect` in a response is followed, and `X-Accel-*` is removed, unless `headers` say otherwise.
         follows_accel: bool = false,
         /// TLS backends are mesh workloads and use mutual TLS.
         backend_mtls: bool = false,

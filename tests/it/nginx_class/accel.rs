@@ -104,6 +104,35 @@ fn an_internal_location_serves_only_redirects() {
 }
 
 #[test]
+fn snippets_ignore_the_redirect_and_pass_fields_on() {
+    const IGNORE: &str = "proxy_ignore_headers X-Accel-Redirect;";
+    let site = Site::new();
+    let in_location = format!("location /download {{ {IGNORE} proxy_pass http://app.default.svc; }}");
+    for (of_server, of_route, status, fields) in [
+        ("", IGNORE, 201, &[][..]),
+        ("", &in_location, 201, &[]),
+        (IGNORE, "proxy_ignore_headers X-Accel-Expires;", 201, &[]),
+        (IGNORE, "proxy_pass_header X-Accel-Redirect;", 201, &["x-accel-redirect"]),
+        ("proxy_pass_header X-Accel-Buffering;", IGNORE, 201, &["x-accel-buffering"]),
+        (
+            "proxy_pass_header X-Accel-Expires;",
+            "proxy_pass_header X-Accel-Redirect;",
+            200,
+            &["x-accel-expires"],
+        ),
+    ] {
+        let app = |it: Ingress| {
+            it.annotation("server-snippet", of_server).annotation("configuration-snippet", of_route)
+        };
+        let response = download(&site.setup(app, |it| it).setting(NGINX).start(), "/files/a", "");
+        let names = response.fields.0.iter().map(|(name, _)| name.as_str());
+        let names: Vec<_> = names.filter(|name| name.starts_with("x-accel")).collect();
+        assert_eq!((response.status, &names[..]), (status, fields), "{of_server} {of_route}");
+    }
+    assert_eq!(site.files.requests().len(), 1);
+}
+
+#[test]
 fn other_classes_forward_the_fields() {
     let site = Site::new();
     let response = download(&site.setup(|it| it, |it| it).setting(OWN).start(), "/files/a", "");

@@ -121,13 +121,3 @@ fn the_rewrite_of_a_guest_passes_no_guard_of_the_owner() {
         [403, 404]
     );
 }
-
-#[test]
-fn a_ban_on_the_redirects_of_backends_is_not_dropped() {
-    let web = Backend::echo();
-    let status = |fields: &str| {
-        let snippet = format!("proxy_ignore_headers {fields};");
-        answer(&serve(&web, ingress("a", "configuration-snippet", &snippet)).start(), "a.example", "/", "").0
-    };
-    assert_eq!(["Expires", "Expires X-Accel-Redirect"].map(status), [200, 503]);
-}

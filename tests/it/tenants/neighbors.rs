@@ -14,12 +14,12 @@ const BACKENDS: &str = "backendRefs: [{name: web, port: 80}]";
 const FROM_ALL: &str = "allowedRoutes: {namespaces: {from: All}}";
 
 impl Tenant {
-    fn gateway(&self, listener: &str) -> String {
+    pub(super) fn gateway(&self, listener: &str) -> String {
         self.object("Gateway", &format!("gatewayClassName: portcullis, listeners: [{{{listener}}}]"))
     }
 
     /// A route on the Gateway of `shop`.
-    fn route(&self, hostnames: &str, path: &str, annotations: &str) -> String {
+    pub(super) fn route(&self, hostnames: &str, path: &str, annotations: &str) -> String {
         let spec = format!(
             "parentRefs: [{{name: edge, namespace: shop}}], hostnames: [{hostnames}], \
              rules: [{{matches: [{{path: {{value: {path}}}}}], {BACKENDS}}}]"

@@ -293,6 +293,7 @@ impl HostBuilder<'_, '_> {
             passthrough: None,
             snippet: options.snippet,
             location_route,
+            owner: options.owner,
             tenure,
         }
     }

@@ -24,7 +24,7 @@ use super::{backends, redirects, weights};
 use crate::derived::{Change, Derived, Identity};
 use crate::host_wide::HostWide;
 use crate::hosts::policies::{GLOBAL_AUTH, PolicyDefaults, RoutePolicies};
-use crate::hosts::routes::{fit, shared, starts_with_any};
+use crate::hosts::routes::{fit, shared};
 
 /// The host on a listener for which a route is compiled.
 #[derive(Clone, Copy)]
@@ -130,11 +130,14 @@ impl<'a> RouteBuilder<'a> {
         let resolved = self.policies.of(effects).clone();
         // `migrate` writes some paths of Ingresses as regular expressions.
         let path = matched.path.trim_start_matches("(?i:").replace("\\.", ".").replace("\\-", "-");
-        let is_unredirected = starts_with_any(&path, &settings.no_tls_redirect_locations);
+        let is_in = |locations: &[String]| {
+            target.options.exempts(locations, &route.owner.name, &path, matched.pattern.as_ref())
+        };
+        let is_unredirected = is_in(&settings.no_tls_redirect_locations);
         let mut policy = if is_unredirected { &resolved.unredirected } else { &resolved.policy }.clone();
         let mut refusal =
             target.options.apply(&route.owner.name, &mut policy, self.derived()).or(resolved.refusal);
-        if !route.is_http() || starts_with_any(&path, &settings.no_auth_locations) {
+        if !route.is_http() || is_in(&settings.no_auth_locations) {
             policy = self.policies.without_global_auth(policy, effects);
             refusal = refusal.filter(|setting| *setting != GLOBAL_AUTH);
         }

@@ -152,6 +152,7 @@ impl Compiled {
             passthrough: None,
             snippet: wider.snippet.clone(),
             location_route: wider.location_route.clone(),
+            owner: wider.owner.clone(),
             tenure: None,
         };
         let mut served = Listener::clone(current);

@@ -104,7 +104,8 @@ impl<'a> Hosts<'a> {
             Claimed::Redirect(_) | Claimed::Closed(_) => (None, &claim.set.effects),
         };
         // ACME challenges always arrive over plain HTTP.
-        let is_unredirected = self.is_unredirected(path);
+        let is_in = |locations: &[String]| common.options.exempts(locations, claim.set.name(), path, pattern);
+        let is_unredirected = is_in(&self.settings.no_tls_redirect_locations);
         let effects = &match rule.map(|rule| &rule.answer) {
             Some(RuleAction::Forward(backend)) if common.tls_backends.contains(backend) => {
                 self.policies.with_tls(effects)
@@ -114,7 +115,7 @@ impl<'a> Hosts<'a> {
         let resolved = self.policies.of(effects);
         let policy = if is_unredirected { &resolved.unredirected } else { &resolved.policy };
         let (mut policy, mut own_refusal) = (policy.clone(), resolved.refusal);
-        if starts_with_any(path, &self.settings.no_auth_locations) {
+        if is_in(&self.settings.no_auth_locations) {
             policy = if self.is_nginx() {
                 self.policies.without_login(policy)
             } else {
@@ -211,15 +212,6 @@ impl<'a> Hosts<'a> {
         }
         (!rewrite.is_empty()).then(|| Box::new(rewrite))
     }
-
-    /// Whether a path is served over plain HTTP even if its host requires HTTPS.
-    fn is_unredirected(&self, path: &str) -> bool {
-        starts_with_any(path, &self.settings.no_tls_redirect_locations)
-    }
-}
-
-pub(crate) fn starts_with_any(path: &str, locations: &[String]) -> bool {
-    locations.iter().any(|location| !location.is_empty() && path.starts_with(location.as_str()))
 }
 
 /// Adapts a policy to the kind of path: a cookie cannot have a regular expression as its path, so it gets `/`.
@@ -301,6 +293,7 @@ pub(super) fn reuse_host(new: Host, previous: Option<&Arc<Host>>, derived: &Deri
             && of_locations(previous) == of_locations(&new)
             && derived.equal_if_set(previous.snippet.as_ref(), new.snippet.as_ref())
             && previous.tls.as_ref().map(Arc::as_ptr) == new.tls.as_ref().map(Arc::as_ptr)
+            && previous.owner == new.owner
             && previous.passthrough == new.passthrough
             && previous.unmatched.as_ref().map(Arc::as_ptr) == new.unmatched.as_ref().map(Arc::as_ptr)
             && auths.map_or(previous.client_auth.is_none() == new.client_auth.is_none(), |(a, b)| {

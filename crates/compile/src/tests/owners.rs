@@ -102,6 +102,7 @@ fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
             routes: _,
             location_route: _,
             unmatched: _,
+            owner: _,
             tenure: _,
         } = host(world);
         let options =
@@ -166,6 +167,39 @@ fn the_snippet_of_a_guest_covers_its_namespace_and_keeps_the_rules_of_the_owner(
         assert_eq!(allowed, [false, true, false], "{path}");
     }
     assert!(world.route(HOST, "/wiki").unwrap().policy.snippet.is_none());
+}
+
+#[test]
+fn options_that_cannot_lift_the_rules_of_the_owner_are_reported() {
+    let restricting = "deny all; location /admin { deny all; }";
+    for (of_owner, guest, expected) in [
+        (restricting, guest("/blog"), None),
+        (restricting, guest("/admin/blog"), None),
+        (restricting, guest("/admin"), Some(Error)),
+        (restricting, guest("/blog").with("configuration-snippet", "add_header X-Blog 1;"), None),
+        (restricting, guest("/blog").with("configuration-snippet", "allow all;"), Some(Warning)),
+        (restricting, guest("/blog").with("whitelist-source-range", "0.0.0.0/0"), Some(Warning)),
+        (restricting, guest("/blog").with("satisfy", "any"), Some(Warning)),
+        ("location /admin { deny all; }", guest("/blog").with("whitelist-source-range", "0.0.0.0/0"), None),
+        ("add_header X-Shop 1;", guest("/blog").with("configuration-snippet", "allow all;"), None),
+    ] {
+        let world = world([owner("/").with("server-snippet", of_owner), guest]);
+        assert_eq!(conflict(&world), expected, "{of_owner} {:?}", world.diagnostics());
+    }
+}
+
+#[test]
+fn an_expression_of_a_guest_is_exempt_only_if_all_its_matches_are() {
+    const TOKEN: &str = "/.well-known/acme-challenge/token";
+    for (pattern, is_exempt) in
+        [(TOKEN, true), ("/.well-known/acme-challenge/.*", true), ("/.well-known/acme-challenge|/", false)]
+    {
+        let guest = guest(pattern).with("use-regex", "true").with("auth-url", "http://login.test/");
+        let world = world_with(as_nginx(), [owner("/cart"), guest]);
+        let policy = &world.route(HOST, TOKEN).unwrap().policy;
+        let exemptions = [policy.redirect == HttpsRedirect::Exempt, policy.external_auth.is_none()];
+        assert_eq!(exemptions, [is_exempt; 2], "{pattern}");
+    }
 }
 
 #[test]

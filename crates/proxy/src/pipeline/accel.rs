@@ -4,6 +4,7 @@
 //! the first route wrote for its backend reaches the access rules or the backend of the second.
 
 use std::mem::take;
+use std::sync::Arc;
 
 use http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, EXPIRES, HOST,
@@ -12,6 +13,7 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use portcullis_base::names::object::ObjectName;
+use portcullis_settings::snippets::header_rules::HeaderRules;
 use portcullis_snapshot::paths::assembled_path;
 use portcullis_telemetry::reasons::Reason;
 
@@ -36,8 +38,8 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add
 pub struct Accel {
     /// The header of the client, if that of the request for the backend differs in more than the usual fields.
     pub client_fields: Option<HeaderMap>,
-    /// The redirect to follow.
-    pub target: Option<HeaderValue>,
+    /// The redirect to follow, and its origin.
+    pub target: Option<(HeaderValue, Redirected)>,
     /// From the responses that redirected.
     carried: HeaderMap,
     count: usize,
@@ -46,26 +48,43 @@ pub struct Accel {
 }
 
 /// Extension of the request for the target of a redirect.
-#[derive(Clone, Copy)]
-pub struct Redirected;
+#[derive(Clone)]
+pub struct Redirected {
+    /// That of the route whose backend redirected. Only its `internal` locations accept the request.
+    pub namespace: Arc<str>,
+}
 
-/// Removes all `X-Accel-*` fields. Returns the redirect.
+/// Removes the `X-Accel-*` fields that no rule passes on. Returns the redirect, unless a rule ignores it.
 #[inline]
-pub fn strip(headers: &mut HeaderMap) -> Option<HeaderValue> {
-    let is_accel = |name: &HeaderName| name.as_str().starts_with("x-accel-");
-    if !headers.keys().any(is_accel) {
-        return None;
-    }
-    let target = headers.remove(X_ACCEL_REDIRECT);
-    remove_all(headers, is_accel);
+pub fn strip<'a, R>(headers: &mut HeaderMap, rules: impl FnOnce() -> R) -> Option<HeaderValue>
+where
+    R: Iterator<Item = &'a HeaderRules> + Clone,
+{
+    if headers.keys().any(is_accel) { remove_fields(headers, rules()) } else { None }
+}
+
+#[inline(never)]
+fn remove_fields<'a>(
+    headers: &mut HeaderMap,
+    rules: impl Iterator<Item = &'a HeaderRules> + Clone,
+) -> Option<HeaderValue> {
+    let is_ignored = rules.clone().any(|rules| rules.ignores_accel_redirect);
+    let target = if is_ignored { None } else { headers.remove(X_ACCEL_REDIRECT) };
+    remove_all(headers, |name| {
+        is_accel(name) && !rules.clone().any(|rules| rules.passed_accel.contains(name))
+    });
     target.filter(|target| !target.is_empty())
+}
+
+fn is_accel(name: &HeaderName) -> bool {
+    name.as_str().starts_with("x-accel-")
 }
 
 impl Accel {
     /// Turns `sent`, the request to the backend, into the one for `target`.
     pub fn request(
         &mut self,
-        target: &HeaderValue,
+        (target, origin): (HeaderValue, Redirected),
         sent: &mut Request<RequestBody>,
         authority: Option<&HeaderValue>,
     ) -> Result<Request<RequestBody>, Box<Refusal>> {
@@ -80,11 +99,11 @@ impl Accel {
                 "the backend redirects to an invalid path",
             )
         };
-        let target = uri(target).ok_or_else(invalid)?;
+        let target = uri(&target).ok_or_else(invalid)?;
         let mut request = take(sent);
         *request.uri_mut() = target;
         request.extensions_mut().remove::<OriginalTarget>();
-        request.extensions_mut().insert(Redirected);
+        request.extensions_mut().insert(origin);
         if request.method() != Method::HEAD {
             *request.method_mut() = Method::GET;
         }

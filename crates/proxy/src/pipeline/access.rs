@@ -61,6 +61,7 @@ pub fn screen(
     let authenticates = match addresses::check(request, route, context.scripted.as_deref()) {
         Listing::Allowed if either_suffices => false,
         Listing::Denied if !either_suffices => return Err(Refusal::address_denied()),
+        Listing::Barred => return Err(Refusal::address_denied()),
         _ => has_login,
     };
     if policy.limits.is_some() {

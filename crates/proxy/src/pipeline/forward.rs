@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use http::Response;
 
-use super::accel;
+use super::accel::{self, Redirected};
 use super::context::RequestContext;
 use super::prepare::BackendRequest;
-use super::respond;
+use super::{respond, scripted};
 use crate::client::body::RequestBody;
 use crate::exchange::interim::Interim;
 use crate::upstream::body::ResponseBody;
@@ -34,9 +34,12 @@ pub async fn forward(
     match forwarded {
         Ok(mut response) => {
             if backend.policy.follows_accel
-                && let Some(target) = accel::strip(response.headers_mut())
+                && let Some(target) = accel::strip(response.headers_mut(), || {
+                    scripted::header_rules(context.scripted.as_deref(), backend.policy.headers.as_deref())
+                })
             {
-                context.accel.get_or_insert_default().target = Some(target);
+                let origin = Redirected { namespace: destination.route.ingress.namespace.clone() };
+                context.accel.get_or_insert_default().target = Some((target, origin));
             }
             respond::from_backend(&mut response, destination.cookie(), context);
             match backend.policy.download_rate {

@@ -60,7 +60,7 @@ pub fn redirect(
     if let Some(target) = accel.target.take().filter(|_| context.is_from_backend && !is_stream) {
         let next = match context.connection.subrequest {
             Some(_) => Err(Refusal::new(Reason::AccelRedirect, "a subrequest cannot be redirected")),
-            None => accel.request(&target, sent, authority),
+            None => accel.request(target, sent, authority),
         };
         mem::replace(response.body_mut(), ResponseBody::Empty)
             .discard(&context.connection.pipeline.worker.deadlines);

@@ -1,6 +1,7 @@
 //! Stage `route`: selects the route, and responds where the configuration does so before access control: with
 //! redirects, snippets and to preflight requests. Never waits, and keeps only the route from the snapshot.
 
+mod guests;
 mod local;
 mod matching;
 mod misdirected;
@@ -109,7 +110,9 @@ fn find(
         context.record.trace = trace::start(view, route.map(|route| &**route));
     }
     // Nothing that the host configures may be sent to a client that fails this check.
-    let certificate = certificate?;
+    let certificate = certificate.inspect_err(|_| {
+        matched.iter().for_each(|(host, route)| guests::bar(host, route, &mut context.scripted))
+    })?;
     if let Some((_, route)) = matched.filter(|_| is_visitor) {
         context.cors = CrossOrigin::check(request, route)?;
     }
@@ -120,7 +123,9 @@ fn find(
     if is_visitor {
         redirects::to_https(view, host, &route)?;
     }
-    let certificate = certificate.or(certificate::check_unencrypted(view, host, &route)?);
+    let unencrypted = certificate::check_unencrypted(view, host, &route);
+    let certificate =
+        certificate.or(unencrypted.inspect_err(|_| guests::bar(host, &route, &mut context.scripted))?);
     closed::check_settings(context.settings, &route)?;
     redirects::follow(request, &route, context.scripted.as_deref())?;
     Ok(Matched { route, certificate, service: None })

@@ -32,8 +32,12 @@ pub struct Scripted {
     pub passed_target: Option<Uri>,
     /// The route's own rewrite does not apply to this path.
     pub is_final: bool,
-    /// A snippet rewrote the path to one of another namespace, which counts as a request of the client.
-    pub has_left_namespace: bool,
+    /// The namespace that owns the host, if that has a snippet.
+    pub owner: Option<Arc<str>>,
+    /// The namespace whose snippet wrote `path`.
+    pub rewritten_by: Option<Arc<str>>,
+    /// The route is a guest, and the host denies the request. No option of the route admits it or responds instead.
+    pub is_barred: bool,
     /// The snippet of the host responded, so the rules of the route do not apply.
     pub is_answered_by_host: bool,
     /// A snippet wrote the response, which error pages do not replace.
@@ -63,6 +67,11 @@ impl Scripted {
     /// The location whose `allow` and `deny` replace those around it.
     pub fn innermost_rules(&self) -> Option<&Arc<Snippet>> {
         self.locations.iter().rfind(|block| !block.access.is_empty())
+    }
+
+    /// The namespace of the snippet of `route`, or without one that of the host's snippet.
+    pub fn author<'a>(&'a self, route: Option<&'a Route>) -> Option<&'a Arc<str>> {
+        route.map(|route| &route.ingress.namespace).or(self.owner.as_ref())
     }
 
     /// Forgets what holds only for the current route or location.

@@ -108,7 +108,8 @@ impl<'a> Reader<'a> {
             if outcome.is_some() {
                 continue;
             }
-            if block.is_none() && (ignored::is_left_out(name, &arguments) || (self.scope.dispensable)(name)) {
+            if block.is_none() && (ignored::is_left_out(name, self.context) || (self.scope.dispensable)(name))
+            {
                 self.remove_fields_of(name, &arguments);
                 self.findings.left_out.insert(name.as_str().into());
             } else {

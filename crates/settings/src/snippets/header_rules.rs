@@ -27,6 +27,10 @@ pub struct HeaderRules {
     /// `None` inherits those of the enclosing block.
     pub cookie_flags: Option<Arc<Vec<CookieFlags>>>,
     pub body: BodyRules,
+    /// `proxy_ignore_headers X-Accel-Redirect`. It restricts backends, so no inner block lifts it.
+    pub ignores_accel_redirect: bool,
+    /// `proxy_pass_header`: the `X-Accel-*` fields that the client gets.
+    pub passed_accel: Vec<HeaderName>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +88,14 @@ impl HeaderRules {
             self.add_cookie_flags(flags.iter().cloned());
         }
         self.body.extend(&other.body);
+        self.ignores_accel_redirect |= other.ignores_accel_redirect;
+        other.passed_accel.iter().for_each(|name| self.pass_accel(name));
+    }
+
+    pub(super) fn pass_accel(&mut self, name: &HeaderName) {
+        if !self.passed_accel.contains(name) {
+            self.passed_accel.push(name.clone());
+        }
     }
 
     pub(super) fn add_cookie_flags(&mut self, flags: impl IntoIterator<Item = CookieFlags>) {

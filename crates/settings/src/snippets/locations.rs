@@ -30,9 +30,17 @@ pub enum LocationPath {
 pub struct CompetingRoute<'a> {
     pub path: &'a str,
     pub is_pattern: bool,
+    /// A prefix location of the same length takes precedence.
+    pub loses_ties: bool,
     pub restricts_access: bool,
     /// Those of its own snippet.
     pub locations: &'a [LocationBlock],
+}
+
+impl CompetingRoute<'_> {
+    fn is_shorter_than(self, prefix: usize) -> bool {
+        self.path.len() < prefix + usize::from(self.loses_ties)
+    }
 }
 
 /// Whether `pattern` matches a value of `$uri` as in nginx, where no escape remains and `$` also matches before a final
@@ -79,7 +87,8 @@ pub fn find<'a>(
         _ => None,
     });
     let longest = prefixes.max_by_key(|(length, ..)| *length);
-    let is_longer = |length: usize| rival.is_none_or(|rival| rival.is_pattern || length > rival.path.len());
+    let is_longer =
+        |length: usize| rival.is_none_or(|rival| rival.is_pattern || rival.is_shorter_than(length));
     let route = rival.filter(|rival| !rival.is_pattern);
     match longest.filter(|(length, ..)| is_longer(*length)) {
         Some((_, is_final, location)) if is_final || ends_search(&location.snippet.locations, path) => {
@@ -98,7 +107,7 @@ pub fn find<'a>(
     let is_protected = route.is_some_and(|route| route.restricts_access && route.path == path);
     pattern.filter(|location| !is_protected || location.snippet.pass.is_none()).or_else(|| {
         let (length, _, location) = longest?;
-        let is_chosen = rival.is_none_or(|rival| !rival.is_pattern && length > rival.path.len());
+        let is_chosen = rival.is_none_or(|rival| !rival.is_pattern && rival.is_shorter_than(length));
         is_chosen.then_some(location)
     })
 }

@@ -205,6 +205,19 @@ fn directives_that_restrict_nothing_are_accepted() {
 }
 
 #[test]
+fn directives_for_accel_fields_are_applied_or_named() {
+    let snippet = server(
+        "proxy_ignore_headers Expires x-accel-redirect X-Accel-Expires; \
+         proxy_pass_header X-Accel-Buffering; proxy_pass_header Server;",
+    );
+    assert!(snippet.headers.ignores_accel_redirect);
+    assert_eq!(snippet.headers.passed_accel, ["x-accel-buffering"]);
+    assert_eq!(snippet.left_out, ["proxy_ignore_headers Expires".into(), "proxy_pass_header".into()]);
+    assert!(!server("proxy_ignore_headers X-Accel-Expires;").headers.ignores_accel_redirect);
+    assert!(read("if ($args) { proxy_ignore_headers X-Accel-Redirect; }").is_err());
+}
+
+#[test]
 fn services_are_named_by_their_dns_name_or_their_upstream() {
     for (text, expected) in [
         ("proxy_pass http://web.other.svc.cluster.local:81/a;", "other/web:81"),

@@ -9,6 +9,8 @@ use crate::pipeline::scripted::Scripted;
 pub enum Listing {
     Allowed,
     Denied,
+    /// Denied by the owner of the host, so `satisfy: any` does not help.
+    Barred,
     /// No rule names the client. That denies nothing, and is no credential for `satisfy: any`.
     Unlisted,
 }
@@ -17,6 +19,9 @@ pub enum Listing {
 pub fn check(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> Listing {
     if route.policy.sources.is_none() && scripted.is_none() {
         return Listing::Unlisted;
+    }
+    if scripted.is_some_and(|scripted| scripted.is_barred) {
+        return Listing::Barred;
     }
     let sources = route.policy.sources.as_deref();
     let own = route.policy.snippet.as_ref().map(|snippet| &snippet.access).filter(|rules| !rules.is_empty());

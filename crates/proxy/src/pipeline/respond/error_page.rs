@@ -56,6 +56,12 @@ impl ErrorPage {
         scripted: Option<&Scripted>,
     ) -> Option<Box<Self>> {
         let pages = route.policy.error_pages.clone()?;
+        // With a page from its own Service, a guest would serve the clients that the host denies.
+        let service = pages.default_backend.as_ref().map(|key| &key.service);
+        let of_settings = request.visitor().settings.settings.default_backend_service.as_ref();
+        if scripted.is_some_and(|scripted| scripted.is_barred) && service != of_settings {
+            return None;
+        }
         let rules = scripted::header_rules(scripted, route.policy.headers.as_deref());
         let mut fields = request.copy_fields();
         fields.writer().remove_vouched(&fields::vouched(
@@ -107,7 +113,7 @@ impl ErrorPage {
         let failed = |error: &UpstreamError| tracing::debug!(client = %connection.peer, backend = %key, %error, "no error page");
         let mut page = page.inspect_err(failed).ok()?;
         if policy.follows_accel {
-            accel::strip(page.headers_mut());
+            accel::strip(page.headers_mut(), || policy.headers.as_deref().into_iter());
         }
         record.guard = Some(guard);
         Some(page)

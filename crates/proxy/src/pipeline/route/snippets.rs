@@ -11,6 +11,7 @@ use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route};
 use portcullis_telemetry::reasons::Reason;
 
 use self::statements::Step;
+use super::guests;
 use super::matching::{self, is_for_ingresses};
 use super::view::RouteView;
 use crate::pipeline::access::closed;
@@ -38,7 +39,9 @@ pub fn at_host<'a>(
     if route.is_some_and(|route| route.policy.redirect == HttpsRedirect::Exempt) {
         return (route, None);
     }
-    let scripted = scripted.insert(Box::new(Scripted { host: Some(snippet.clone()), ..Scripted::default() }));
+    let owner = host.owner.as_ref().map(|owner| owner.namespace.clone());
+    let scripted =
+        scripted.insert(Box::new(Scripted { host: Some(snippet.clone()), owner, ..Scripted::default() }));
     let outcome = statements::run(view.request, None, snippet, &snippet.statements, scripted);
     if let Some(path) = scripted.path.as_ref().filter(|_| scripted.course.is_rewritten) {
         route = matching::rewritten(view, host, path);
@@ -47,6 +50,9 @@ pub fn at_host<'a>(
     scripted.is_final = false;
     let answer = outcome.and_then(|_| in_locations_of_host(view, host, &mut route, scripted)).err();
     scripted.is_answered_by_host = answer.is_some();
+    scripted.is_barred = route.is_some_and(|route| {
+        if answer.is_some() { host.binds(route) } else { guests::is_denied(view, host, route) }
+    });
     (view.rules.and(route), answer)
 }
 
@@ -109,6 +115,10 @@ fn in_routes<'a>(
         let Some(snippet) = &route.policy.snippet else { return Ok(route.clone()) };
         closed::check_settings(context.settings, route)?;
         let scripted = context.scripted.get_or_insert_default();
+        // The statements could respond before the stage `access`.
+        if scripted.is_barred {
+            return Err(Refusal::address_denied());
+        }
         let variables = scripted.assigned.variables.clone();
         if locations::run_route(request, route, snippet, scripted)? == Step::Stays {
             let is_of_host = host.location_route.as_ref().is_some_and(|it| Arc::ptr_eq(it, route));
@@ -117,19 +127,25 @@ fn in_routes<'a>(
         }
         scripted.leave_route();
         let mut next = matching::rewritten(view, host, scripted.path(request));
-        let location = host.location_for(scripted.path(request), next);
-        let target = if location.is_some() { host.location_route.as_ref() } else { next };
-        // No namespace may pass the conditions of another with its variables, or reach its internal locations.
-        if target
-            .or_else(|| matching::covering(view, host))
-            .is_some_and(|it| it.ingress.namespace != route.ingress.namespace)
-        {
-            (scripted.assigned.variables, scripted.has_left_namespace) = (variables, true);
+        let leaves_namespace = match host.location_for(scripted.path(request), next) {
+            Some(_) => host.is_guest(route),
+            None => next
+                .or_else(|| matching::covering(view, host))
+                .is_some_and(|it| it.ingress.namespace != route.ingress.namespace),
+        };
+        if leaves_namespace {
+            if guests::evades_statements(host, route) {
+                return Err(Refusal::no_route());
+            }
+            // No namespace may pass the conditions of another with its variables.
+            scripted.assigned.variables = variables;
         }
-        in_locations_of_host(view, host, &mut next, scripted)
-            .inspect_err(|_| scripted.is_answered_by_host = true)?;
+        in_locations_of_host(view, host, &mut next, scripted).inspect_err(|_| {
+            (scripted.is_answered_by_host, scripted.is_barred) = (true, host.binds(route))
+        })?;
         route = next.or_else(|| matching::covering(view, host)).ok_or_else(Refusal::no_route)?;
         route = weighted::choose_early(route, view.request.headers(), &view.snapshot.clusters);
+        scripted.is_barred = guests::is_denied(view, host, route);
         context.record.route = Some(route.clone());
     }
     Err(rewrite_loop())

@@ -57,6 +57,14 @@ impl Reader<'_> {
             ("proxy_hide_header", [name]) => {
                 headers.response.insert(0, ResponseRule::Remove(name.parse().ok()?))
             }
+            ("proxy_pass_header", [name]) if is_accel(name) => headers.pass_accel(&name.parse().ok()?),
+            ("proxy_ignore_headers", fields) if fields.iter().any(|field| is_accel(field)) => {
+                headers.ignores_accel_redirect |=
+                    fields.iter().any(|field| field.eq_ignore_ascii_case("x-accel-redirect"));
+                // The other `X-Accel-*` fields have no effect anyway.
+                let others = fields.iter().filter(|field| !is_accel(field));
+                self.findings.left_out.extend(others.map(|field| format!("{name} {field}").into()));
+            }
             ("proxy_redirect", _) => self.replacement(ResponsePart::Redirect, arguments)?,
             ("proxy_cookie_domain", _) => self.replacement(ResponsePart::CookieDomain, arguments)?,
             ("proxy_cookie_path", _) => self.replacement(ResponsePart::CookiePath, arguments)?,
@@ -168,6 +176,15 @@ impl Reader<'_> {
             _ => {}
         }
     }
+}
+
+/// Whether it is one of the `X-Accel-*` fields that nginx knows.
+fn is_accel(field: &str) -> bool {
+    let field = field.to_ascii_lowercase();
+    matches!(
+        field.strip_prefix("x-accel-"),
+        Some("buffering" | "charset" | "expires" | "limit-rate" | "redirect")
+    )
 }
 
 fn expiry(text: &str) -> Option<Expiry> {

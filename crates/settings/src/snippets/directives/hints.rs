@@ -21,6 +21,7 @@ const INSTEAD: &[(&str, &str)] = &[
         "proxy_pass",
         "use it in a `location` or `if` of an annotation, with NAME.NAMESPACE.svc; other servers need an ExternalName Service",
     ),
+    ("proxy_ignore_headers", "use it outside of `if`"),
     ("limit_except", "use it in configuration-snippet or in a `location`"),
     ("auth_basic*", "use the annotations `auth-type` and `auth-secret`"),
     ("auth_request*", "use the annotation `auth-url`"),

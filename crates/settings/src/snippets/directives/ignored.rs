@@ -1,5 +1,7 @@
 //! Directives without an equivalent that restrict no access.
 
+use crate::snippets::Context;
+
 /// They tune nginx, with no effect on what clients or backends get. Names can end with `*`.
 const TUNING: &[&str] = &[
     "access_log",
@@ -83,10 +85,9 @@ pub(super) fn is_tuning(directive: &str) -> bool {
     is_listed(TUNING, directive)
 }
 
-pub(super) fn is_left_out(directive: &str, arguments: &[&str]) -> bool {
-    // It keeps a backend from `internal` locations.
-    let is_restriction = directive == "proxy_ignore_headers"
-        && arguments.iter().any(|field| field.eq_ignore_ascii_case("x-accel-redirect"));
+pub(super) fn is_left_out(directive: &str, context: Context) -> bool {
+    // It can keep a backend from `internal` locations, and nginx rejects it there.
+    let is_restriction = directive == "proxy_ignore_headers" && context == Context::If;
     is_listed(LEFT_OUT, directive) && !is_restriction
 }
 

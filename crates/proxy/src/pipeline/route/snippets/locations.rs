@@ -37,10 +37,7 @@ pub fn enter(
     scripted: &mut Scripted,
 ) -> Result<Step, Box<Refusal>> {
     let block = &location.snippet;
-    let is_redirected = || request.head().extensions().get::<Redirected>().is_some();
-    if block.is_internal
-        && (scripted.has_left_namespace || scripted.path(request) == request.path() && !is_redirected())
-    {
+    if block.is_internal && !is_internal_request(request, route, scripted) {
         return Err(Refusal::no_route());
     }
     scripted.locations.push(block.clone());
@@ -52,6 +49,16 @@ pub fn enter(
     }
     check_method(request, block)?;
     statements::run(request, route, block, &block.statements, scripted)
+}
+
+/// Whether a rewrite or an `X-Accel-Redirect` of the location's own namespace chose the path.
+fn is_internal_request(request: &ClientRequest<'_>, route: Option<&Route>, scripted: &Scripted) -> bool {
+    let author = scripted.author(route);
+    if scripted.path(request) != request.path() {
+        return scripted.rewritten_by.as_ref() == author;
+    }
+    let redirected = request.head().extensions().get::<Redirected>();
+    redirected.is_some_and(|it| author.is_none_or(|author| *author == it.namespace))
 }
 
 fn nested<'a>(

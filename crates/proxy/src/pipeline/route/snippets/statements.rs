@@ -49,7 +49,11 @@ pub fn run(
     };
     Refusal::check_work()?;
     if let Some(target) = &scripted.assigned.target {
-        scripted.path = Some(canonical(target)?);
+        let path = canonical(target)?;
+        if path != scripted.path(request) {
+            scripted.rewritten_by = scripted.author(route).cloned();
+        }
+        scripted.path = Some(path);
     }
     let is_changed = scripted.assigned.target != before;
     scripted.is_final |= is_changed && stays;

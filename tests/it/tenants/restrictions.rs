@@ -1,0 +1,181 @@
+//! No option and no backend of one namespace lifts a restriction of the other.
+
+use super::*;
+use crate::client_certificates::setup::ca;
+use crate::nginx_class::{NGINX, PASSWORD, USERS};
+
+type Annotations<'a> = &'a [(&'a str, &'a str)];
+
+const SERVER: &str = "server-snippet";
+const ROUTE: &str = "configuration-snippet";
+const OWN_PAGES: Annotations<'_> = &[("custom-http-errors", "400,403,503"), ("default-backend", "pages")];
+
+impl Tenant {
+    fn annotated(&self, path: &str, annotations: Annotations<'_>) -> String {
+        self.ingress(path, |it| annotations.iter().fold(it, |it, (name, value)| it.annotation(name, value)))
+    }
+}
+
+/// `shop` has `/` and `blog` has `/blog`. Both have a password, and `blog` has error pages.
+fn serve(tenants: &[Tenant; 2], of_owner: Annotations<'_>, of_guest: Annotations<'_>) -> Setup {
+    let [shop, blog] = tenants;
+    setup(tenants)
+        .setting(NGINX)
+        .manifest(shop.own(USERS))
+        .manifest(blog.own(USERS))
+        .manifest(blog.own(&service("pages", &[blog.backend.address()])))
+        .manifest(shop.annotated("/", of_owner))
+        .manifest(blog.annotated("/blog", of_guest))
+}
+
+/// The body, or the status.
+fn ask(gateway: &Gateway, path: &str, fields: &str) -> String {
+    let response = gateway.client().ask(format!("GET {path} HTTP/1.1\r\nHost: {HOST}\r\n{fields}\r\n"));
+    if response.status == 200 { response.text().to_string() } else { response.status.to_string() }
+}
+
+#[test]
+fn no_option_of_a_guest_admits_a_client_that_the_owner_denies() {
+    let tenants = &tenants();
+    let location = |rules| format!("location /blog {{ {rules} proxy_pass http://web.blog.svc; }}");
+    let (open, unguarded) =
+        (location("allow all;"), location("satisfy any; auth_basic off; auth_request off;"));
+    let (by_method, either) = (location("limit_except POST { allow all; }"), location("satisfy any;"));
+    let password = ("auth-secret", "users");
+    for of_guest in [
+        &[(ROUTE, "allow all;")][..],
+        &[(ROUTE, "deny 198.51.100.1;")],
+        &[(ROUTE, "allow all;"), (SERVER, "allow all;")],
+        &[(ROUTE, "return 200 blog;")],
+        &[(ROUTE, &open)],
+        &[(ROUTE, &unguarded), password],
+        &[(ROUTE, &by_method)],
+        &[(ROUTE, &either), password],
+        &[("satisfy", "any"), password],
+        &[("whitelist-source-range", "0.0.0.0/0")],
+        &[("denylist-source-range", "198.51.100.1")],
+        OWN_PAGES,
+    ] {
+        let gateway = serve(tenants, &[(SERVER, "allow 192.0.2.1; deny all;")], of_guest)
+            .setting("use-forwarded-headers: true")
+            .setting("proxy-real-ip-cidr: 127.0.0.0/8")
+            .start();
+        let from = |client| ask(&gateway, "/blog", &format!("X-Forwarded-For: {client}\r\n{PASSWORD}"));
+        assert_eq!(["192.0.2.1", "192.0.2.2"].map(from), ["blog", "403"], "{of_guest:?}");
+    }
+}
+
+#[test]
+fn the_owner_lifts_its_own_rules_but_not_by_a_rewrite_to_a_guest() {
+    let of_owner = [(SERVER, "deny all;"), (ROUTE, "allow all; rewrite ^/news /blog last;")];
+    let tenants = &tenants();
+    let gateway = serve(tenants, &of_owner, &[("whitelist-source-range", "0.0.0.0/0")]).start();
+    assert_eq!(answers(&gateway, ["/", "/news"]), ["shop", "403"]);
+}
+
+#[test]
+fn the_rules_of_the_owner_bind_routes_of_the_gateway_api() {
+    let tenants @ [shop, blog] = &tenants();
+    let listener = format!("{HTTP}, allowedRoutes: {{namespaces: {{from: All}}}}");
+    let gateway = setup(tenants)
+        .manifest(shop.gateway(&listener))
+        .manifest(shop.route(HOST, "/", "portcullis.dev/server-snippet: 'deny all;'"))
+        .manifest(blog.route(HOST, "/blog", "portcullis.dev/configuration-snippet: 'allow all;'"))
+        .start();
+    assert_eq!(answers(&gateway, ["/", "/blog"]), ["403"; 2]);
+}
+
+#[test]
+fn a_guest_evades_no_location_and_no_condition_of_the_owner() {
+    let tenants @ [_, blog] = &tenants();
+    let nested = "location ~ secret { proxy_pass http://web.blog.svc; }";
+    let by_method = "location ~ ^/blog$ { limit_except POST { deny all; } proxy_pass http://web.shop.svc; }";
+    for (of_owner, of_guest, path, expected) in [
+        ("location ~ secret { deny all; }", &[(ROUTE, nested)][..], "/blog/secret", "403"),
+        ("location /blog/secret { deny all; }", &[("use-regex", "true")], "/blog/secret", "403"),
+        ("location /blog { deny all; }", &[], "/blog/secret", "403"),
+        (by_method, &[(ROUTE, "allow all;")], "/blog", "403"),
+        ("if ($uri ~ secret) { return 403; }", OWN_PAGES, "/blog/secret", "403"),
+        ("if ($uri ~ secret) { return 403; }", &[(ROUTE, "rewrite ^ /secret last;")], "/blog", "404"),
+        ("unknown_directive on;", OWN_PAGES, "/blog", "503"),
+        ("unknown_directive on;", &[(ROUTE, "return 200 blog;")], "/blog", "503"),
+        ("location /b { deny all; }", &[("use-regex", "true")], "/blog/open", "blog"),
+    ] {
+        let gateway = serve(tenants, &[(SERVER, of_owner)], of_guest).start();
+        assert_eq!(answers(&gateway, [path]), [expected], "{of_owner} {of_guest:?}");
+    }
+    assert_eq!(blog.backend.only_request().target, "/blog/open");
+}
+
+#[test]
+fn error_pages_of_a_guest_serve_no_client_without_a_certificate() {
+    let tenants @ [shop, blog] = &tenants();
+    let gateway = serve(tenants, &[("auth-tls-secret", "ca")], OWN_PAGES)
+        .manifest(shop.own(&ca("ca", &Authority::new("clients").pem(), None)))
+        .start();
+    assert_eq!(get(&mut gateway.tls_client(HOST), "/blog"), "400");
+    assert_ne!(get(&mut gateway.client(), "/blog"), "blog");
+    assert_eq!(blog.backend.connections(), 0);
+}
+
+/// Their backends redirect paths that end with `/download` to the path in `X-To`.
+fn redirecting_tenants() -> [Tenant; 2] {
+    tenants().map(|tenant| {
+        let name = tenant.name;
+        let backend = Backend::on_request(move |request, wire| {
+            let target = request.field("x-to").filter(|_| request.target.ends_with("/download"));
+            let field = target.map(|target| format!("X-Accel-Redirect: {target}\r\n")).unwrap_or_default();
+            let response = format!("HTTP/1.1 200 OK\r\n{field}Content-Length: 4\r\n\r\n{name}");
+            wire.send(response).map_or(After::Close, |()| After::KeepAlive)
+        });
+        Tenant { backend, ..tenant }
+    })
+}
+
+#[test]
+fn internal_locations_accept_only_their_own_namespace() {
+    let tenants = &redirecting_tenants();
+    let internal = |path, name| format!("location {path} {{ internal; proxy_pass http://web.{name}.svc; }}");
+    let of_server = internal("/files/", "shop") + " location /old/ { rewrite ^/old(.*) $1 last; }";
+    let of_guest = internal("/blog/files/", "blog");
+    let of_owner = [(SERVER, &*of_server), (ROUTE, &internal("/nested/", "shop"))];
+    let gateway = serve(tenants, &of_owner, &[(ROUTE, &of_guest)]).start();
+    for (target, expected) in [
+        ("/files/a", ["shop", "404"]),
+        ("/nested/a", ["shop", "404"]),
+        ("/blog/files/a", ["404", "blog"]),
+        ("/old/blog/files/a", ["404", "404"]),
+        ("/cart", ["shop", "shop"]),
+        ("/blog/post", ["blog", "blog"]),
+    ] {
+        let through = |path| ask(&gateway, path, &format!("X-To: {target}\r\n"));
+        assert_eq!(["/download", "/blog/download"].map(through), expected, "{target}");
+    }
+}
+
+#[test]
+fn the_rewrite_of_a_guest_reaches_no_internal_response() {
+    let tenants = &tenants();
+    let of_owner =
+        [(SERVER, "location /key { internal; return 200 key; }"), (ROUTE, "rewrite ^/own /key last;")];
+    let gateway = serve(tenants, &of_owner, &[(ROUTE, "rewrite ^ /key last;")]).start();
+    assert_eq!(answers(&gateway, ["/own", "/blog"]), ["key", "404"]);
+}
+
+#[test]
+fn a_redirect_passes_no_guard_of_the_other_namespace() {
+    let tenants = &redirecting_tenants();
+    let forging = format!("set $admin 1; more_set_input_headers '{}';", PASSWORD.trim());
+    for (guard, expected) in [
+        (("auth-secret", "users"), "401"),
+        (("whitelist-source-range", "192.0.2.1"), "403"),
+        ((ROUTE, "if ($request_uri ~ secret) { return 403; }"), "403"),
+        ((ROUTE, "if ($arg_admin) { set $admin 1; } if ($admin != 1) { return 403; }"), "403"),
+        ((SERVER, "if ($uri ~ secret) { return 403; }"), "403"),
+    ] {
+        let gateway = serve(tenants, &[guard], &[(ROUTE, &forging)]).start();
+        assert_eq!(ask(&gateway, "/blog/download", "X-To: /secret\r\n"), expected, "{guard:?}");
+        let gateway = serve(tenants, &[(ROUTE, &forging)], &[guard]).start();
+        assert_eq!(ask(&gateway, "/download", "X-To: /blog/secret\r\n"), expected, "{guard:?}");
+    }
+}
