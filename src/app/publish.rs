@@ -94,6 +94,7 @@ impl Control {
         );
         let (added, sent) = (&self.settings.add_headers, &self.settings.proxy_set_headers);
         self.store.set_header_maps([added.as_ref(), sent.as_ref()]);
+        self.store.set_snippet_settings(&self.settings);
         let (changes, now) = (self.store.take_changes(), now());
         if !self.compiled.is_current(&changes, &self.settings, now) {
             let first = self.compiled.snapshot.revision == 0;

@@ -39,6 +39,7 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
     let (mut ingresses, mut misplaced) = (Vec::new(), Vec::new());
     let mut store = Store::with_annotation_options(AnnotationOptions::new(&settings))
         .with_services(settings.tcp_services_configmap.clone(), settings.udp_services_configmap.clone());
+    store.set_snippet_settings(&settings);
     for event in batch.events {
         match &event {
             Event::Apply(Object::Ingress(ingress)) => ingresses.push(ingress.clone()),

@@ -18,7 +18,6 @@ mod report;
 mod served;
 mod settings;
 mod unread;
-mod variables;
 mod verdict;
 
 use std::fs::File;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::header_rules::ResponseRule;
+use portcullis_settings::snippets::places::Place;
 use portcullis_snapshot::external_auth::ExternalAuth;
 use portcullis_snapshot::mirror::{Mirror, Mirrors};
 use portcullis_snapshot::route_policy::RoutePolicy;
@@ -93,7 +94,12 @@ fn login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut Rou
     let Some(login) = &effects.login else { return Ok(()) };
     let auth = external_auth::resolve(login, store, Author::Tenant(settings));
     policy.external_auth = Some(auth.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
-    Ok(())
+    let fields = login.request_fields.as_ref();
+    let gaps = fields.and_then(|name| header_fields::gaps(name, Place::Request, &login.variables, store));
+    gaps.map_or(Ok(()), |message| {
+        let problem = Problem::new("auth-proxy-set-headers", "UnsupportedAnnotation", message);
+        Err(Problem { severity: Severity::Warning, ..problem })
+    })
 }
 
 fn backend_certificates(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {

@@ -6,7 +6,9 @@ use http::HeaderName;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
+use portcullis_settings::snippets::error::Causes;
 use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
+use portcullis_settings::snippets::places::{self, Place};
 use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_store::Store;
 
@@ -19,9 +21,9 @@ pub(super) enum FieldsError {
     #[error("ConfigMap {0} does not exist")]
     NotFound(ObjectName),
     #[error(
-        "The key {1:?} of ConfigMap {0} is not a valid header field name, or its value has an unknown variable"
+        "The key {1:?} of ConfigMap {0} is not a valid header field name, or its value has an unknown variable{2}"
     )]
-    Invalid(ObjectName, String),
+    Invalid(ObjectName, String, String),
     #[error("ConfigMap {0} has more than {MAX_FIELDS} fields or {MAX_BYTES} bytes")]
     TooLarge(ObjectName),
 }
@@ -37,7 +39,7 @@ impl FieldsError {
 
 /// The fields of `add-headers` and `proxy-set-headers`. `diagnose` reports a ConfigMap that cannot be used.
 pub(super) fn defaults(store: &Store, settings: &Settings) -> HeaderRules {
-    let own = &variables_of(settings);
+    let own = &settings.snippet_variables();
     let response =
         settings.add_headers.as_ref().and_then(|name| read(name, own, store).ok()).unwrap_or_default();
     // A field whose value cannot be computed is removed, so that the backend does not get that of the client.
@@ -61,31 +63,35 @@ pub(super) fn defaults(store: &Store, settings: &Settings) -> HeaderRules {
 
 /// Reports problems with the ConfigMaps that settings refer to.
 pub(super) fn diagnose(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
-    let named = [("add-headers", &settings.add_headers), ("proxy-set-headers", &settings.proxy_set_headers)];
-    let error = |(key, name): (&str, &Option<ObjectName>)| {
-        let error = read(name.as_ref()?, &variables_of(settings), store).err()?;
-        let consequence = match (key, &error) {
-            ("proxy-set-headers", FieldsError::Invalid(..)) => "That field is removed from requests.",
-            _ => "Its fields are not set.",
+    let own = &settings.snippet_variables();
+    let named = [
+        ("add-headers", &settings.add_headers, Place::ResponseField),
+        ("proxy-set-headers", &settings.proxy_set_headers, Place::Request),
+    ];
+    let problem = |(key, name, place): (&str, &Option<ObjectName>, Place)| {
+        let name = name.as_ref()?;
+        let (severity, reason, message) = match read(name, own, store) {
+            Ok(_) => (Severity::Warning, "UnsupportedSetting", gaps(name, place, own, store)?),
+            Err(error) => {
+                let consequence = match (key, &error) {
+                    ("proxy-set-headers", FieldsError::Invalid(..)) => "That field is removed from requests.",
+                    _ => "Its fields are not set.",
+                };
+                (Severity::Error, error.reason(), format!("{error}. {consequence}"))
+            }
         };
-        Some(Diagnostic {
-            severity: Severity::Error,
-            file: None,
-            object: None,
-            field: key.to_owned(),
-            reason: error.reason(),
-            message: format!("{error}. {consequence}"),
-        })
+        Some(Diagnostic { severity, file: None, object: None, field: key.to_owned(), reason, message })
     };
-    named.into_iter().filter_map(error).collect()
+    named.into_iter().filter_map(problem).collect()
 }
 
 type Fields = Box<[(HeaderName, RequestText)]>;
 
-/// The variables that the snippets of the settings assign.
-fn variables_of(settings: &Settings) -> Vec<Box<str>> {
-    let snippets = [settings.server_snippet.snippet(), settings.location_snippet.snippet()];
-    snippets.iter().flatten().flat_map(|snippet| snippet.variables.iter().cloned()).collect()
+/// The variables in the values of a ConfigMap that lack their value in `place`.
+pub(super) fn gaps(name: &ObjectName, place: Place, own: &[Box<str>], store: &Store) -> Option<String> {
+    let mut causes = Causes::default();
+    store.config_map(name)?.data.values().for_each(|value| place.add_gaps(value, own, &mut causes));
+    Some(format!("In ConfigMap {name}: {}", causes.sentences()?))
 }
 
 /// For annotations. `own` are the variables that snippets assign.
@@ -104,7 +110,12 @@ fn read(name: &ObjectName, own: &[Box<str>], store: &Store) -> Result<Fields, Fi
     let map = store.config_map(name).ok_or_else(|| FieldsError::NotFound(name.clone()))?;
     let field = |(key, value): (&String, &String)| {
         let field = key.parse().ok().zip(RequestText::parse_with_own(value.trim(), own).ok());
-        field.ok_or_else(|| FieldsError::Invalid(name.clone(), key.chars().take(80).collect()))
+        field.ok_or_else(|| {
+            let values: Vec<_> = map.data.values().map(String::as_str).collect();
+            let unknown = places::unknown(&values.join(" "), own);
+            let unknown = if unknown.listed.is_empty() { String::new() } else { format!("; {unknown}") };
+            FieldsError::Invalid(name.clone(), key.chars().take(80).collect(), unknown)
+        })
     };
     map.data.iter().map(field).collect()
 }

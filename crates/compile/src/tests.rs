@@ -22,6 +22,7 @@ mod restrictions;
 mod rewrites;
 mod routes;
 mod sizes;
+mod snippets;
 mod staples;
 mod ticket_keys;
 mod workloads;
@@ -85,6 +86,7 @@ impl World {
     }
 
     fn compile(&mut self) {
+        self.store.set_snippet_settings(&self.settings);
         let changes = self.store.take_changes();
         self.compiled = compile(&self.store, &changes, &self.settings, &self.compiled, self.now);
     }

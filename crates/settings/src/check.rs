@@ -7,7 +7,8 @@ use portcullis_base::names::canonical_host;
 
 use super::Settings;
 use super::choices::{ForwardClientCert, TlsVersion};
-use super::schema::field;
+use super::schema::{FIELDS, field};
+use super::snippets::places::{self, Place};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BrokenRule {
@@ -176,6 +177,30 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<BrokenRule> {
     broken
 }
 
+/// Returns the settings with variables that lack their value, each with a message that names them.
+pub(super) fn unsupported_variables(settings: &Settings) -> Vec<(&'static str, String)> {
+    const LOG: &str = "log-format-upstream";
+    let (own, mut found) = (settings.snippet_variables(), Vec::new());
+    for field in FIELDS {
+        let name = field.key.strip_prefix("global-").unwrap_or(field.key);
+        let Some(place) = Place::of_annotation(name).or((name == LOG).then_some(Place::Log)) else {
+            continue;
+        };
+        let value = (field.get)(settings);
+        let text = value.as_str().unwrap_or_default();
+        let gaps = place.gaps(text, &own);
+        found.extend((!gaps.listed.is_empty()).then(|| (field.key, gaps.to_string())));
+        // The other settings are invalid with an unknown variable.
+        if let Some(unknown) = places::unknown(text, &own).sentences().filter(|_| name == LOG) {
+            found.push((
+                LOG,
+                format!("has variables that are empty unless a snippet assigns them. {unknown}"),
+            ));
+        }
+    }
+    found
+}
+
 /// Returns valid combinations that are probably mistakes.
 pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
     let mut warnings = Vec::new();
@@ -198,10 +223,6 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
     if s.use_http3 && s.use_proxy_protocol {
         let reason = "has no effect with `use-proxy-protocol`, because QUIC cannot carry the client address";
         warnings.push(BrokenRule { key: "use-http3", reason });
-    }
-    if s.log_format_upstream.as_ref().is_some_and(|form| form.unknown().is_some()) {
-        let reason = "contains an unknown variable, which is empty unless a snippet assigns it: see docs/admin.md for the list";
-        warnings.push(BrokenRule { key: "log-format-upstream", reason });
     }
     if settings.validating_webhook_key.is_some() != settings.validating_webhook_certificate.is_some() {
         warnings.push(BrokenRule {

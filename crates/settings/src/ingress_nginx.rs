@@ -42,6 +42,8 @@ enum Rule {
     Firewall(&'static str, &'static str),
     /// nginx configuration.
     Snippet,
+    /// nginx configuration that applies to no route.
+    UnrelatedSnippet,
 }
 
 impl Rule {
@@ -59,6 +61,9 @@ impl Rule {
             }
             Self::Firewall(_, why) => Treatment::Unenforced(why.into()),
             Self::Snippet => snippet::treatment(&value.to_string()),
+            Self::UnrelatedSnippet => {
+                Treatment::Unsupported(snippet::never_executed(&value.to_string()).into())
+            }
         }
     }
 }

@@ -16,7 +16,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::text;
 
 use super::Settings;
-use super::check::{BrokenRule, broken_rules, warnings};
+use super::check::{BrokenRule, broken_rules, unsupported_variables, warnings};
 use super::field::{Field, display};
 use super::ingress_nginx::{self, Treatment};
 use super::openssl;
@@ -182,14 +182,12 @@ impl Merge<'_> {
                 if let Some(message) = ignored {
                     self.notice(Severity::Info, report::WITHOUT_EFFECT, origin, field.key, message);
                 }
-                let names = match field.key {
-                    "server-snippet" => self.settings.server_snippet.left_out(),
-                    "location-snippet" => self.settings.location_snippet.left_out(),
-                    _ => None,
+                let unsupported = match field.key {
+                    "server-snippet" => self.settings.server_snippet.unsupported(),
+                    "location-snippet" => self.settings.location_snippet.unsupported(),
+                    _ => Vec::new(),
                 };
-                if let Some(names) = names {
-                    let message =
-                        format!("is applied without these directives, which are not supported: {names}");
+                for message in unsupported {
                     self.notice(Severity::Warning, report::UNSUPPORTED, origin, field.key, message);
                 }
             }
@@ -261,6 +259,9 @@ impl Merge<'_> {
         for warning in warnings(&self.settings) {
             let origin = self.origin_of(warning.key);
             self.notice(Severity::Warning, report::DOUBTFUL, &origin, warning.key, warning.reason.into());
+        }
+        for (key, message) in unsupported_variables(&self.settings) {
+            self.notice(Severity::Warning, report::DOUBTFUL, &self.origin_of(key), key, message);
         }
         Ok(Loaded { settings: self.settings, notices: self.notices })
     }

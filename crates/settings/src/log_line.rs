@@ -20,7 +20,7 @@ pub enum Piece {
     Variable(Variable),
     /// `$http_NAME`: a request header.
     Field(HeaderName),
-    /// A variable of snippets, which is computed before the request is forwarded.
+    /// A variable of snippets, which is computed before the request is forwarded, or from the head of the response.
     Other(String),
 }
 
@@ -138,12 +138,6 @@ impl LogLineFormat {
         })
     }
 
-    /// Returns the first variable that only a snippet can assign.
-    pub fn unknown(&self) -> Option<&str> {
-        self.other_names()
-            .find(|name| !RequestText::parse(&format!("${{{name}}}")).is_ok_and(|it| !it.is_late()))
-    }
-
     fn other_names(&self) -> impl Iterator<Item = &str> {
         self.pieces.iter().filter_map(|piece| match piece {
             Piece::Other(name) => Some(&**name),
@@ -206,7 +200,6 @@ mod tests {
                 Piece::Other("geoip2_city".into()),
             ]
         );
-        assert_eq!(form.unknown(), Some("5"));
         assert_eq!(form.fields().collect::<Vec<_>>(), [&USER_AGENT]);
         assert!(form.has(Variable::Status) && !form.has(Variable::User));
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
+use super::Settings;
 use super::ingress_nginx::is_harmless;
 use super::value::{Invalid, Raw, Unit, Value};
 use crate::snippets::{Context, Origin, Snippet};
@@ -21,10 +22,22 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
         self.parsed.clone()
     }
 
-    /// The ignored directives, if any.
-    pub(super) fn left_out(&self) -> Option<String> {
-        let names = &self.parsed.as_ref()?.left_out;
-        (!names.is_empty()).then(|| names.join(", "))
+    /// The notices about ignored directives and about variables.
+    pub(super) fn unsupported(&self) -> Vec<String> {
+        let Some(snippet) = &self.parsed else { return Vec::new() };
+        let names = (!snippet.left_out.is_empty()).then(|| snippet.left_out.join(", "));
+        let directives = names
+            .map(|names| format!("is applied without these directives, which are not supported: {names}"));
+        let variables = (!snippet.gaps.listed.is_empty()).then(|| snippet.gaps.to_string());
+        directives.into_iter().chain(variables).collect()
+    }
+}
+
+impl Settings {
+    /// The variables that `server-snippet` and `location-snippet` assign.
+    pub fn snippet_variables(&self) -> Vec<Box<str>> {
+        let snippets = [&self.server_snippet.parsed, &self.location_snippet.parsed].into_iter().flatten();
+        snippets.flat_map(|snippet| snippet.variables.iter().cloned()).collect()
     }
 }
 

@@ -12,6 +12,7 @@ pub mod error;
 pub mod facts;
 pub mod header_rules;
 pub mod locations;
+pub mod places;
 pub mod proxying;
 pub mod replacements;
 pub mod request_text;
@@ -30,6 +31,7 @@ use portcullis_base::regex::BoundedRegex;
 use access_rules::{AccessRules, MethodRule};
 use cookie_flags::Cookies;
 use directives::declarations::Declarations;
+use error::Causes;
 pub use error::SnippetError;
 use header_rules::HeaderRules;
 use locations::{LocationBlock, LocationPath};
@@ -69,6 +71,8 @@ pub struct Snippet {
     pub services: Vec<ServicePort>,
     /// Ignored directives that have an effect in nginx.
     pub left_out: Vec<Box<str>>,
+    /// Variables that lack their value in a directive, or for which one is ignored.
+    pub gaps: Causes,
 }
 
 /// The block of nginx configuration that a snippet is inserted into.
@@ -88,7 +92,7 @@ pub enum Context {
 pub enum Origin<'a> {
     /// Directives that are `dispensable` are left out if they are not supported.
     Setting { dispensable: fn(&str) -> bool },
-    /// `variables` are those that the snippets of the object assign.
+    /// `variables` are those that other snippets assign for the object.
     Annotation { namespace: &'a str, variables: &'a [Box<str>] },
 }
 

@@ -37,12 +37,14 @@ use std::sync::LazyLock;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
+use portcullis_settings::snippets::places::Place;
 
 pub use documentation::documentation;
 pub use external_auth::{global_login, service_of_url};
 pub use health_check::{health_check, health_check_of_grpc};
 pub use options::{AnnotationOptions, NGINX_PREFIX};
 pub use row::Annotation;
+pub(crate) use snippets::{ForeignVariables, foreign_variables};
 pub use stated::Stated;
 pub use without_effect::{Treatment, WITHOUT_EFFECT};
 
@@ -114,11 +116,13 @@ pub struct ReadAnnotations {
     pub own: Vec<&'static str>,
 }
 
-/// Reads the annotations under the prefix of `options` and [`OWN_PREFIX`]. The latter take precedence.
+/// Reads the annotations under the prefix of `options` and [`OWN_PREFIX`]. The latter take precedence. `shared` are
+/// the variables that snippets outside the object assign for it.
 pub fn read(
     object: &ObjectRef,
     annotations: &BTreeMap<String, String>,
     options: &AnnotationOptions,
+    shared: &[Box<str>],
 ) -> ReadAnnotations {
     let mut read = ReadAnnotations::default();
     let mut given: Vec<_> =
@@ -140,7 +144,11 @@ pub fn read(
         .take(MAX_SUGGESTIONS)
         .for_each(|it| it.gets_suggestion = true);
     let owner = ObjectName::new(object.namespace.clone(), object.name.clone());
-    let variables: Vec<_> = given.iter().flat_map(|it| snippets::variables_of(it.name, it.text)).collect();
+    let own = given.iter().flat_map(|it| snippets::variables_of(it.name, it.text));
+    let variables: Vec<_> = own.chain(shared.iter().cloned()).collect();
+    if let Some(snippet) = given.iter().find(|it| it.name == "server-snippet") {
+        read.stated.host.variables = snippets::variables_of(snippet.name, snippet.text).into();
+    }
     let mut problems = Vec::new();
     let mut previous = None;
     for given in &given {
@@ -218,8 +226,12 @@ impl<'a> Given<'a> {
     fn apply(&self, value: &mut AnnotationValue<'_>, stated: &mut Stated) -> Option<Problem> {
         match self.known {
             Some(Known::Row(_, row)) => match (row.apply)(value, stated) {
-                Ok(()) if value.without_effect.is_empty() => None,
-                Ok(()) => Some((Severity::Warning, "UnsupportedAnnotation", value.without_effect.join(" "))),
+                Ok(()) => {
+                    let gaps = Place::of_annotation(row.name).map(|it| it.gaps(self.text, value.variables));
+                    value.without_effect.extend(gaps.and_then(|gaps| gaps.sentences()));
+                    let message = value.without_effect.join(" ");
+                    (!message.is_empty()).then_some((Severity::Warning, "UnsupportedAnnotation", message))
+                }
                 Err(invalid) => {
                     row.refuse(&invalid, stated);
                     let reason = match invalid {
@@ -228,7 +240,7 @@ impl<'a> Given<'a> {
                             "InvalidAnnotation"
                         }
                     };
-                    Some((Severity::Error, reason, row.complaint(self.text, &invalid)))
+                    Some((Severity::Error, reason, row.complaint(value, &invalid)))
                 }
             },
             Some(Known::WithoutEffect(name, treatment)) => {

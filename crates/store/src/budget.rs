@@ -43,7 +43,10 @@ impl Store {
     /// Closes an Ingress or a route, unless it has a good version. Objects of other kinds must deny as they are.
     pub(crate) fn put_closed(&mut self, object: Object) {
         let version = match object {
-            Object::Ingress(new) => Version::Ingress(self.translate(&new).into()),
+            Object::Ingress(new) => {
+                self.shared_variables.forget(&new.metadata.name);
+                Version::Ingress(self.translate(&new).into())
+            }
             Object::GatewayRoute(new) => Version::Route(new.route.into()),
             other => return self.put(other),
         };

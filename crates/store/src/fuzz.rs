@@ -16,5 +16,5 @@ pub fn annotation(bytes: &[u8]) {
     let key = format!("{}/{}", annotations::OWN_PREFIX, row.name);
     let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("default", "web"));
     let all = [(key, String::from_utf8_lossy(value).into_owned())].into();
-    annotations::read(&object, &all, &annotations::AnnotationOptions::default()).stated.finish(&[]);
+    annotations::read(&object, &all, &annotations::AnnotationOptions::default(), &[]).stated.finish(&[]);
 }

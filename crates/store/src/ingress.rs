@@ -25,11 +25,21 @@ static PLAIN: LazyLock<(Arc<Effects>, Arc<HostEffects>)> = LazyLock::new(Default
 /// Paths of one host, each with the index of its rule.
 type Paths<'a> = Vec<(usize, &'a IngressPath)>;
 
+/// Without the variables of other objects and of the settings.
 pub fn translate(ingress: &Ingress, options: &AnnotationOptions) -> RouteSet {
+    translate_with(ingress, options, &[])
+}
+
+/// `shared` are the variables that snippets outside the Ingress assign for it.
+pub(crate) fn translate_with(
+    ingress: &Ingress,
+    options: &AnnotationOptions,
+    shared: &[Box<str>],
+) -> RouteSet {
     let metadata = &ingress.metadata;
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
     let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
-        annotations::read(&object, &metadata.annotations, options);
+        annotations::read(&object, &metadata.annotations, options, shared);
     diagnostics.extend(annotations::misplaced::wrong_prefix(&object, &metadata.annotations, &options.prefix));
 
     let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
@@ -111,7 +121,7 @@ pub fn named_objects(ingress: &Ingress, options: &AnnotationOptions) -> BTreeSet
     references.map(|reference| (reference.kind, reference.name)).collect()
 }
 
-fn class(ingress: &Ingress) -> Class {
+pub(crate) fn class(ingress: &Ingress) -> Class {
     match (&ingress.class, ingress.metadata.annotations.get(CLASS_ANNOTATION)) {
         (Some(class), _) => Class::Named(class.as_str().into()),
         (None, Some(class)) => Class::Annotated(class.as_str().into()),

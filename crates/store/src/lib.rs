@@ -16,6 +16,7 @@ pub mod objects;
 mod policies;
 mod references;
 pub mod routes;
+pub mod shared_variables;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -37,13 +38,12 @@ use budget::Ledger;
 pub use changes::Changes;
 use gateways::GatewayObjects;
 use index::Index;
-use ingress::translate;
 use objects::{
-    AuthorizationPolicy, ConfigMap, EndpointSlice, Ingress, IngressClass, Kind, Namespace, Object,
-    ObjectName, PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, Secret,
-    Service,
+    AuthorizationPolicy, ConfigMap, EndpointSlice, IngressClass, Kind, Namespace, Object, ObjectName,
+    PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, Secret, Service,
 };
 pub use policies::PolicyTable;
+use shared_variables::SharedVariables;
 use table::Table;
 
 /// ConfigMap key with the root certificates of a mesh, as istiod writes it.
@@ -134,6 +134,7 @@ pub struct Store {
     /// Only Secrets whose certificate names an OCSP responder.
     secrets_by_leaf: Index<[u8; 32]>,
 
+    shared_variables: SharedVariables,
     ledger: Ledger,
     changes: Changes,
 }
@@ -184,10 +185,6 @@ impl Store {
         }
     }
 
-    pub fn translate(&self, ingress: &Ingress) -> RouteSet {
-        translate(ingress, &self.annotation_options)
-    }
-
     /// Calls `inspect` with a store that contains `routes`, and with the resulting changes. Restores the previous state
     /// afterwards.
     pub fn with_candidate<R>(&mut self, routes: RouteSet, inspect: impl FnOnce(&Self, &Changes) -> R) -> R {
@@ -205,10 +202,10 @@ impl Store {
         result
     }
 
-    /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their namespace only take
-    /// effect now.
+    /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their namespace, or that
+    /// read [`shared_variables`], only take effect now.
     pub fn take_changes(&mut self) -> Changes {
-        self.settle();
+        self.settle_with_variables();
         std::mem::take(&mut self.changes)
     }
 

@@ -2,8 +2,8 @@ use ahash::HashSet;
 
 use super::*;
 use crate::objects::{
-    IngressBackend, IngressPath, IngressRule, IngressTls, Metadata, PathType, SecretOrigin, ServicePortRef,
-    TlsHost, TlsSecretName,
+    Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, Metadata, PathType, SecretOrigin,
+    ServicePortRef, TlsHost, TlsSecretName,
 };
 
 fn metadata(namespace: &str, name: &str) -> Metadata {

@@ -54,7 +54,7 @@ impl Store {
             Object::Service(new) => self.set_service(&name, Some(new.into())),
             Object::EndpointSlice(new) => self.set_endpoint_slice(&name, Some(new.into())),
             Object::Secret(new) => self.set_secret(&name, Some(new.into())),
-            Object::Ingress(new) => self.offer(Version::Ingress(self.translate(&new).into())),
+            Object::Ingress(new) => self.put_ingress(new),
             Object::GatewayRoute(new) => self.offer(Version::Route(new.route.into())),
             plain => self.set_plain(plain.kind(), &name, Some(plain)),
         }
@@ -91,7 +91,10 @@ impl Store {
             Kind::Service => self.set_service(name, None),
             Kind::EndpointSlice => self.set_endpoint_slice(name, None),
             Kind::Secret => self.set_secret(name, None),
-            Kind::Ingress => self.set_routes(name, None),
+            Kind::Ingress => {
+                self.shared_variables.forget(name);
+                self.set_routes(name, None);
+            }
             _ if kind.is_route() => self.gateways.remove(kind, name, &mut self.changes),
             _ => self.set_plain(kind, name, None),
         }
@@ -217,6 +220,7 @@ impl Store {
                     IndexUpdate::Out => self.routes_by_service -= 1,
                 }
             }
+            self.shared_variables.touch(&set);
             let effects = &set.host_effects;
             self.changes.hosts.extend(aliases_of(&self.aliasing_by_host, &self.routes, &set));
             for host in set.hosts.iter().map(|rules| &rules.host) {

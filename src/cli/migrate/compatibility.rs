@@ -17,7 +17,7 @@ use super::differences::{Case, OF_INGRESSES};
 use super::served::{Served, short, url};
 use super::verdict::Compatibility::{Differs, Refused, Unchanged};
 use super::verdict::{Cause, IngressReport, ReportedDifference};
-use super::{causes, settings, variables};
+use super::{causes, settings};
 use crate::cli::examine::Examined;
 
 /// Limit for the requests that the diagnostics of one Ingress list together.
@@ -129,7 +129,6 @@ impl<'a> Judge<'a> {
         let listed = (MAX_REQUESTS / different.len().max(1)).max(1);
         let mut found = Vec::new();
         for diagnostic in different {
-            let diagnostic = &variables::named_in(diagnostic, case.ingress);
             // A route records only one of the annotations that close it.
             let closes_too = diagnostic.severity == Severity::Error && diagnostic.message.contains(" 503");
             let refuses = prevents_requests(diagnostic)

@@ -210,6 +210,53 @@ fn every_unsupported_directive_and_variable_is_named() {
 }
 
 #[test]
+fn settings_name_their_unsupported_directives_and_variables() {
+    for (key, value, expected) in [
+        ("http-snippet", "add_header a b; map $a $b { default 1; }", &["`add_header`, `map`"][..]),
+        ("http-snippet", "deny all; gzip on;", &["`deny`", "`gzip`"]),
+        ("main-snippet", "env A;", &["`env`"]),
+        ("stream-snippet", "server { listen 53; }", &["`server`"]),
+        (
+            "log-format-upstream",
+            "$one $status $two $sent_http_connection",
+            &["$one", "$two", "$sent_http_connection"],
+        ),
+        (
+            "location-snippet",
+            "add_header A $one; sub_filter a $bytes_sent;",
+            &["add_header", "$one", "$bytes_sent"],
+        ),
+        ("opentelemetry-operation-name", "$uri $status", &["$status"]),
+    ] {
+        let settings = report("", json!({"config": {key: value}})).1["settings"].clone();
+        let messages = column(&settings, "message").join(" ");
+        assert!(expected.iter().all(|name| messages.contains(name)), "{key}: {messages}");
+    }
+    let config =
+        json!({"server-snippet": "set $a 1;", "log-format-upstream": "$a $sent_http_a $upstream_http_a"});
+    assert_eq!(report("", json!({"config": config})).1["settings"], json!([]));
+}
+
+#[test]
+fn a_variable_without_the_value_of_nginx_is_a_difference() {
+    for (name, value, variable) in [
+        ("configuration-snippet", "sub_filter a $body_bytes_sent; charset utf-8;", "$body_bytes_sent"),
+        ("configuration-snippet", "auth_request_set $a $upstream_addr;", "$upstream_addr"),
+        ("opentelemetry-operation-name", "$uri $status", "$status"),
+        ("upstream-hash-by", "$proxy_alternative_upstream_name", "$proxy_alternative_upstream_name"),
+        ("permanent-redirect", "https://$arg_a/", "$arg_a"),
+    ] {
+        let report = report(&ingress("a", "/", &[(name, value)]), json!({})).1;
+        assert_ne!(verdict(&report, "a"), "unchanged", "{value}");
+        assert!(column(&report["causes"], "subject").contains(&&*format!("variable {variable}")), "{report}");
+    }
+    let manifests = ingress("a", "/", &[("upstream-hash-by", "$one$two")])
+        + &ingress("b", "/b", &[("server-snippet", "set $one 1; sub_filter a $status$upstream_http_a;")]);
+    let report = report(&manifests, json!({"config": {"location-snippet": "set $two 2;"}})).1;
+    assert_eq!([verdict(&report, "a"), verdict(&report, "b")], ["unchanged"; 2], "{report}");
+}
+
+#[test]
 fn tcp_services_of_the_values_are_judged() {
     let (code, output) = run("", &json!({"tcp": {"5432": "database"}}), "json");
     let report: Value = serde_json::from_str(&output).unwrap();

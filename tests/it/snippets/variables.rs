@@ -5,6 +5,7 @@ use portcullis::testing::eventually;
 
 use super::{answer, ingress, serve};
 use crate::gateway::Setup;
+use crate::manifests::Ingress;
 
 const CHECK: &str = "http://login.default.svc/check";
 
@@ -64,4 +65,100 @@ fn the_login_page_gets_a_field_of_the_service() {
         .annotation("auth-signin", "https://login.example/?rd=a&tries=$tries");
     let gateway = serve(&backend, protected).service("login", &[login.address()]).start();
     assert_eq!(answer(&gateway, "a.example", "/", ""), (302, "https://login.example/?rd=a&tries=2".into()));
+}
+
+fn page(status: u16, fields: &str, body: &str) -> Backend {
+    let head =
+        format!("HTTP/1.1 {status} X\r\nContent-Type: text/html\r\n{fields}Content-Length: {}", body.len());
+    Backend::answering(format!("{head}\r\n\r\n{body}"), After::KeepAlive)
+}
+
+#[test]
+fn replacements_read_the_response() {
+    let backend = page(201, "X-Old: old\r\nX-Nonce: 7\r\nLocation: http://inner/a\r\n", "old nonce");
+    let snippet = "proxy_hide_header X-Nonce; add_header X-Added 8; sub_filter $upstream_http_x_old new; \
+                   sub_filter nonce $host/$status/$upstream_http_x_nonce/$sent_http_x_added; \
+                   proxy_redirect http://inner/ https://a.example/$upstream_http_x_nonce/$upstream_status/;";
+    let gateway = serve(&backend, ingress("a", "configuration-snippet", snippet)).start();
+    let response = gateway.client().get("a.example", "/");
+    assert_eq!(response.text(), "new a.example/201/7/8");
+    assert_eq!(response.field("location"), Some("https://a.example/7/201/a"));
+}
+
+#[test]
+fn the_log_reads_the_response() {
+    let backend = page(200, "X-Inner: 1\r\nX-Inner: \"\r\nSet-Cookie: a=2; Path=/\r\n", &"a".repeat(2000));
+    let format = "<$uri $upstream_http_x_inner|$upstream_cookie_a|$sent_http_x_inner|$sent_http_content_encoding|\
+                  $sent_http_content_length>";
+    let gateway = serve(&backend, Ingress::new("a", "a.example").path("Prefix", "/a", "web"))
+        .ingress(&ingress("b", "configuration-snippet", "return 200 four;"))
+        .setting("access-log: true")
+        .setting("use-gzip: true")
+        .setting("hide-headers: X-Inner")
+        .setting(&format!("log-format-upstream: '{format}'"))
+        .start();
+    answer(&gateway, "a.example", "/a/plain", "");
+    gateway.client().ask("GET /a/gzip HTTP/1.1\r\nHost: a.example\r\nAccept-Encoding: gzip\r\n\r\n");
+    answer(&gateway, "b.example", "/own", "");
+    for line in ["</a/plain 1, \\x22|2|-|-|2000>", "</a/gzip 1, \\x22|2|-|gzip|->", "</own -|-|-|-|4>"] {
+        eventually(line, || gateway.log().contains(line));
+    }
+}
+
+#[test]
+fn the_target_of_a_redirect_reads_the_response_and_the_variables() {
+    let files = page(200, "X-Own: second\r\n", "file");
+    let app = Backend::on_request(|request, wire| {
+        let fields =
+            format!("X-Accel-Redirect: {}\r\nX-Own: first\r\nX-Accel-Key: k", request.field("x-to").unwrap());
+        let response =
+            format!("HTTP/1.1 201 X\r\n{fields}\r\nContent-Type: text/app\r\nContent-Length: 0\r\n\r\n");
+        wire.send(response).map_or(After::Close, |()| After::KeepAlive)
+    });
+    let locations = "location /pass { internal; \
+         set $a $upstream_http_x_own/$status/$upstream_status/$sent_http_content_type/$upstream_http_x_accel_key; \
+         proxy_set_header X-Set $a/$mine; proxy_set_header X-Direct $upstream_http_x_own; \
+         add_header X-Late $upstream_http_x_own/$upstream_status; proxy_pass http://files.default.svc; } \
+         location /reply { internal; add_header X-Late $upstream_http_x_own/$upstream_status/$status; \
+         return 200 $upstream_http_x_own; }";
+    let guest = Ingress::new("guest", "a.example").path("Prefix", "/guest", "web");
+    let guest =
+        guest.annotation("configuration-snippet", "return 200 <$upstream_http_x_own$mine>; set $mine 1;");
+    let owner =
+        ingress("a", "server-snippet", locations).annotation("configuration-snippet", "set $mine kept;");
+    let gateway = serve(&app, owner)
+        .service("files", &[files.address()])
+        .manifest(guest.yaml().replace("namespace: default", "namespace: other"))
+        .setting("controller-class: k8s.io/ingress-nginx")
+        .setting("access-log: true")
+        .setting("log-format-upstream: '<$uri $upstream_http_x_own>'")
+        .start();
+    let ask = |to| gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\nX-To: {to}\r\n\r\n"));
+
+    assert_eq!(ask("/pass").field("x-late"), Some("second/201 : 200"));
+    let request = files.only_request();
+    assert_eq!(
+        (request.field("x-set"), request.field("x-direct")),
+        (Some("first/000/201/text/app/k/kept"), None)
+    );
+    eventually("both lines", || ["</ first>", "</pass second>"].iter().all(|it| gateway.log().contains(it)));
+
+    let response = ask("/reply");
+    assert_eq!((response.field("x-late"), &*response.text()), (Some("first/201/200"), "first"));
+    assert_eq!(ask("/guest").text(), "<>", "another namespace reads nothing");
+}
+
+#[test]
+fn annotations_read_the_variables_of_the_settings_and_of_the_host() {
+    let (backend, login) = (Backend::echo(), Backend::echo());
+    let reader = Ingress::new("reader", "a.example").path("Prefix", "/reader", "web");
+    let reader = reader.annotation("auth-url", &format!("{CHECK}/$of_host/$of_server/$of_location"));
+    let gateway = serve(&backend, ingress("a", "server-snippet", "set $of_host $http_x_a;"))
+        .ingress(&reader)
+        .service("login", &[login.address()])
+        .setting("server-snippet: 'set $of_server 2;'")
+        .setting("location-snippet: 'set $of_location 3;'")
+        .start();
+    assert_eq!(answer(&gateway, "a.example", "/reader", "X-A: 1\r\n").0, 200);
+    assert_eq!(login.only_request().target, "/check/1/2/3");
 }

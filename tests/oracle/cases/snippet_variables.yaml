@@ -90,3 +90,32 @@
     GET /z
     GET /b
     GET /b | X-Stop: 1 | X-Secret: 1
+
+- name: variables of the response in replacements
+  ingresses:
+  - configuration-snippet: |
+      add_header X-Added 2;
+      sub_filter_types *;
+      sub_filter backend "$status/$upstream_http_x_inner/$sent_http_x_added";
+  replies:
+    backend: ["X-Inner: 1"]
+  requests: |
+    GET /
+
+- name: variables after X-Accel-Redirect
+  ingresses:
+  - configuration-snippet: set $mine kept;
+    server-snippet: |
+      location /files/ {
+        internal;
+        set $first "$upstream_http_x_own/$status/$upstream_status/$mine";
+        proxy_set_header X-Set $first;
+        proxy_set_header X-Direct $upstream_http_x_own;
+        add_header X-Late "$upstream_http_x_own/$upstream_status";
+        proxy_pass http://mirror.a.svc.cluster.local;
+      }
+  replies:
+    backend: ["X-Own: first"]
+    mirror: ["X-Own: second"]
+  requests: |
+    GET /accel/files/a

@@ -14,7 +14,7 @@ use portcullis_store::budget::OVER_BUDGET;
 use portcullis_store::ingress::translate;
 use portcullis_store::objects::{Decoded, Diagnostics, Element, Ingress, Kind, Object, entries};
 use portcullis_store::routes::RouteSet;
-use portcullis_store::{Changes, Store};
+use portcullis_store::{Changes, Store, shared_variables};
 
 use super::Review;
 
@@ -35,6 +35,8 @@ pub struct AdmissionDecision {
 /// The part of a review that needs no store, and thus does not delay the control loop.
 pub struct Candidate {
     pub(super) routes: RouteSet,
+    /// Set if `routes` lack variables that only the store knows.
+    source: Option<Box<Ingress>>,
     /// Diagnostics of the decoder, for the new and the stored version.
     decoding: Vec<Diagnostic>,
     decoding_before: Vec<Diagnostic>,
@@ -46,14 +48,17 @@ impl Candidate {
         let decoding_before = review.before.take().map(|before| decode(&before).1).unwrap_or_default();
         let (ingress, decoding) = decode(&review.candidate.take()?);
         // Without a decoded class, the Ingress could belong to another controller.
-        Some(Self { routes: translate(&ingress?, annotation_options), decoding, decoding_before })
+        let ingress = ingress?;
+        let routes = translate(&ingress, annotation_options);
+        let source = shared_variables::are_read_by(&ingress).then(|| ingress.into());
+        Some(Self { routes, source, decoding, decoding_before })
     }
 }
 
 /// `compiled` must be the last result for `store`, which is unchanged afterwards. `now` is in seconds since the Unix
 /// epoch.
 pub fn judge(
-    Candidate { routes, decoding, decoding_before }: Candidate,
+    Candidate { routes, source, decoding, decoding_before }: Candidate,
     store: &mut Store,
     compiled: &Compiled,
     settings: &Arc<Settings>,
@@ -62,6 +67,7 @@ pub fn judge(
     if !is_watched(store, settings, &routes.name().namespace) || !is_served(store, settings, &routes) {
         return AdmissionDecision::default();
     }
+    let routes = source.map_or(routes, |ingress| store.translate(&ingress));
     let about = ObjectRef::new(Kind::Ingress, routes.name());
     let compile_candidate =
         |store: &Store, changes: &Changes| compile(store, changes, settings, compiled, now);

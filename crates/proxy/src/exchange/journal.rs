@@ -62,7 +62,7 @@ pub(super) struct LogFields {
 pub(super) struct CustomFields {
     fields: Vec<(HeaderName, Option<HeaderValue>)>,
     /// Those of snippets that the format names.
-    pub variables: Box<[(Box<str>, Vec<u8>)]>,
+    pub variables: Vec<(Box<str>, Vec<u8>)>,
     user: Vec<u8>,
     forwarded_for: Option<HeaderValue>,
     pub tls_version: &'static str,
@@ -75,7 +75,7 @@ impl CustomFields {
         let user = form.has(Variable::User).then(|| user(headers)).flatten();
         Self {
             fields: form.fields().map(|name| (name.clone(), headers.get(name).cloned())).collect(),
-            variables: Box::default(),
+            variables: Vec::new(),
             user: user.unwrap_or_default(),
             forwarded_for: headers.get(X_FORWARDED_FOR).cloned(),
             tls_version: "",

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use http::header::USER_AGENT;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, Version};
+use portcullis_settings::snippets::facts::Upstream;
 use portcullis_snapshot::endpoint_load::OpenRequest;
 use portcullis_snapshot::hosts::Route;
 use portcullis_telemetry::access_log::{Lines, LoggedProtocol};
@@ -128,9 +129,9 @@ impl Record {
     }
 
     /// Records variables of snippets, if the request is logged in a custom format.
-    pub fn set_variables(&mut self, variables: Vec<(Box<str>, Vec<u8>)>) {
+    pub fn add_variables(&mut self, variables: impl IntoIterator<Item = (Box<str>, Vec<u8>)>) {
         if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_fields.as_mut()) {
-            fields.variables = variables.into();
+            fields.variables.extend(variables);
         }
     }
 
@@ -165,6 +166,12 @@ impl Record {
         self.upstream = Some(took);
         self.set_authorization(&guard);
         self.guard = responds.then_some(guard);
+    }
+
+    /// The current backend, whose response has this status.
+    pub fn as_upstream(&self, status: StatusCode) -> Upstream {
+        let address = self.guard.as_ref().and_then(|guard| guard.authorization().endpoint);
+        Upstream { status, address, duration: self.upstream }
     }
 
     pub fn is_without_body(&self) -> bool {

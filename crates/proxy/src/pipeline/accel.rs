@@ -13,7 +13,9 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use portcullis_base::names::object::ObjectName;
+use portcullis_settings::snippets::facts::{Upstream, Upstreams};
 use portcullis_settings::snippets::header_rules::HeaderRules;
+use portcullis_settings::snippets::variables::{Assigned, Inherited};
 use portcullis_snapshot::paths::assembled_path;
 use portcullis_telemetry::reasons::Reason;
 
@@ -43,6 +45,10 @@ pub struct Accel {
     /// From the responses that redirected.
     carried: HeaderMap,
     count: usize,
+    /// For the variables of the target.
+    upstreams: Upstreams,
+    /// What the current request has got from the one before.
+    inherited: Option<Arc<Inherited>>,
     /// The object whose limits have counted the request, and its slot there.
     admission: Option<(ObjectName, Option<Slot>)>,
 }
@@ -54,9 +60,13 @@ pub struct Redirected {
     pub namespace: Arc<str>,
 }
 
-/// Removes the `X-Accel-*` fields that no rule passes on. Returns the redirect, unless a rule ignores it.
+/// Removes the `X-Accel-*` fields that no rule passes on. Returns the redirect, unless a rule ignores it, with all
+/// fields that the backend sent.
 #[inline]
-pub fn strip<'a, R>(headers: &mut HeaderMap, rules: impl FnOnce() -> R) -> Option<HeaderValue>
+pub fn strip<'a, R>(
+    headers: &mut HeaderMap,
+    rules: impl FnOnce() -> R,
+) -> Option<Box<(HeaderValue, HeaderMap)>>
 where
     R: Iterator<Item = &'a HeaderRules> + Clone,
 {
@@ -67,13 +77,14 @@ where
 fn remove_fields<'a>(
     headers: &mut HeaderMap,
     rules: impl Iterator<Item = &'a HeaderRules> + Clone,
-) -> Option<HeaderValue> {
+) -> Option<Box<(HeaderValue, HeaderMap)>> {
     let is_ignored = rules.clone().any(|rules| rules.ignores_accel_redirect);
+    let received = headers.contains_key(X_ACCEL_REDIRECT).then(|| headers.clone());
     let target = if is_ignored { None } else { headers.remove(X_ACCEL_REDIRECT) };
     remove_all(headers, |name| {
         is_accel(name) && !rules.clone().any(|rules| rules.passed_accel.contains(name))
     });
-    target.filter(|target| !target.is_empty())
+    target.filter(|target| !target.is_empty()).zip(received).map(Box::new)
 }
 
 fn is_accel(name: &HeaderName) -> bool {
@@ -81,6 +92,34 @@ fn is_accel(name: &HeaderName) -> bool {
 }
 
 impl Accel {
+    /// Records the redirect of a backend of `namespace`, with the fields of its response.
+    #[cold]
+    pub fn follow(
+        &mut self,
+        (target, fields): (HeaderValue, HeaderMap),
+        namespace: &Arc<str>,
+        upstream: Upstream,
+    ) {
+        self.inherited.take_if(|it| it.namespace != *namespace);
+        self.upstreams = self.inherited.as_ref().map(|it| it.upstreams.clone()).unwrap_or_default();
+        self.upstreams.push(upstream, fields);
+        self.target = Some((target, Redirected { namespace: namespace.clone() }));
+    }
+
+    /// Gives `request` the values of the response that redirected, and the variables of the requests before.
+    pub fn pass_variables(&mut self, request: &mut Request<RequestBody>, assigned: Option<&Assigned>) {
+        let Some(Redirected { namespace }) = request.extensions().get() else { return };
+        let all = assigned.into_iter().chain(self.inherited.as_ref().map(|it| &it.assigned));
+        let variables = all.flat_map(|it| it.variables.iter().cloned()).collect();
+        let inherited = Arc::new(Inherited {
+            namespace: namespace.clone(),
+            assigned: Assigned { variables, ..Assigned::default() },
+            upstreams: take(&mut self.upstreams),
+            sent: self.carried.clone(),
+        });
+        request.extensions_mut().insert(self.inherited.insert(inherited).clone());
+    }
+
     /// Turns `sent`, the request to the backend, into the one for `target`.
     pub fn request(
         &mut self,

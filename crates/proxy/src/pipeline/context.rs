@@ -117,8 +117,9 @@ impl<'a> RequestContext<'a> {
         };
         let route = forwarding.or(matched).map(|route| &**route);
         self.rules = ResponseRules::new(rules.as_deref(), scripted, request, route);
-        let values = scripted::values(scripted, request, route);
-        let logged = self.settings.logged.iter().map(|(name, text)| (name.clone(), text.fill_bytes(&values)));
+        let values = scripted::values_for_response(scripted, request, route);
+        let logged = self.settings.logged.iter().filter(|(_, text)| !text.is_late());
+        let logged = logged.map(|(name, text)| (name.clone(), text.fill_bytes(&values)));
         let logged: Vec<_> = logged.collect();
         if let Some(compression) = self.rules.as_ref().and_then(|rules| rules.compression.as_ref()) {
             self.coding = compression.choose(request.head()).filter(|_| self.connection.subrequest.is_none());
@@ -129,7 +130,7 @@ impl<'a> RequestContext<'a> {
             && scripted.is_none_or(|scripted| !scripted.has_own_body);
         self.error_page =
             matched.filter(|_| gets_page).and_then(|route| ErrorPage::new(request, route, scripted));
-        self.record.set_variables(logged);
+        self.record.add_variables(logged);
         if let Some(id) = request.subrequest_id() {
             self.record.set_request_id(id);
         }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use http::Response;
 
-use super::accel::{self, Redirected};
+use super::accel;
 use super::context::RequestContext;
 use super::prepare::BackendRequest;
 use super::{respond, scripted};
@@ -27,6 +27,10 @@ pub async fn forward(
     if forwarded.as_ref().map_or(true, |response| response.status().is_server_error()) {
         respond::counts::count_failure(connection, &context.record, &guard, &forwarded);
     }
+    if let Some(rules) = &mut context.rules {
+        let head = forwarded.as_ref().map(|response| (response.status(), response.headers()));
+        rules.keep_upstream(head, &guard, sent);
+    }
     context.record.set_forwarded(sent.elapsed(), guard, forwarded.is_ok());
     if let Some(by_load) = &destination.by_load {
         context.record.open = by_load.answered(sent.elapsed());
@@ -34,12 +38,13 @@ pub async fn forward(
     match forwarded {
         Ok(mut response) => {
             if backend.policy.follows_accel
-                && let Some(target) = accel::strip(response.headers_mut(), || {
+                && let Some(redirect) = accel::strip(response.headers_mut(), || {
                     scripted::header_rules(context.scripted.as_deref(), backend.policy.headers.as_deref())
                 })
             {
-                let origin = Redirected { namespace: destination.route.ingress.namespace.clone() };
-                context.accel.get_or_insert_default().target = Some((target, origin));
+                let (namespace, upstream) =
+                    (&destination.route.ingress.namespace, context.record.as_upstream(response.status()));
+                context.accel.get_or_insert_default().follow(*redirect, namespace, upstream);
             }
             respond::from_backend(&mut response, destination.cookie(), context);
             match backend.policy.download_rate {

@@ -7,6 +7,7 @@ pub mod cors;
 pub mod counts;
 pub mod error_page;
 mod expiry;
+mod logged;
 mod protocol;
 pub mod rules;
 mod substitutions;
@@ -65,9 +66,13 @@ pub fn redirect(
         mem::replace(response.body_mut(), ResponseBody::Empty)
             .discard(&context.connection.pipeline.worker.deadlines);
         match next {
-            Ok(request) => {
+            Ok(mut request) => {
                 let cookies = context.login_cookies.as_ref().map_or(&[][..], |cookies| &cookies.lines);
                 accel.keep(response, cookies, &mut context.record);
+                accel.pass_variables(&mut request, context.scripted.as_ref().map(|it| &it.assigned));
+                if context.settings.logs_response {
+                    logged::record(None, context);
+                }
                 return Some((request, accel));
             }
             Err(refusal) => {
@@ -114,7 +119,7 @@ pub fn from_backend(
     let headers = response.headers_mut();
     strip_response(headers, status);
     if let Some(rules) = &mut context.rules {
-        context.allowance.meter(|| rules.apply_to_backend_response(status, headers));
+        context.allowance.meter(|| rules.apply_to_backend_response(headers, &context.record));
     }
     for name in &context.settings.hidden {
         headers.remove(name);
@@ -153,6 +158,9 @@ pub async fn replace(
         page.request(status, is_from_backend, connection, context.settings.retries, &mut context.record);
     let mut page = match page.await {
         Some(mut page) => {
+            if let Some(rules) = &mut context.rules {
+                rules.keep_page(context.record.as_upstream(page.status()), page.headers());
+            }
             from_backend(&mut page, None, context);
             page
         }
@@ -194,6 +202,10 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
         }
         _ => None,
     };
+    if context.settings.logs_response {
+        let length = response.body().size_hint().exact().filter(|_| encoder.is_none());
+        logged::record(Some((response.headers(), length)), &mut context);
+    }
     response.map(|body| RecordedBody::new(body, encoder, context.record))
 }
 

@@ -8,6 +8,7 @@ use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_settings::snippets::proxying::ProxyPass;
 use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
 use portcullis_settings::snippets::script::Course;
+use portcullis_settings::snippets::variables::Inherited;
 use portcullis_snapshot::hosts::Route;
 
 use super::receive::request::ClientRequest;
@@ -98,6 +99,29 @@ pub fn values<'a>(
     request: &'a ClientRequest<'_>,
     route: Option<&'a Route>,
 ) -> RequestValues<'a> {
+    let inherited = inherited(scripted, request, route);
     let (assigned, route) = (scripted.map(|scripted| &scripted.assigned), route.map(|route| route as _));
-    RequestValues { assigned, route, ..request.values() }
+    RequestValues { assigned, route, inherited, ..request.values() }
+}
+
+/// Like [`values`], where `route` has matched but the snippet of the host may have responded.
+pub fn values_for_response<'a>(
+    scripted: Option<&'a Scripted>,
+    request: &'a ClientRequest<'_>,
+    route: Option<&'a Route>,
+) -> RequestValues<'a> {
+    let values = values(scripted, request, route);
+    if scripted.is_some_and(|scripted| scripted.is_answered_by_host) {
+        return RequestValues { inherited: inherited(scripted, request, None), ..values };
+    }
+    values
+}
+
+/// What an `X-Accel-Redirect` has left for `route`, or without one for the snippet of the host.
+pub fn inherited<'a>(
+    scripted: Option<&Scripted>,
+    request: &'a ClientRequest<'_>,
+    route: Option<&Route>,
+) -> Option<&'a Inherited> {
+    request.inherited_by(route.map(|route| &route.ingress.namespace).or_else(|| scripted?.owner.as_ref())?)
 }

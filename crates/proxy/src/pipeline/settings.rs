@@ -32,12 +32,16 @@ pub struct RequestSettings {
     pub hidden: Vec<HeaderName>,
     /// The variables of snippets in the format of the access log, by name.
     pub logged: Vec<(Box<str>, RequestText)>,
+    /// The access log is on, and one of them is of the response.
+    pub logs_response: bool,
     pub limits: ClientLimits,
     pub retries: Retries<'static>,
 }
 
 impl RequestSettings {
     pub fn new(settings: &Arc<Settings>) -> Self {
+        let logged = settings.log_format_upstream.iter().flat_map(|format| format.others());
+        let logged: Vec<_> = logged.map(|(name, text)| (name.into(), text)).collect();
         Self {
             hsts: hsts(settings),
             alt_svc: AltSvc::new(settings),
@@ -47,9 +51,8 @@ impl RequestSettings {
             forwarded_for: settings.forwarded_for_header.parse().unwrap_or(X_FORWARDED_FOR),
             compression: Compression::new(settings),
             hidden: settings.hide_headers.iter().filter_map(|name| name.parse().ok()).collect(),
-            logged: (settings.log_format_upstream.iter().flat_map(|format| format.others()))
-                .map(|(name, text)| (name.into(), text))
-                .collect(),
+            logs_response: settings.access_log && logged.iter().any(|(_, text)| text.is_late()),
+            logged,
             limits: ClientLimits::new(settings),
             retries: Retries::new(settings),
             settings: settings.clone(),

@@ -1,6 +1,6 @@
 //! ConfigMap keys of ingress-nginx.
 
-use super::Rule::{self, Expects, Firewall, NotNeeded, Snippet, Unsupported};
+use super::Rule::{self, Expects, Firewall, NotNeeded, Snippet, UnrelatedSnippet, Unsupported};
 use super::Treatment;
 use crate::field::Unit;
 use crate::value::{Raw, Scalar};
@@ -100,7 +100,7 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("limit-conn-zone-variable", Unsupported("$binary_remote_addr", "limits apply per client address")),
     ("log-format-stream", NotNeeded(STREAMS)),
     ("lua-shared-dicts", NotNeeded(NGINX)),
-    ("main-snippet", Unsupported("", "nginx configuration is never executed")),
+    ("main-snippet", UnrelatedSnippet),
     ("map-hash-bucket-size", NotNeeded(NGINX)),
     ("max-worker-connections", NotNeeded("use the setting `max-connections`")),
     ("max-worker-open-files", NotNeeded("only the limit of the system applies")),
@@ -130,7 +130,7 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("ssl-session-cache*", NotNeeded(TICKETS)),
     ("ssl-session-ticket-key", Unsupported("", "use the setting `ssl-session-ticket-secret`")),
     ("stream-access-log-path", NotNeeded(STDOUT)),
-    ("stream-snippet", Unsupported("", "nginx configuration is never executed")),
+    ("stream-snippet", UnrelatedSnippet),
     ("strict-validate-path-type", NotNeeded("paths are always validated")),
     ("syslog-*", NotNeeded(SYSLOG)),
     ("upstream-hash-by*", Unsupported("", ANNOTATION)),

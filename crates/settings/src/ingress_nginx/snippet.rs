@@ -47,33 +47,51 @@ const HARMLESS: &[&str] = &[
 /// Blocks that only define something and do not apply to requests by themselves.
 const DEFINITIONS: &[&str] = &["geo", "map", "server", "split_clients", "types", "upstream"];
 
+const NEVER_EXECUTED: &str = "nginx configuration is never executed";
+
 /// Limit for the length of a message.
 const MAX_NAMED: usize = 100;
 
 pub(super) fn treatment(snippet: &str) -> Treatment {
-    let directives = unsafe_to_ignore(snippet);
-    if directives.is_empty() {
-        return Treatment::Unsupported("nginx configuration is never executed".into());
+    let (restricting, others) = (unsafe_to_ignore(snippet), directives(snippet, |is_safe| is_safe));
+    if restricting.is_empty() {
+        return Treatment::Unsupported(never_executed(snippet).into());
     }
-    let why = format!(
-        "nginx configuration is never executed, and `{}` may restrict access",
-        directives.join("`, `")
-    );
+    let mut why = format!("{NEVER_EXECUTED}, and `{}` may restrict access", restricting.join("`, `"));
+    if !others.is_empty() {
+        why += &format!("; also ignored: `{}`", others.join("`, `"));
+    }
     Treatment::Unenforced(why.into())
 }
 
-/// Returns the directives that may restrict access, or that keep a header field of the client from backends. The
-/// content of their blocks is skipped.
+/// The reason for which a snippet is ignored, with its directives.
+pub(super) fn never_executed(snippet: &str) -> String {
+    match directives(snippet, |_| true).join("`, `") {
+        names if names.is_empty() => NEVER_EXECUTED.into(),
+        names => format!("{NEVER_EXECUTED}, so these directives have no effect: `{names}`"),
+    }
+}
+
+/// Returns the directives that may restrict access, or that keep a header field of the client from backends.
 fn unsafe_to_ignore(snippet: &str) -> Vec<&str> {
+    directives(snippet, |is_safe| !is_safe)
+}
+
+/// `is_wanted` gets whether a directive is safe to ignore. The content of blocks is skipped.
+fn directives(snippet: &str, is_wanted: fn(bool) -> bool) -> Vec<&str> {
     let mut found = Vec::new();
-    let mut add = |name| found.extend((found.len() < MAX_NAMED && !found.contains(&name)).then_some(name));
+    let mut add = |name, is_safe| {
+        found.extend(
+            (is_wanted(is_safe) && found.len() < MAX_NAMED && !found.contains(&name)).then_some(name),
+        );
+    };
     let mut depth = 0_usize;
     let mut directive = None;
     for word in Words(snippet) {
         match (word, directive) {
-            ("{", Some(name)) if depth == 0 && !DEFINITIONS.contains(&name) => add(name),
-            (";", Some(name)) if depth == 0 && (!is_harmless(name) || name.ends_with("_input_headers")) => {
-                add(name)
+            ("{", Some(name)) if depth == 0 => add(name, DEFINITIONS.contains(&name)),
+            (";", Some(name)) if depth == 0 => {
+                add(name, is_harmless(name) && !name.ends_with("_input_headers"))
             }
             _ => {}
         }
@@ -85,7 +103,7 @@ fn unsafe_to_ignore(snippet: &str) -> Vec<&str> {
         }
     }
     // An incomplete directive counts as unknown.
-    directive.into_iter().for_each(add);
+    directive.into_iter().for_each(|name| add(name, false));
     found
 }
 

@@ -24,6 +24,7 @@ use self::statements::assign_groups;
 use super::access_rules::MethodRule;
 use super::error::{Cause, Causes};
 use super::locations::{LocationBlock, LocationPath};
+use super::places::{self, Place};
 use super::proxying::ServicePort;
 use super::request_text::{RequestText, unknown_variables};
 use super::script::{Branch, Condition, Statement};
@@ -47,6 +48,7 @@ struct Scope<'a> {
 #[derive(Default)]
 struct Findings {
     causes: Causes,
+    gaps: Causes,
     left_out: BTreeSet<Box<str>>,
     services: BTreeSet<ServicePort>,
 }
@@ -83,12 +85,12 @@ pub(super) fn read(
     let scope = Scope { root: context, variables, declared: &declared, namespace, dispensable };
     let mut findings = Findings::default();
     let snippet = Reader::new(context, context, &scope, &mut findings).read(directives);
-    let Findings { causes, left_out, services } = findings;
+    let Findings { causes, gaps, left_out, services } = findings;
     if !causes.listed.is_empty() {
         return Err(SnippetError::Unsupported(causes));
     }
     let (left_out, services) = (left_out.into_iter().collect(), services.into_iter().collect());
-    Ok(Snippet { variables: declared.names, left_out, services, ..snippet })
+    Ok(Snippet { variables: declared.names, left_out, gaps, services, ..snippet })
 }
 
 impl<'a> Reader<'a> {
@@ -106,12 +108,19 @@ impl<'a> Reader<'a> {
                 None => self.simple(name, &arguments),
             };
             if outcome.is_some() {
+                let (place, gaps) = (Place::of_directive(name), &mut self.findings.gaps);
+                let values = arguments.iter().filter(|_| !ignored::is_tuning(name));
+                values.for_each(|value| place.add_gaps(value, self.scope.variables, gaps));
                 continue;
             }
             if block.is_none() && (ignored::is_left_out(name, self.context) || (self.scope.dispensable)(name))
             {
                 self.remove_fields_of(name, &arguments);
                 self.findings.left_out.insert(name.as_str().into());
+                let values = arguments.iter().filter(|_| self.lacks_variable);
+                for unknown in values.flat_map(|value| unknown_variables(value, self.scope.variables)) {
+                    self.findings.gaps.add_variable(unknown, places::UNKNOWN);
+                }
             } else {
                 self.refuse(name, &arguments);
             }
@@ -137,7 +146,7 @@ impl<'a> Reader<'a> {
         let unknown = values.flat_map(|value| unknown_variables(value, self.scope.variables));
         let unknown = unknown.filter(|it| groups.iter().all(|(group, _)| group != it));
         let unknown =
-            unknown.map(|it| Cause::Variable { name: format!("${it}").into(), instead: hints::VARIABLE });
+            unknown.map(|it| Cause::Variable { name: format!("${it}").into(), instead: places::UNKNOWN });
         let causes: Vec<_> = self.excess.take().or(cause).into_iter().chain(unknown).collect();
         // A `$` without a name.
         let fallback =

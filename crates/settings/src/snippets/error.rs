@@ -37,6 +37,19 @@ pub struct Causes {
 }
 
 impl Causes {
+    /// Each with a capital letter and a full stop. `None` if there is no cause.
+    pub fn sentences(&self) -> Option<String> {
+        let sentence = |cause: &Cause| cause.to_string().replacen("the", "The", 1) + ".";
+        let more = self.has_more.then(|| "There are more.".to_owned());
+        let all: Vec<_> = self.listed.iter().map(sentence).chain(more).collect();
+        (!all.is_empty()).then(|| all.join(" "))
+    }
+
+    /// `name` is without `$`.
+    pub(super) fn add_variable(&mut self, name: &str, instead: &'static str) {
+        self.add(Cause::Variable { name: format!("${name}").into(), instead });
+    }
+
     pub(super) fn add(&mut self, cause: Cause) {
         if self.has_more || self.listed.contains(&cause) {
             return;

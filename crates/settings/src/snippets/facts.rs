@@ -106,7 +106,7 @@ impl RouteFact {
     }
 }
 
-/// Has a value in response fields, and in `auth_request_set`.
+/// Has a value once a backend or the authentication service has responded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ResponseFact {
     Status,
@@ -121,14 +121,42 @@ pub(super) enum ResponseFact {
 
 #[derive(Clone, Copy, Default)]
 pub struct ResponseValues<'a> {
-    /// The head for the client.
-    pub sent: Option<(StatusCode, &'a HeaderMap)>,
+    /// For the client.
+    pub status: Option<StatusCode>,
+    pub sent: Option<&'a HeaderMap>,
     /// Since the head of the request arrived.
     pub duration: Duration,
-    /// The head of the backend or of the authentication service.
-    pub upstream: Option<(StatusCode, &'a HeaderMap)>,
-    pub upstream_address: Option<SocketAddr>,
-    pub upstream_duration: Option<Duration>,
+    /// Several after `X-Accel-Redirect`, and with an error page.
+    pub upstreams: &'a [Upstream],
+    /// Of the last of `upstreams`.
+    pub upstream_fields: Option<&'a HeaderMap>,
+}
+
+/// The outcome of a request to a backend or to the authentication service.
+#[derive(Clone, Copy, Debug)]
+pub struct Upstream {
+    pub status: StatusCode,
+    pub address: Option<SocketAddr>,
+    pub duration: Option<Duration>,
+}
+
+/// What variables read of the backends of one request.
+#[derive(Clone, Debug, Default)]
+pub struct Upstreams {
+    all: Vec<Upstream>,
+    last_fields: HeaderMap,
+}
+
+impl Upstreams {
+    pub fn push(&mut self, upstream: Upstream, fields: HeaderMap) {
+        self.all.push(upstream);
+        self.last_fields = fields;
+    }
+
+    pub fn values(&self) -> ResponseValues<'_> {
+        let upstream_fields = Some(&self.last_fields);
+        ResponseValues { upstreams: &self.all, upstream_fields, ..ResponseValues::default() }
+    }
 }
 
 impl ResponseFact {
@@ -148,18 +176,20 @@ impl ResponseFact {
     }
 
     pub fn write(&self, out: &mut Vec<u8>, response: &ResponseValues<'_>) {
-        let mut text = |text: Option<String>| out.extend(text.unwrap_or_default().bytes());
         let seconds = |duration: Duration| format!("{:.3}", duration.as_secs_f64());
+        let mut list = |value: &dyn Fn(&Upstream) -> Option<String>| {
+            out.extend(response.upstreams.iter().filter_map(value).collect::<Vec<_>>().join(" : ").bytes());
+        };
         match self {
-            Self::Status => _ = write!(out, "{:03}", response.sent.map_or(0, |(status, _)| status.as_u16())),
-            Self::Duration => text(Some(seconds(response.duration))),
-            Self::UpstreamAddress => text(response.upstream_address.map(|address| address.to_string())),
-            Self::UpstreamStatus => text(response.upstream.map(|(status, _)| status.as_str().to_owned())),
-            Self::UpstreamDuration => text(response.upstream_duration.map(seconds)),
+            Self::Status => _ = write!(out, "{:03}", response.status.map_or(0, |status| status.as_u16())),
+            Self::Duration => out.extend(seconds(response.duration).bytes()),
+            Self::UpstreamAddress => list(&|it| it.address.map(|address| address.to_string())),
+            Self::UpstreamStatus => list(&|it| Some(it.status.as_str().to_owned())),
+            Self::UpstreamDuration => list(&|it| it.duration.map(seconds)),
             Self::SentField(name) => out.extend(lines(response.sent, name).join(&b", "[..])),
-            Self::UpstreamField(name) => out.extend(lines(response.upstream, name).join(&b", "[..])),
+            Self::UpstreamField(name) => out.extend(lines(response.upstream_fields, name).join(&b", "[..])),
             Self::UpstreamCookie(name) => {
-                let cookies = lines(response.upstream, &SET_COOKIE).into_iter();
+                let cookies = lines(response.upstream_fields, &SET_COOKIE).into_iter();
                 let pairs = cookies.filter_map(|cookie| cookie.split(|byte| *byte == b';').next());
                 out.extend_from_slice(first_value(pairs, name));
             }
@@ -167,8 +197,8 @@ impl ResponseFact {
     }
 }
 
-fn lines<'a>(head: Option<(StatusCode, &'a HeaderMap)>, name: &HeaderName) -> Vec<&'a [u8]> {
-    let lines = head.into_iter().flat_map(|(_, headers)| headers.get_all(name)).map(|line| line.as_bytes());
+fn lines<'a>(fields: Option<&'a HeaderMap>, name: &HeaderName) -> Vec<&'a [u8]> {
+    let lines = fields.into_iter().flat_map(|fields| fields.get_all(name)).map(|line| line.as_bytes());
     lines.take_while(|line| work::spend(30 + line.len())).collect()
 }
 

@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use portcullis_base::regex::{BoundedRegex, Bounds, Options};
 use portcullis_base::work;
 
+use super::facts::ResponseValues;
 use super::request_text::{RequestText, RequestValues};
 use super::syntax;
 
@@ -76,10 +77,23 @@ impl Replacement {
     #[must_use]
     pub fn for_request(&self, request: &RequestValues<'_>) -> Self {
         let from = match &self.from {
-            Search::Text(text) => Search::Text(text.with_variables(request)),
+            Search::Text(text) => Search::Text(text.with_request(request)),
             Search::Pattern(_) => self.from.clone(),
         };
-        Self { part: self.part, from, to: self.to.with_variables(request) }
+        Self { part: self.part, from, to: self.to.with_request(request) }
+    }
+
+    /// Whether it has a variable of the response.
+    pub fn is_late(&self) -> bool {
+        self.to.is_late() || matches!(&self.from, Search::Text(text) if text.is_late())
+    }
+
+    /// Completes a result of [`Self::for_request`].
+    pub fn set_response(&mut self, response: &ResponseValues<'_>) {
+        if let Search::Text(text) = &mut self.from {
+            text.set_response(response);
+        }
+        self.to.set_response(response);
     }
 
     fn replace(&self, value: &str) -> Option<String> {

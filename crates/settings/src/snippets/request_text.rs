@@ -110,6 +110,24 @@ impl RequestText {
         self.resolve(request, |variable| matches!(variable, Variable::Group(_)))
     }
 
+    /// Replaces all variables except `$1` to `$9` and those of the response.
+    #[must_use]
+    pub(super) fn with_request(&self, request: &RequestValues<'_>) -> Self {
+        self.resolve(request, |variable| matches!(variable, Variable::Group(_) | Variable::Response(_)))
+    }
+
+    /// Replaces the variables of the response.
+    pub(super) fn set_response(&mut self, response: &ResponseValues<'_>) {
+        for piece in &mut self.0 {
+            if let Piece::Variable(Variable::Response(fact)) = piece {
+                let mut value = Vec::new();
+                fact.write(&mut value, response);
+                let is_affordable = work::spend(PIECE_COST + KEPT_BYTE_COST * value.len());
+                *piece = Piece::Text(if is_affordable { lossy(value).into() } else { "".into() });
+            }
+        }
+    }
+
     /// Replaces all variables except those of the response. `None` if there are none of these.
     pub fn until_response(&self, request: &RequestValues<'_>) -> Option<Self> {
         self.is_late().then(|| self.resolve(request, |variable| matches!(variable, Variable::Response(_))))
@@ -189,9 +207,13 @@ fn in_snippet(name: &str, own: &[Box<str>]) -> Option<Variable> {
 }
 
 /// The names that [`RequestText::parse_in_snippet`] rejects.
-pub(super) fn unknown_variables<'a>(text: &'a str, own: &'a [Box<str>]) -> impl Iterator<Item = &'a str> {
-    let names = text.split('$').skip(1).map(|part| split_name(part).0);
-    names.filter(|name| !name.is_empty() && in_snippet(name, own).is_none())
+pub fn unknown_variables<'a>(text: &'a str, own: &'a [Box<str>]) -> impl Iterator<Item = &'a str> {
+    variable_names(text).filter(|name| in_snippet(name, own).is_none())
+}
+
+/// Without `$`.
+pub(super) fn variable_names(text: &str) -> impl Iterator<Item = &str> {
+    text.split('$').skip(1).map(|part| split_name(part).0).filter(|name| !name.is_empty())
 }
 
 /// Replaces the variables for which `value` has one.
@@ -238,6 +260,8 @@ mod tests {
             connection: None,
             route: None,
             response: None,
+            inherited: None,
+            is_rewrite_phase: false,
         };
         Some(RequestText::parse(text).ok()?.fill_bytes(&values))
     }

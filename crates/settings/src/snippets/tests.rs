@@ -40,6 +40,8 @@ fn outcome(snippet: &str) -> (String, Option<String>) {
         connection: None,
         route: None,
         response: None,
+        inherited: None,
+        is_rewrite_phase: false,
     };
     let (mut assigned, mut fields) = (Assigned::default(), Vec::new());
     let mut run = Run {

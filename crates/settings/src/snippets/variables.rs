@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::io::Write;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +13,7 @@ use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str,
 use portcullis_base::work;
 use zeroize::Zeroizing;
 
-use super::facts::{ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, first_value};
+use super::facts::{ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, Upstreams, first_value};
 
 /// Characters that `$escaped_request_uri` escapes.
 const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC
@@ -107,6 +108,27 @@ pub struct RequestValues<'a> {
     pub connection: Option<&'a dyn Facts<ConnectionFact>>,
     pub route: Option<&'a dyn Facts<RouteFact>>,
     pub response: Option<&'a ResponseValues<'a>>,
+    pub inherited: Option<&'a Inherited>,
+    /// In this phase of nginx, the variables of the response are still those of `inherited`.
+    pub is_rewrite_phase: bool,
+}
+
+impl RequestValues<'_> {
+    #[must_use]
+    pub fn in_rewrite_phase(self) -> Self {
+        Self { is_rewrite_phase: true, ..self }
+    }
+}
+
+/// What the target of an `X-Accel-Redirect` reads of the request that was redirected.
+#[derive(Debug)]
+pub struct Inherited {
+    /// Of the route that redirected. No other namespace reads these values, or is steered by them.
+    pub namespace: Arc<str>,
+    pub assigned: Assigned,
+    pub upstreams: Upstreams,
+    /// The fields of the response that the client will get.
+    pub sent: HeaderMap,
 }
 
 /// Values that a snippet assigns for one request.
@@ -231,7 +253,10 @@ impl Variable {
             Self::ForwardedFor | Self::Connection(ConnectionFact::RequestLength) => {
                 50 * request.headers.len()
             }
-            Self::Own(name) => assigned.map_or(0, |it| it.search_cost(name)),
+            Self::Own(name) => {
+                let inherited = request.inherited.map(|it| &it.assigned);
+                assigned.into_iter().chain(inherited).map(|it| it.search_cost(name)).sum()
+            }
             Self::Route(fact) => assigned.map_or(0, |it| it.search_cost(fact.name())),
             Self::Connection(_) | Self::Response(_) => 500,
             _ => 0,
@@ -283,9 +308,17 @@ impl Variable {
                 Some(value) => out.extend_from_slice(value),
                 None => request.route.into_iter().for_each(|it| it.write(*fact, out)),
             },
-            Self::Response(fact) => fact.write(out, &request.response.copied().unwrap_or_default()),
+            Self::Response(fact) => {
+                let inherited = request.inherited.filter(|_| request.is_rewrite_phase);
+                let inherited =
+                    inherited.map(|it| ResponseValues { sent: Some(&it.sent), ..it.upstreams.values() });
+                fact.write(out, &request.response.copied().or(inherited).unwrap_or_default());
+            }
             Self::Own(name) => {
-                out.extend_from_slice(request.assigned.and_then(|it| it.get(name)).unwrap_or_default());
+                let own = request.assigned.and_then(|it| it.get(name));
+                out.extend_from_slice(
+                    own.or_else(|| request.inherited?.assigned.get(name)).unwrap_or_default(),
+                );
             }
             Self::Group(group) => {
                 text(request.assigned.and_then(|it| it.groups.get(*group)).map_or("", String::as_str));

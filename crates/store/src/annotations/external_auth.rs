@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::{HeaderName, Method, StatusCode};
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::Settings;
+use portcullis_settings::snippets::places;
 use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::clusters::Endpoint;
 use portcullis_snapshot::redirects::Location;
@@ -226,10 +227,9 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
         ("auth-always-set-cookie", &always_set_cookie),
     ];
     let (owner, mut stated) = (ObjectName::new("", ""), Stated::default());
-    let of_settings = [settings.server_snippet.snippet(), settings.location_snippet.snippet()];
     let mut variables =
         snippets::variables_of("auth-snippet", settings.global_auth_snippet.as_deref().unwrap_or(""));
-    variables.extend(of_settings.iter().flatten().flat_map(|snippet| snippet.variables.iter().cloned()));
+    variables.extend(settings.snippet_variables());
     for row in ROWS.iter().chain(snippets::ROWS) {
         let given = values.iter().find(|(name, _)| *name == row.name).and_then(|(_, value)| value.as_ref());
         if let Some(text) = given {
@@ -238,7 +238,10 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
             let applied = (row.apply)(&mut value, &mut stated);
             let expected = |invalid| match invalid {
                 Invalid::Snippet(error) => format!("{}; {error}", row.expects),
-                _ => row.expects.to_owned(),
+                _ => match places::unknown(text, &variables) {
+                    unknown if unknown.listed.is_empty() => row.expects.to_owned(),
+                    unknown => format!("{}; {unknown}", row.expects),
+                },
             };
             applied.map_err(|invalid| (format!("global-{}", row.name), expected(invalid)))?;
         }

@@ -4,6 +4,7 @@ use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::regex::RegexError;
 use portcullis_settings::snippets::SnippetError;
+use portcullis_settings::snippets::places::{self, Place};
 use portcullis_settings::snippets::request_text::{UnknownVariable, replace_variables};
 
 use super::stated::Stated;
@@ -90,7 +91,7 @@ pub struct AnnotationValue<'a> {
     pub references: Vec<Reference>,
     /// Messages about parts of the value that have no effect.
     pub without_effect: Vec<String>,
-    /// The variables that the snippets of the object assign.
+    /// The variables that snippets assign for the object.
     pub variables: &'a [Box<str>],
 }
 
@@ -141,7 +142,7 @@ impl<T> Reader<T> {
 
 impl Annotation {
     /// Returns the message about an invalid value.
-    pub(super) fn complaint(&self, value: &str, invalid: &Invalid) -> String {
+    pub(super) fn complaint(&self, value: &AnnotationValue<'_>, invalid: &Invalid) -> String {
         let consequence = match self.handling(invalid) {
             OnInvalid::Ignored => format!("It is ignored. Default: {}", self.default),
             OnInvalid::Closes => CLOSES.to_owned(),
@@ -150,7 +151,22 @@ impl Annotation {
         if let Invalid::Snippet(_) = invalid {
             return format!("{} must be {}; {invalid}. {consequence}.", self.name, self.expects);
         }
-        format!("{} must be {}; {} is {invalid}. {consequence}.", self.name, self.expects, quoted(value))
+        let (name, text) = (self.name, value.text);
+        let complaint =
+            format!("{name} must be {}; {} is {invalid}. {consequence}.", self.expects, quoted(text));
+        // Only the start of the value is quoted.
+        let variables = matches!(invalid, Invalid::Value | Invalid::Unsupported).then(|| {
+            places::rejected(
+                Place::of_annotation(name),
+                text,
+                value.variables,
+                *invalid == Invalid::Unsupported,
+            )
+        });
+        match variables.and_then(|it| it.sentences()) {
+            Some(variables) => format!("{complaint} {variables}"),
+            None => complaint,
+        }
     }
 
     fn handling(&self, invalid: &Invalid) -> OnInvalid {

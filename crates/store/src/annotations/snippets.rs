@@ -1,8 +1,12 @@
 //! Snippets of nginx configuration, parsed by [`portcullis_settings::snippets`]. Unsupported ones close the routes, because they may
 //! restrict access.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
+use portcullis_settings::snippets::places::Place;
 use portcullis_settings::snippets::proxying::ServicePort;
+use portcullis_settings::snippets::request_text::unknown_variables;
 use portcullis_settings::snippets::{Context, Origin, Snippet};
 use portcullis_snapshot::client_auth::VerifyClient;
 
@@ -26,6 +30,7 @@ const OF_LOGIN: Reader<Owned> = Reader { expects: EXPECTS, read: |value| parse(v
 fn parse(value: &mut AnnotationValue<'_>, context: Context) -> Result<Owned, Invalid> {
     let origin = Origin::Annotation { namespace: &value.owner.namespace, variables: value.variables };
     let snippet = Snippet::parse(value.text, context, origin)?;
+    value.without_effect.extend(snippet.gaps.sentences());
     if !snippet.left_out.is_empty() {
         let names = snippet.left_out.join(", ");
         value.without_effect.push(format!("These directives are not supported and have no effect: {names}."));
@@ -36,6 +41,35 @@ fn parse(value: &mut AnnotationValue<'_>, context: Context) -> Result<Owned, Inv
 /// The variables that an annotation assigns, if it is a snippet.
 pub(super) fn variables_of(name: &str, text: &str) -> Vec<Box<str>> {
     if ROWS.iter().any(|row| row.name == name) { Snippet::variables_in(text) } else { Vec::new() }
+}
+
+/// The variables that the annotations of an object read and do not assign.
+pub(crate) struct ForeignVariables {
+    /// In lower case.
+    pub names: BTreeSet<Box<str>>,
+    /// A ConfigMap can have further ones.
+    pub has_field_map: bool,
+}
+
+/// `None` if there are none. Returns at most `limit` names.
+pub(crate) fn foreign_variables(
+    annotations: &BTreeMap<String, String>,
+    limit: usize,
+) -> Option<ForeignVariables> {
+    let all = annotations.iter().filter_map(|(key, text)| Some((key.split_once('/')?.1, text)));
+    let has_field_map = all.clone().any(|(name, _)| name == "auth-proxy-set-headers");
+    let takes_variables =
+        |name| Place::of_annotation(name).is_some() || ROWS.iter().any(|row| row.name == name);
+    let texts = all.filter(|(name, text)| text.contains('$') && takes_variables(*name));
+    let unknown = texts.clone().flat_map(|(_, text)| unknown_variables(text, &[]));
+    let mut names: BTreeSet<Box<str>> = unknown.map(|name| name.to_ascii_lowercase().into()).collect();
+    if !names.is_empty() {
+        texts
+            .flat_map(|(name, text)| variables_of(name, text))
+            .for_each(|own| _ = names.remove(&*own.to_ascii_lowercase()));
+    }
+    let names: BTreeSet<_> = names.into_iter().take(limit).collect();
+    (has_field_map || !names.is_empty()).then_some(ForeignVariables { names, has_field_map })
 }
 
 /// The snippet may protect the routes of other objects on the hosts.

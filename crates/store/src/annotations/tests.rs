@@ -36,6 +36,7 @@ fn read_under(prefix: &str, annotations: &Annotations) -> ReadAnnotations {
         &ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web")),
         annotations,
         &AnnotationOptions::with_prefix(prefix),
+        &[],
     )
 }
 

@@ -106,6 +106,7 @@ fn host_effects(set: &RouteSet) -> HostEffects {
     HostEffects {
         refusal: host.refusal.or(host.snippet.as_ref().map(|_| "server-snippet")),
         snippet: None,
+        variables: Box::default(),
         backend_tls: None,
         client_certificates,
         ciphers: host.ciphers.clone(),

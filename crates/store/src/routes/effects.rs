@@ -232,6 +232,8 @@ pub struct HostEffects {
     pub refusal: Option<&'static str>,
     /// `server-snippet`.
     pub snippet: Option<Arc<Snippet>>,
+    /// The variables that it assigns, also if it is refused.
+    pub variables: Box<[Box<str>]>,
     /// `proxy_ssl_*` in the snippet.
     pub backend_tls: Option<Box<StatedTls>>,
     pub client_certificates: ClientCertificates,

@@ -160,6 +160,19 @@ fn invalid_values_are_denied() {
 }
 
 #[test]
+fn a_variable_of_the_host_is_valid() {
+    let mut world = World::new();
+    let mut reader = ingress("reader", "a.example.com", "/reader", LATER);
+    reader["metadata"]["annotations"] = json!({ "portcullis.dev/upstream-hash-by": "$team" });
+    let refusals = world.judge(None, &reader).refusals;
+    assert!(matches!(&refusals[..], [only] if only.contains("variable \"$team\"")), "{refusals:?}");
+    let mut setter = ingress("setter", "a.example.com", "/setter", LATER);
+    setter["metadata"]["annotations"] = json!({ "portcullis.dev/server-snippet": "set $team a;" });
+    world.apply(API_VERSION, "Ingress", &setter);
+    assert_eq!(world.judge(None, &reader).refusals, [""; 0]);
+}
+
+#[test]
 fn missing_objects_are_warnings() {
     let mut world = World::new();
     let mut early = ingress("new", "d.example.com", "/", LATER);

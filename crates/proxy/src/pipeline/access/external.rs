@@ -10,7 +10,7 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use portcullis_base::work;
 use portcullis_settings::flags::NGINX_CONTROLLER;
-use portcullis_settings::snippets::facts::ResponseValues;
+use portcullis_settings::snippets::facts::{ResponseValues, Upstream};
 use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_settings::snippets::script::{Course, Run, ScriptOutcome};
 use portcullis_snapshot::external_auth::ExternalAuth;
@@ -221,7 +221,7 @@ fn assign_variables(
     request: &ClientRequest<'_>,
     route: &Arc<Route>,
     auth: &ExternalAuth,
-    head: (StatusCode, &HeaderMap),
+    (status, fields): (StatusCode, &HeaderMap),
     scripted: &mut Option<Box<Scripted>>,
 ) {
     // In `auth-snippet`, nginx only declares the variables.
@@ -231,7 +231,14 @@ fn assign_variables(
         .into_iter()
         .chain(scripted::header_rules(scripted.as_deref(), route.policy.headers.as_deref()));
     let variables = rules.flat_map(|rules| &rules.login_variables).take_while(|_| work::spend(RULE_COST));
-    let response = ResponseValues { upstream: Some(head), ..ResponseValues::default() };
+    // nginx reads them in the subrequest, whose response is that of the service.
+    let response = ResponseValues {
+        status: Some(status),
+        sent: Some(fields),
+        upstreams: &[Upstream { status, address: None, duration: None }],
+        upstream_fields: Some(fields),
+        ..ResponseValues::default()
+    };
     for (name, text) in variables.cloned().collect::<Vec<_>>() {
         let values = scripted::values(scripted.as_deref(), request, Some(route));
         let value = text.fill_bytes(&RequestValues { response: Some(&response), ..values });

@@ -72,7 +72,9 @@ impl Rewritten {
                 let as_sent = if by_snippet.is_some() { path } else { request.uri().path() };
                 Some(with_query(&change.apply(as_sent)))
             }
-            (None, Some(target)) => Some(target.for_request(values).fill(&captures, query).map_err(refusal)?),
+            (None, Some(target)) => Some(
+                target.for_request(|| values().in_rewrite_phase()).fill(&captures, query).map_err(refusal)?,
+            ),
             (None, None) => None,
         };
         if let Some(target) = target {

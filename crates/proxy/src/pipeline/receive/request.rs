@@ -3,6 +3,7 @@
 mod facts;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
@@ -11,6 +12,7 @@ use portcullis_base::names::canonical_host;
 use portcullis_base::work;
 use portcullis_settings::snippets::header_rules::InputRule;
 use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
+use portcullis_settings::snippets::variables::Inherited;
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::redirects::RequestedUrl;
 
@@ -89,7 +91,15 @@ impl<'a> ClientRequest<'a> {
             connection: Some(self),
             route: None,
             response: None,
+            inherited: None,
+            is_rewrite_phase: false,
         }
+    }
+
+    /// Set if a backend of `namespace` has redirected to this request.
+    pub fn inherited_by(&self, namespace: &str) -> Option<&Inherited> {
+        let inherited = self.head.extensions().get::<Arc<Inherited>>()?;
+        (*inherited.namespace == *namespace).then_some(&**inherited)
     }
 
     /// The URL by which the request was routed.
@@ -144,9 +154,11 @@ impl<'a> ClientRequest<'a> {
         }
         for rule in rules {
             let field = match rule {
-                InputRule::Set(name, text) if fields::is_configurable(name) => Some(name).zip(
-                    fields::filled(text, &RequestValues { assigned, route: Some(route), ..self.values() }),
-                ),
+                InputRule::Set(name, text) if fields::is_configurable(name) => {
+                    let inherited = self.inherited_by(&route.ingress.namespace);
+                    let values = RequestValues { assigned, route: Some(route), inherited, ..self.values() };
+                    Some(name).zip(fields::filled(text, &values.in_rewrite_phase()))
+                }
                 _ => None,
             };
             fields::remove_all(self.head.headers_mut(), |name| fields::is_changed_by(name, rule));

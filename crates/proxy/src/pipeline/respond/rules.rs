@@ -1,11 +1,12 @@
 //! Changes to responses that the host and the route configure.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use portcullis_base::work;
 use portcullis_settings::snippets::cookie_flags::{self, CookieFlags};
-use portcullis_settings::snippets::facts::ResponseValues;
+use portcullis_settings::snippets::facts::{ResponseValues, Upstream, Upstreams};
 use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_settings::snippets::replacements::{self, Replacement};
 use portcullis_settings::snippets::request_text::RequestText;
@@ -15,11 +16,13 @@ use super::compression::Compression;
 use super::expiry;
 use super::substitutions::Substitutions;
 use crate::client::body::RequestBody;
+use crate::exchange::guards::ExchangeGuard;
 use crate::exchange::record::Record;
 use crate::pipeline::fields::{RULE_COST, afford, field_value, filled, is_configurable, remove_all};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::upstream::body::ResponseBody;
+use crate::upstream::error::UpstreamError;
 
 /// What a response can bring, for the estimate of the work.
 const MAX_BACKEND_FIELDS: usize = 256;
@@ -32,8 +35,10 @@ pub struct ResponseRules {
     substitutions: Option<Substitutions>,
     /// Replaces that of the settings.
     pub compression: Option<Compression>,
-    /// The head of the backend, if a variable can read it.
-    upstream: Option<(StatusCode, HeaderMap)>,
+    /// A rule or the access log has a variable of the response.
+    reads_response: bool,
+    /// Empty unless `reads_response`.
+    pub upstreams: Upstreams,
 }
 
 enum Value {
@@ -54,7 +59,7 @@ impl ResponseRules {
             return None;
         }
         let layers = scripted::header_rules(scripted, of_route);
-        let values = scripted::values(scripted, request, route);
+        let values = scripted::values_for_response(scripted, request, route);
         let fill = |rule: &ResponseRule| match rule {
             ResponseRule::Set(name, text)
             | ResponseRule::Append(name, text)
@@ -84,22 +89,55 @@ impl ResponseRules {
         }
         let replacements = replacements.iter().take_while(|_| work::spend(RULE_COST));
         let bodies = layers.clone().map(|layer| &layer.body);
-        let all = Self {
+        let mut all = Self {
             rules,
             replacements: replacements.map(|it| it.for_request(&values)).collect(),
             cookie_flags: layers.filter_map(|layer| layer.cookie_flags.as_ref()).last().cloned(),
             substitutions: Substitutions::new(bodies.clone(), &values),
             compression: Compression::of_snippets(&request.visitor().settings.settings, bodies),
-            upstream: None,
+            reads_response: false,
+            upstreams: Upstreams::default(),
         };
+        all.reads_response = request.visitor().settings.logs_response
+            || all.rules.iter().any(|(_, value)| matches!(value, Value::Late(_)))
+            || all.replacements.iter().any(Replacement::is_late)
+            || all.substitutions.as_ref().is_some_and(Substitutions::is_late);
+        if let Some(inherited) = values.inherited.filter(|_| all.reads_response) {
+            all.upstreams = inherited.upstreams.clone();
+        }
         let changes_head =
             !all.rules.is_empty() || !all.replacements.is_empty() || all.cookie_flags.is_some();
-        (changes_head || all.substitutions.is_some() || all.compression.is_some()).then(|| Box::new(all))
+        let changes_body = all.substitutions.is_some() || all.compression.is_some();
+        (changes_head || changes_body || all.reads_response).then(|| Box::new(all))
     }
 
-    pub fn apply_to_backend_response(&mut self, status: StatusCode, headers: &mut HeaderMap) {
-        if self.rules.iter().any(|(_, value)| matches!(value, Value::Late(_))) {
-            self.upstream = Some((status, headers.clone()));
+    /// Keeps the head of the backend before any of its fields is removed. The request was `sent` at that time.
+    #[inline(never)]
+    pub fn keep_upstream(
+        &mut self,
+        head: Result<(StatusCode, &HeaderMap), &UpstreamError>,
+        guard: &ExchangeGuard,
+        sent: Instant,
+    ) {
+        if self.reads_response {
+            let (status, fields) = head
+                .map_or_else(|error| (error.status(), HeaderMap::new()), |(status, it)| (status, it.clone()));
+            let (address, duration) = (guard.authorization().endpoint, Some(sent.elapsed()));
+            self.upstreams.push(Upstream { status, address, duration }, fields);
+        }
+    }
+
+    /// The same for an error page.
+    pub fn keep_page(&mut self, upstream: Upstream, fields: &HeaderMap) {
+        if self.reads_response {
+            self.upstreams.push(Upstream { duration: None, ..upstream }, fields.clone());
+        }
+    }
+
+    pub fn apply_to_backend_response(&mut self, headers: &mut HeaderMap, record: &Record) {
+        if self.reads_response {
+            let response = response_values(&self.upstreams, None, record);
+            self.replacements.iter_mut().for_each(|it| it.set_response(&response));
         }
         if !self.replacements.is_empty() {
             replacements::apply(&self.replacements, headers);
@@ -115,7 +153,14 @@ impl ResponseRules {
         for (rule, value) in &self.rules {
             let value = match value {
                 Value::Known(value) => value.clone(),
-                Value::Late(text) => self.late_value(text, (status, headers), record),
+                Value::Late(text) => {
+                    let value = text.fill_response(&response_values(
+                        &self.upstreams,
+                        Some((status, headers)),
+                        record,
+                    ));
+                    field_value(&value).filter(|_| !work::is_exhausted())
+                }
             };
             match (rule, value) {
                 (ResponseRule::Set(name, _), Some(value)) => _ = headers.insert(name, value),
@@ -132,26 +177,19 @@ impl ResponseRules {
             }
         }
         if let Some(substitutions) = self.substitutions.take() {
-            substitutions.apply(response);
+            substitutions.apply(response, response_values(&self.upstreams, None, record));
         }
     }
+}
 
-    /// `None` also if it exceeds the allowance.
-    fn late_value(
-        &self,
-        text: &RequestText,
-        sent: (StatusCode, &HeaderMap),
-        record: &Record,
-    ) -> Option<HeaderValue> {
-        let response = ResponseValues {
-            sent: Some(sent),
-            duration: record.started().elapsed(),
-            upstream: self.upstream.as_ref().map(|(status, headers)| (*status, headers)),
-            upstream_address: record.guard.as_ref().and_then(|guard| guard.authorization().endpoint),
-            upstream_duration: record.upstream,
-        };
-        field_value(&text.fill_response(&response)).filter(|_| !work::is_exhausted())
-    }
+/// `sent` is the head for the client, as far as the rules have changed it.
+fn response_values<'a>(
+    upstreams: &'a Upstreams,
+    sent: Option<(StatusCode, &'a HeaderMap)>,
+    record: &Record,
+) -> ResponseValues<'a> {
+    let (status, sent) = sent.unzip();
+    ResponseValues { status, sent, duration: record.started().elapsed(), ..upstreams.values() }
 }
 
 /// As in nginx, `add_header` in a `location` or `if` replaces those around it.

@@ -4,6 +4,7 @@ use http::header::{ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, LAST_M
 use http::{Response, StatusCode};
 use portcullis_base::work;
 use portcullis_settings::snippets::body_rules::{BodyRules, MediaTypes};
+use portcullis_settings::snippets::facts::ResponseValues;
 use portcullis_settings::snippets::request_text::{RequestText, RequestValues};
 use portcullis_settings::snippets::variables::KEPT_BYTE_COST;
 
@@ -14,10 +15,35 @@ use crate::upstream::substitution::Substitution;
 
 /// With the variables replaced for one request.
 pub struct Substitutions {
-    pairs: Vec<(Vec<u8>, Vec<u8>)>,
+    pairs: Vec<(Text, Text)>,
     types: MediaTypes,
     is_once: bool,
     keeps_last_modified: bool,
+}
+
+enum Text {
+    Known(Vec<u8>),
+    /// It has variables of the response.
+    Late(RequestText),
+}
+
+impl Text {
+    fn new(text: &RequestText, values: &RequestValues<'_>) -> Self {
+        text.until_response(values).map_or_else(|| Self::Known(kept(text.fill_bytes(values))), Self::Late)
+    }
+
+    /// `None` if it exceeds the allowance.
+    fn complete(self, response: &ResponseValues<'_>) -> Option<Vec<u8>> {
+        match self {
+            Self::Known(text) => Some(text),
+            Self::Late(text) => Some(kept(text.fill_response(response))).filter(|_| !work::is_exhausted()),
+        }
+    }
+}
+
+fn kept(text: Vec<u8>) -> Vec<u8> {
+    work::spend(KEPT_BYTE_COST * text.len());
+    text
 }
 
 impl Substitutions {
@@ -27,13 +53,8 @@ impl Substitutions {
         values: &RequestValues<'_>,
     ) -> Option<Self> {
         let pairs = &blocks.clone().filter(|block| !block.substitutions.is_empty()).last()?.substitutions;
-        let fill = |text: &RequestText| {
-            let text = text.fill_bytes(values);
-            work::spend(KEPT_BYTE_COST * text.len());
-            text
-        };
         Some(Self {
-            pairs: pairs.iter().map(|(from, to)| (fill(from), fill(to))).collect(),
+            pairs: pairs.iter().map(|(from, to)| (Text::new(from, values), Text::new(to, values))).collect(),
             types: blocks
                 .clone()
                 .filter_map(|it| it.substituted_types.as_ref())
@@ -45,8 +66,13 @@ impl Substitutions {
         })
     }
 
+    /// Whether a text has a variable of the response.
+    pub fn is_late(&self) -> bool {
+        self.pairs.iter().any(|pair| matches!(pair, (Text::Late(_), _) | (_, Text::Late(_))))
+    }
+
     /// A part, a compressed body and gRPC messages stay as they are, because a replacement would corrupt them.
-    pub fn apply(self, response: &mut Response<ResponseBody<RequestBody>>) {
+    pub fn apply(self, response: &mut Response<ResponseBody<RequestBody>>, of_backend: ResponseValues<'_>) {
         let (status, headers) = (response.status(), response.headers_mut());
         let media_type = media_type(headers).unwrap_or_default();
         let is_fixed = status == StatusCode::PARTIAL_CONTENT
@@ -66,6 +92,9 @@ impl Substitutions {
             headers.remove(LAST_MODIFIED);
             headers.remove(ETAG);
         }
-        response.body_mut().substitute(Substitution::new(self.pairs, self.is_once));
+        let values = ResponseValues { status: Some(status), sent: Some(headers), ..of_backend };
+        let complete = |(from, to): (Text, Text)| from.complete(&values).zip(to.complete(&values));
+        let pairs = self.pairs.into_iter().filter_map(complete).collect();
+        response.body_mut().substitute(Substitution::new(pairs, self.is_once));
     }
 }

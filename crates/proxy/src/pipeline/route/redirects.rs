@@ -23,7 +23,7 @@ pub fn follow(
     route: &Route,
     scripted: Option<&Scripted>,
 ) -> Result<(), Box<Refusal>> {
-    let values = || scripted::values(scripted, request, Some(route));
+    let values = || scripted::values(scripted, request, Some(route)).in_rewrite_phase();
     let rewrite = route.rewrite.as_ref().and_then(|rewrite| Some((rewrite, rewrite.redirect.as_ref()?)));
     let (status, location) = match (&route.action, rewrite) {
         (RouteAction::Redirect(redirect), _) => (

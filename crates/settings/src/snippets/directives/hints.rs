@@ -1,6 +1,5 @@
 //! Suggested alternatives to unsupported directives.
 
-pub(super) const VARIABLE: &str = "use one that docs/snippets.md lists, or assign it with `set`";
 pub(super) const DOLLAR: &str = "write `${literal_dollar}` for the character";
 pub(super) const BALANCER: &str =
     "upstream_balancer requires `set $proxy_upstream_name` in the same location";

@@ -38,7 +38,7 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
     if supported.is_empty() && ignored.is_empty() {
         return None;
     }
-    let mut read = annotations::read(&object, &supported, &AnnotationOptions::with_prefix(OWN_PREFIX));
+    let mut read = annotations::read(&object, &supported, &AnnotationOptions::with_prefix(OWN_PREFIX), &[]);
     // Enables `proxy-protocol`.
     read.stated.is_passed_through = matches!(owner.kind, Kind::TlsRoute | Kind::TcpRoute);
     let (_, mut effects, host_effects) = read.stated.finish(&[]);

@@ -4,6 +4,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use portcullis_base::work;
 use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_settings::snippets::script::{Run, ScriptOutcome, Statement};
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::paths::assembled_path;
@@ -32,8 +33,9 @@ pub fn run(
 ) -> Result<Step, Box<Refusal>> {
     let before = scripted.assigned.target.clone();
     scripted.course.is_rewritten = false;
+    let inherited = scripted::inherited(Some(scripted), request, route);
     let mut run = Run {
-        request: scripted::values(None, request, route),
+        request: RequestValues { inherited, ..scripted::values(None, request, route) }.in_rewrite_phase(),
         path: scripted.path.as_deref().unwrap_or(request.path()),
         assigned: &mut scripted.assigned,
         fields: &mut scripted.fields,

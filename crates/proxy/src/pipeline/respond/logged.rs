@@ -1,0 +1,31 @@
+//! The variables of the response in a custom format of the access log.
+
+use std::borrow::Cow;
+
+use http::HeaderMap;
+use http::header::CONTENT_LENGTH;
+use portcullis_settings::snippets::facts::ResponseValues;
+
+use crate::pipeline::context::RequestContext;
+
+/// `sent` are the final fields for the client, and the length of the body if it is known. `None` if the request is
+/// redirected.
+#[cold]
+pub fn record(sent: Option<(&HeaderMap, Option<u64>)>, context: &mut RequestContext<'_>) {
+    let RequestContext { settings, rules, record, .. } = context;
+    let sent = sent.map(|(fields, length)| {
+        let mut fields = Cow::Borrowed(fields);
+        // The server of the connection adds it.
+        if let Some(length) =
+            length.filter(|_| !record.is_without_body() && !fields.contains_key(CONTENT_LENGTH))
+        {
+            fields.to_mut().insert(CONTENT_LENGTH, length.into());
+        }
+        fields
+    });
+    let of_backends = rules.as_ref().map(|rules| rules.upstreams.values()).unwrap_or_default();
+    let (status, duration) = (Some(record.status), record.started().elapsed());
+    let response = ResponseValues { status, sent: sent.as_deref(), duration, ..of_backends };
+    let late = settings.logged.iter().filter(|(_, text)| text.is_late());
+    record.add_variables(late.map(|(name, text)| (name.clone(), text.fill_response(&response))));
+}

@@ -1,0 +1,221 @@
+//! The places that take variables, and the variables that lack the value of nginx in each.
+//!
+//! Every reader of a text with variables reports them through this table. A variable that is empty in nginx too, such
+//! as `$upstream_http_NAME` in `proxy_set_header`, has no row.
+
+use super::error::Causes;
+use super::request_text::{unknown_variables, variable_names};
+
+use Place::{Body, Log, LoginResult, Request, ResponseField, SpanName};
+
+pub(super) const UNKNOWN: &str = "use one that docs/snippets.md lists, or assign it with `set`";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// Is read before the backend responds.
+    Request,
+    /// `auth_request_set`.
+    LoginResult,
+    ResponseField,
+    /// `sub_filter`.
+    Body,
+    SpanName,
+    /// `log-format-upstream`.
+    Log,
+}
+
+struct Gap {
+    /// Separated by spaces. A name can end with `*`.
+    variables: &'static str,
+    places: &'static [Place],
+    instead: &'static str,
+}
+
+const GAPS: &[Gap] = &[
+    Gap {
+        variables: "bytes_sent body_bytes_sent upstream_response_length",
+        places: &[Body, SpanName],
+        instead: "it is 0 here; use it in the access log",
+    },
+    Gap {
+        variables: "upstream_bytes_received",
+        places: &[LoginResult, ResponseField, Body, SpanName],
+        instead: "it is 0 here; use it in the access log",
+    },
+    // The log has the canary in the field before, and each format that extends the default has this variable.
+    Gap {
+        variables: "proxy_alternative_upstream_name",
+        places: &[Request, LoginResult, ResponseField, Body, SpanName],
+        instead: "it is empty; `$proxy_upstream_name` names the canary",
+    },
+    Gap {
+        variables: "request_time upstream_addr upstream_header_time upstream_response_time",
+        places: &[LoginResult],
+        instead: "it has no value for the authentication service; use its status or its fields",
+    },
+    Gap {
+        variables: "status request_time sent_http_* upstream_addr upstream_cookie_* upstream_header_time \
+                    upstream_http_* upstream_response_time upstream_status",
+        places: &[SpanName],
+        instead: "a span is named before the response; use a variable of the request",
+    },
+    Gap {
+        variables: "sent_http_connection sent_http_keep_alive sent_http_transfer_encoding",
+        places: &[LoginResult, ResponseField, Body, Log],
+        instead: "it is empty, because the fields of the connection are written later; remove it",
+    },
+];
+
+impl Place {
+    pub(super) fn of_directive(name: &str) -> Self {
+        match name {
+            "auth_request_set" => LoginResult,
+            "add_header"
+            | "more_set_headers"
+            | "proxy_redirect"
+            | "proxy_cookie_domain"
+            | "proxy_cookie_path" => ResponseField,
+            "sub_filter" => Body,
+            _ => Request,
+        }
+    }
+
+    /// For an annotation, or the setting with the same name. `None` if its value takes no variables, or is a snippet.
+    pub fn of_annotation(name: &str) -> Option<Self> {
+        Some(match name {
+            "app-root"
+            | "auth-cache-key"
+            | "auth-request-redirect"
+            | "auth-signin"
+            | "auth-tls-error-page"
+            | "auth-url"
+            | "mirror-host"
+            | "mirror-target"
+            | "permanent-redirect"
+            | "rewrite-target"
+            | "temporal-redirect"
+            | "upstream-hash-by"
+            | "upstream-vhost"
+            | "x-forwarded-prefix" => Request,
+            "proxy-cookie-domain" | "proxy-cookie-path" | "proxy-redirect-from" | "proxy-redirect-to" => {
+                ResponseField
+            }
+            "opentelemetry-operation-name" => SpanName,
+            _ => return None,
+        })
+    }
+
+    /// The known variables in `text` that lack their value here. `own` are those that snippets assign.
+    pub fn gaps(self, text: &str, own: &[Box<str>]) -> Causes {
+        let mut causes = Causes::default();
+        self.add_gaps(text, own, &mut causes);
+        causes
+    }
+
+    pub fn add_gaps(self, text: &str, own: &[Box<str>], causes: &mut Causes) {
+        for name in variable_names(text) {
+            let lower = name.to_ascii_lowercase();
+            let is_it =
+                |known: &str| known.strip_suffix('*').map_or(known == lower, |it| lower.starts_with(it));
+            let gap =
+                GAPS.iter().find(|gap| gap.places.contains(&self) && gap.variables.split(' ').any(is_it));
+            if let Some(gap) = gap.filter(|_| !is_among(name, own)) {
+                causes.add_variable(name, gap.instead);
+            }
+        }
+    }
+}
+
+/// The variables in `text` that neither the gateway knows nor a snippet assigns.
+pub fn unknown(text: &str, own: &[Box<str>]) -> Causes {
+    named(unknown_variables(text, own), UNKNOWN)
+}
+
+/// The variables for which the value of an annotation in `place` was rejected. `is_for_variable` if the parser said
+/// that one is the cause.
+pub fn rejected(place: Option<Place>, text: &str, own: &[Box<str>], is_for_variable: bool) -> Causes {
+    const IN_ORIGIN: [&str; 8] = [
+        "best_http_host",
+        "host",
+        "http_host",
+        "ingress_name",
+        "namespace",
+        "pass_access_scheme",
+        "scheme",
+        "server_name",
+    ];
+    if place.is_none() {
+        return named(variable_names(text), "this annotation takes no variables");
+    }
+    let unknown = unknown(text, own);
+    if !unknown.listed.is_empty() || !is_for_variable {
+        return unknown;
+    }
+    let authority = text.split_once("://").and_then(|(_, rest)| rest.split(['/', '?']).next());
+    let in_host = variable_names(authority.unwrap_or_default())
+        .take_while(|name| !matches!(*name, "request_uri" | "uri"))
+        .filter(|name| !IN_ORIGIN.iter().any(|it| it.eq_ignore_ascii_case(name)));
+    let in_host = named(in_host, "it cannot choose the host of a URL; use it in the path or the query");
+    if !in_host.listed.is_empty() {
+        return in_host;
+    }
+    let assigned = variable_names(text).filter(|name| is_among(name, own));
+    named(assigned, "this annotation is read without the variables of snippets")
+}
+
+fn is_among(name: &str, own: &[Box<str>]) -> bool {
+    own.iter().any(|own| own.eq_ignore_ascii_case(name))
+}
+
+fn named<'a>(names: impl Iterator<Item = &'a str>, instead: &'static str) -> Causes {
+    let mut causes = Causes::default();
+    names.for_each(|name| causes.add_variable(name, instead));
+    causes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::snippets::error::Cause;
+
+    fn names(causes: Causes) -> String {
+        let name = |cause| if let Cause::Variable { name, .. } = cause { name } else { panic!("{cause}") };
+        causes.listed.into_iter().map(name).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_place_names_the_variables_that_it_lacks() {
+        let text =
+            "$host $status ${Upstream_Addr} $upstream_http_a $bytes_sent $sent_http_connection $status";
+        for (place, expected) in [
+            (Request, ""),
+            (LoginResult, "$Upstream_Addr $sent_http_connection"),
+            (ResponseField, "$sent_http_connection"),
+            (Body, "$bytes_sent $sent_http_connection"),
+            (SpanName, "$status $Upstream_Addr $upstream_http_a $bytes_sent $sent_http_connection"),
+            (Log, "$sent_http_connection"),
+        ] {
+            assert_eq!(names(place.gaps(text, &[])), expected, "{place:?}");
+        }
+        assert_eq!(names(Body.gaps("$bytes_sent", &["bytes_sent".into()])), "");
+    }
+
+    #[test]
+    fn the_table_has_only_known_variables() {
+        for name in GAPS.iter().flat_map(|gap| gap.variables.split(' ')) {
+            assert_eq!(names(unknown(&format!("${{{}}}", name.replace('*', "a")), &[])), "");
+        }
+    }
+
+    #[test]
+    fn a_rejected_value_names_its_variables() {
+        for (place, text, expected) in [
+            (Some(Request), "https://$arg_a/$one$mine$two", "$one $two"),
+            (Some(Request), "$scheme://$arg_a.$host$request_uri$arg_b", "$arg_a"),
+            (Some(SpanName), "$uri $mine", "$mine"),
+            (None, "$host", "$host"),
+        ] {
+            assert_eq!(names(rejected(place, text, &["mine".into()], true)), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Variables that an Ingress reads and that another snippet assigns: one of the settings, or the `server-snippet` of
+//! an Ingress with the same namespace and class on one of its hosts. No namespace reads those of another, which could
+//! otherwise choose its backend or the URL of its authentication.
+//!
+//! The translation of such an Ingress depends on other objects. The store therefore keeps its source, and translates it
+//! at the end of a batch and whenever its variables appear or disappear.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::crash_marks::{Blame, mark};
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_settings::snippets::request_text::unknown_variables;
+
+use crate::Store;
+use crate::annotations::{ForeignVariables, foreign_variables};
+use crate::budget::Version;
+use crate::ingress::{class, translate_with};
+use crate::objects::{Ingress, Kind, ObjectName};
+use crate::routes::{Class, RouteSet};
+
+/// For one Ingress. Each use of a variable searches the list of all.
+const MAX_VARIABLES: usize = 256;
+/// In bytes, for the names that an Ingress gets only because its ConfigMap could have them.
+const MAX_NAME: usize = 128;
+/// An Ingress that assigns variables can wait for its own: then the first round installs it, and the second one reads
+/// it. A third one follows if a budget has closed it.
+const ROUNDS: usize = 3;
+
+/// In lower case.
+type Names = BTreeSet<Box<str>>;
+
+#[derive(Default)]
+pub(crate) struct SharedVariables {
+    of_settings: Names,
+    forbids_snippets: bool,
+    /// By namespace and name.
+    readers: HashMap<Arc<str>, BTreeMap<Arc<str>, Reader>>,
+    /// Readers with a new version.
+    new: BTreeSet<ObjectName>,
+    /// Namespaces whose variables may have changed.
+    stale: BTreeSet<Arc<str>>,
+}
+
+struct Reader {
+    ingress: Ingress,
+    foreign: ForeignVariables,
+    /// The variables of its last translation.
+    known: Option<Vec<Box<str>>>,
+}
+
+impl SharedVariables {
+    pub fn forget(&mut self, name: &ObjectName) {
+        let Some(readers) = self.readers.get_mut(&name.namespace) else { return };
+        readers.remove(&name.name);
+        if readers.is_empty() {
+            self.readers.remove(&name.namespace);
+        }
+    }
+
+    /// For a route set that is added or removed.
+    pub fn touch(&mut self, set: &RouteSet) {
+        if !set.host_effects.variables.is_empty() {
+            self.stale.insert(set.name().namespace.clone());
+        }
+    }
+
+    /// The readers that may need a new translation.
+    fn take_due(&mut self) -> BTreeSet<ObjectName> {
+        let mut due = take(&mut self.new);
+        for namespace in take(&mut self.stale) {
+            let names = self.readers.get(&namespace).into_iter().flat_map(BTreeMap::keys);
+            due.extend(names.map(|name| ObjectName::new(namespace.clone(), name.clone())));
+        }
+        due
+    }
+}
+
+/// Whether only [`Store::translate`] has all variables of an Ingress.
+pub fn are_read_by(ingress: &Ingress) -> bool {
+    foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES).is_some()
+}
+
+/// The variables of `server-snippet`, by namespace, host and class.
+type Cache = HashMap<(Arc<str>, HostPattern, Option<Box<str>>), Rc<Names>>;
+
+impl Store {
+    /// Takes the variables that the snippets of the settings assign, and whether those of annotations run.
+    pub fn set_snippet_settings(&mut self, settings: &Settings) {
+        let new = (lower_case(&settings.snippet_variables()).collect(), !settings.allow_snippet_annotations);
+        let shared = &mut self.shared_variables;
+        if (&shared.of_settings, shared.forbids_snippets) != (&new.0, new.1) {
+            (shared.of_settings, shared.forbids_snippets) = new;
+            shared.stale.extend(shared.readers.keys().cloned());
+        }
+    }
+
+    pub fn translate(&self, ingress: &Ingress) -> RouteSet {
+        let foreign = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES);
+        let except = Some(&ingress.metadata.name);
+        let shared =
+            foreign.map(|foreign| self.variables_for(ingress, &foreign, except, &mut Cache::default()));
+        translate_with(ingress, &self.annotation_options, &shared.unwrap_or_default())
+    }
+
+    pub(crate) fn put_ingress(&mut self, ingress: Ingress) {
+        let (name, shared) = (ingress.metadata.name.clone(), &mut self.shared_variables);
+        let Some(foreign) = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES) else {
+            shared.forget(&name);
+            return self
+                .offer(Version::Ingress(translate_with(&ingress, &self.annotation_options, &[]).into()));
+        };
+        let readers = shared.readers.entry(name.namespace.clone()).or_default();
+        readers.insert(name.name.clone(), Reader { ingress, foreign, known: None });
+        shared.new.insert(name);
+    }
+
+    /// Translates the readers that are due, and admits the waiting versions.
+    pub(crate) fn settle_with_variables(&mut self) {
+        for _ in 0..ROUNDS {
+            let mut cache = Cache::default();
+            for name in self.shared_variables.take_due() {
+                let _mark = mark(Kind::Ingress, &name, Blame::Full);
+                if let Some(set) = self.translate_reader(&name, &mut cache) {
+                    self.offer(Version::Ingress(set.into()));
+                }
+            }
+            self.settle();
+            if self.shared_variables.stale.is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// `None` if its last translation still holds.
+    fn translate_reader(&mut self, name: &ObjectName, cache: &mut Cache) -> Option<RouteSet> {
+        let reader = self.shared_variables.readers.get(&name.namespace)?.get(&name.name)?;
+        let variables = self.variables_for(&reader.ingress, &reader.foreign, None, cache);
+        if reader.known.as_ref() == Some(&variables) {
+            return None;
+        }
+        let set = translate_with(&reader.ingress, &self.annotation_options, &variables);
+        self.shared_variables.readers.get_mut(&name.namespace)?.get_mut(&name.name)?.known = Some(variables);
+        Some(set)
+    }
+
+    /// Those of `foreign` that a snippet assigns. The snippet of `except` does not count.
+    fn variables_for(
+        &self,
+        ingress: &Ingress,
+        foreign: &ForeignVariables,
+        except: Option<&ObjectName>,
+        cache: &mut Cache,
+    ) -> Vec<Box<str>> {
+        let (namespace, class) = (&ingress.metadata.name.namespace, class(ingress));
+        let class = name_of(&class);
+        let is_assigning = |set: &&Arc<RouteSet>| {
+            set.name().namespace == *namespace
+                && Some(set.name()) != except
+                && !set.is_canary()
+                && name_of(&set.class).zip(class).is_none_or(|(one, other)| one == other)
+        };
+        let written = ingress.rules.iter().map(|rule| rule.host.as_deref().unwrap_or_default());
+        let hosts = written.chain(ingress.rules.is_empty().then_some(""));
+        let hosts = hosts.filter(|_| !self.shared_variables.forbids_snippets);
+        let mut of_hosts = Vec::new();
+        for host in hosts.filter_map(|host| HostPattern::parse(host).ok()).collect::<BTreeSet<_>>() {
+            let names =
+                cache.entry((namespace.clone(), host, class.map(Box::from))).or_insert_with_key(|key| {
+                    let sets = self.routes_by_host.get(&key.1).filter_map(|name| self.routes.get(name));
+                    Rc::new(
+                        sets.filter(is_assigning)
+                            .flat_map(|set| lower_case(&set.host_effects.variables))
+                            .collect(),
+                    )
+                });
+            of_hosts.extend((!names.is_empty()).then(|| names.clone()));
+        }
+        let assigned =
+            [&self.shared_variables.of_settings].into_iter().chain(of_hosts.iter().map(|it| &**it));
+        let named = foreign.names.iter().filter(|name| assigned.clone().any(|names| names.contains(*name)));
+        // The other annotations keep the variables of the gateway that a snippet overrides.
+        let is_own = |name: &&Box<str>| {
+            name.len() <= MAX_NAME && unknown_variables(&format!("${name}"), &[]).next().is_some()
+        };
+        let further = assigned.clone().flatten().take(if foreign.has_field_map { MAX_VARIABLES } else { 0 });
+        named.chain(further.filter(is_own)).cloned().collect()
+    }
+}
+
+fn name_of(class: &Class) -> Option<&str> {
+    match class {
+        Class::Named(name) | Class::Annotated(name) => Some(name),
+        Class::None => None,
+    }
+}
+
+fn lower_case(names: &[Box<str>]) -> impl Iterator<Item = Box<str>> {
+    names.iter().map(|name| name.to_ascii_lowercase().into())
+}
