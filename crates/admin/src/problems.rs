@@ -81,7 +81,7 @@ fn causes(survey: &Survey) -> Vec<(&Problem, Vec<&HostPattern>)> {
     for verdict in &survey.verdicts {
         for problem in &verdict.problems {
             let cause = causes.entry((problem.state, problem.reason, &problem.object));
-            cause.or_insert((problem, Vec::new())).1.push(&verdict.host.pattern);
+            cause.or_insert((&**problem, Vec::new())).1.push(&verdict.host.pattern);
         }
     }
     let mut causes: Vec<_> = causes.into_values().collect();

@@ -20,10 +20,6 @@ use crate::monitor::hosts::{ServedHost, ServedRoute, Share, served_hosts};
 
 pub fn hosts(state: &AdminState) -> String {
     #[derive(Serialize)]
-    struct Answer<'a> {
-        hosts: Vec<HostJson<'a>>,
-    }
-    #[derive(Serialize)]
     struct HostJson<'a> {
         host: &'a HostPattern,
         tls: bool,
@@ -32,16 +28,15 @@ pub fn hosts(state: &AdminState) -> String {
     let snapshot = state.shared.load();
     let all = served_hosts(&snapshot);
     let mut unhealthy = PerBackend::new(all.iter().map(|host| host.routes.len()).sum());
-    let hosts = all.iter().map(|host| HostJson {
-        host: &host.pattern,
-        tls: host.has_tls(),
-        routes: host
-            .routes
-            .iter()
-            .map(|route| RouteJson::new(route, &snapshot.clusters, &mut unhealthy))
-            .collect(),
-    });
-    to_json(&Answer { hosts: hosts.collect() })
+    // One host at a time, because the values take more memory than their text.
+    let mut json = String::from(r#"{"hosts":["#);
+    for (position, host) in all.into_iter().enumerate() {
+        let routes =
+            host.routes.iter().map(|route| RouteJson::new(route, &snapshot.clusters, &mut unhealthy));
+        json.extend((position > 0).then_some(','));
+        json += &to_json(&HostJson { host: &host.pattern, tls: host.has_tls(), routes: routes.collect() });
+    }
+    json + "]}"
 }
 
 /// Lists of endpoints, which each route of a backend repeats. The routes of one response share a limit.

@@ -12,7 +12,7 @@ use super::{AdminState, rfc3339, routes, to_json};
 use crate::monitor::Observed;
 use crate::monitor::checks::certificates::{TlsState, expires_soon};
 use crate::monitor::configuration::Configuration;
-use crate::monitor::problem::{Problem, State};
+use crate::monitor::problem::State;
 use crate::monitor::series::{Minute, Series};
 use crate::monitor::survey::HostVerdict;
 
@@ -48,7 +48,7 @@ impl<'a> VerdictJson<'a> {
             state: verdict.state(),
             tls: verdict.tls,
             symptom: problem.map_or(verdict.tls.symptom(), |problem| problem.symptom),
-            cause: problem.map(Problem::cause),
+            cause: problem.map(|problem| problem.cause()),
             message: problem.map(|problem| problem.message.as_str()),
             since: problem.map(|problem| problem.since),
             more: 0,

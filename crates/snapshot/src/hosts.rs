@@ -182,6 +182,11 @@ impl Host {
             && self.is_guest(route)
     }
 
+    /// Whether it is one of the hosts of a large refused Ingress, which share one route that answers 503.
+    pub fn is_refused(&self) -> bool {
+        self.unmatched.as_ref().is_some_and(|route| route.host != self.pattern)
+    }
+
     /// The route for a request whose path was rewritten.
     pub fn route_for<B>(&self, path: &str, request: &Request<B>) -> Option<&Arc<Route>> {
         let unconditional = self.routes.find(path).filter(|route| route.conditional.is_none());

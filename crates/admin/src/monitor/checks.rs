@@ -34,7 +34,15 @@ impl<'a> Checks<'a> {
     /// Problems that clients meet after the handshake.
     pub fn requests(&mut self, host: &ServedHost) -> Vec<Problem> {
         let mut problems: Vec<_> = self.settings().into_iter().chain(self.host(host)).collect();
+        let mut previous = None;
         for shares in host.routes.chunk_by(|a, b| Arc::ptr_eq(&a.rule, &b.rule)) {
+            // The paths of an object often have the same backend, and so the same problem.
+            if let [ServedRoute { route, share: Share::Main, .. }] = shares {
+                let causes = (route.kind, &route.ingress, &route.action, &route.fallback);
+                if previous.replace(causes) == Some(causes) {
+                    continue;
+                }
+            }
             let found: Vec<_> = shares.iter().filter_map(|it| Some((it.share, self.route(it)?))).collect();
             let failing = found.iter().filter(|(_, problem)| problem.state == State::Fails).count();
             problems.extend(found.into_iter().map(|(share, problem)| match share {

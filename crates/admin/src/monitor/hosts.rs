@@ -52,52 +52,62 @@ pub enum Share {
     Weighted(usize),
 }
 
-/// Sorted by pattern.
+/// Sorted by pattern. Without the hosts of a large refused Ingress, for which its diagnostic stands.
 pub fn served_hosts(snapshot: &Snapshot) -> Vec<ServedHost> {
     served_hosts_among(snapshot, &Affected::All)
 }
 
 pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<ServedHost> {
-    let mut all = BTreeMap::new();
     let ingresses = &snapshot.hosts;
-    let of_ingresses: Vec<_> = match wanted {
+    let mut of_ingresses: Vec<_> = match wanted {
         Affected::All => {
             ingresses.exact.values().chain(ingresses.wildcard.values()).chain(&ingresses.any).collect()
         }
         Affected::Hosts(hosts) => hosts.iter().filter_map(|host| ingresses.get(host)).collect(),
     };
-    for host in of_ingresses.into_iter().filter(|host| !is_replaced(snapshot, &host.pattern)) {
-        let served = entry(&mut all, &host.pattern);
-        served.ingress = Some(host.clone());
+    of_ingresses.retain(|host| !host.is_refused() && !is_replaced(snapshot, &host.pattern));
+    of_ingresses.sort_unstable_by_key(|host| &host.pattern);
+    let of_ingress = |host: &Arc<Host>| {
+        let mut served = ServedHost { ingress: Some(host.clone()), ..ServedHost::new(&host.pattern) };
         served.add_host(host);
-    }
+        served
+    };
+    let mut all =
+        HostList { sorted: of_ingresses.into_iter().map(of_ingress).collect(), added: BTreeMap::new() };
     for site in snapshot.gateways.0.values() {
         for listener in site.listeners.values() {
             for host in listener.hosts.values().filter(|host| wanted.contains(&host.pattern)) {
-                let served = entry(&mut all, &host.pattern);
+                let served = all.entry(&host.pattern);
                 served.tls_listeners.extend(site.is_tls.then(|| listener.clone()));
                 served.add_host(host);
             }
             if matches!(listener.mode, ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate) {
                 for backend in listener.backends.values().filter(|it| wanted.contains(&it.route.host)) {
-                    let served = entry(&mut all, &backend.route.host);
+                    let served = all.entry(&backend.route.host);
                     served.tls_listeners.push(listener.clone());
                     served.add(once((PathMatch::Prefix, &backend.route)));
                 }
             }
         }
     }
-    all.into_values().collect()
+    let HostList { mut sorted, added } = all;
+    sorted.extend(added.into_values());
+    sorted.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
+    sorted
 }
 
-fn entry<'a>(all: &'a mut BTreeMap<HostPattern, ServedHost>, pattern: &HostPattern) -> &'a mut ServedHost {
-    all.entry(pattern.clone()).or_insert_with(|| ServedHost {
-        pattern: pattern.clone(),
-        ingress: None,
-        tls_listeners: Vec::new(),
-        client_auth: None,
-        routes: Vec::with_capacity(1),
-    })
+/// A map for all hosts would take twice their memory.
+struct HostList {
+    sorted: Vec<ServedHost>,
+    added: BTreeMap<HostPattern, ServedHost>,
+}
+
+impl HostList {
+    fn entry(&mut self, pattern: &HostPattern) -> &mut ServedHost {
+        let position = self.sorted.binary_search_by(|host| host.pattern.cmp(pattern)).ok();
+        let known = position.and_then(|position| self.sorted.get_mut(position));
+        known.unwrap_or_else(|| self.added.entry(pattern.clone()).or_insert_with(|| ServedHost::new(pattern)))
+    }
 }
 
 /// Whether Gateways serve the host of an Ingress on both ports.
@@ -123,6 +133,11 @@ fn shares_of(rule: &Arc<Route>) -> Vec<(Share, &Arc<Route>)> {
 }
 
 impl ServedHost {
+    fn new(pattern: &HostPattern) -> Self {
+        let (pattern, routes) = (pattern.clone(), Vec::with_capacity(1));
+        Self { pattern, ingress: None, tls_listeners: Vec::new(), client_auth: None, routes }
+    }
+
     fn add_host(&mut self, host: &Host) {
         let both = self.client_auth.iter().chain(&host.client_auth);
         self.client_auth = both.min_by_key(|auth| auth.check().is_some()).cloned();

@@ -16,7 +16,7 @@ pub enum State {
     Works,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Problem {
     pub state: State,
     /// A CamelCase word; that of the diagnostic if there is one.
@@ -31,7 +31,7 @@ pub struct Problem {
     pub since: i64,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct Repair {
     pub text: String,
     /// Commands or a manifest to copy.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
+use ahash::{HashMap, HashSet};
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
@@ -39,8 +40,8 @@ pub struct HostVerdict {
     pub host: ServedHost,
     pub tls: TlsState,
     pub certificate: Option<Arc<Certificate>>,
-    /// The worst first, and one for each cause.
-    pub problems: Vec<Problem>,
+    /// The worst first, and one for each cause. Hosts share equal ones.
+    pub problems: Box<[Arc<Problem>]>,
     /// Until then, errors in the traffic are attributed to a known problem.
     explained_until: i64,
 }
@@ -96,6 +97,14 @@ impl Survey {
             served_hosts_among(&configuration.snapshot, hosts)
         };
         let mut earlier = self.in_order();
+        let mut known = HashMap::default();
+        let mut shared = |problem: Problem| {
+            let with_onset = |problem: &Problem| {
+                let since = onsets.get(&onset_key(problem)).copied().unwrap_or(problem.since);
+                Arc::new(Problem { since, ..problem.clone() })
+            };
+            known.entry(problem).or_insert_with_key(with_onset).clone()
+        };
         let verdicts = hosts.into_iter().map(|host| {
             let Tls { state: tls, certificate, problem } = checks.tls(&host);
             let mut problems: Vec<_> = problem.into_iter().chain(checks.requests(&host)).collect();
@@ -107,11 +116,8 @@ impl Survey {
             }
             problems.sort_by_key(|problem| problem.state);
             let mut causes = BTreeSet::new();
-            problems.retain(|problem| causes.insert(problem.cause()));
-            problems.shrink_to_fit();
-            for problem in &mut problems {
-                problem.since = onsets.get(&onset_key(problem)).copied().unwrap_or(problem.since);
-            }
+            problems.retain(|problem| causes.insert((problem.reason, problem.object.clone())));
+            let problems = problems.into_iter().map(&mut shared).collect();
             HostVerdict { host, tls, certificate, problems, explained_until }
         });
         Self {
@@ -145,7 +151,9 @@ impl Survey {
 
     pub fn onsets(&self) -> Onsets {
         let problems = self.verdicts.iter().flat_map(|verdict| &verdict.problems);
-        problems.map(|problem| (onset_key(problem), problem.since)).collect()
+        let mut seen = HashSet::default();
+        let distinct = problems.filter(|problem| seen.insert(Arc::as_ptr(problem)));
+        distinct.map(|problem| (onset_key(problem), problem.since)).collect()
     }
 }
 
