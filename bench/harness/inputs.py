@@ -242,6 +242,12 @@ def ingress_bare_hosts(n: int) -> Manifests:
     return [ingress(bare, {"from-to-www-redirect": "true"}, defaultBackend=path("/")["backend"])]
 
 
+@kind("Ingresses with hosts without paths", 1)
+def ingresses_bare_hosts(n: int) -> Manifests:
+    bare = [[{"host": host} for host in hosts(1000, f"h{i}-")] for i in range(n)]
+    return [ingress(it, {}, "i", f"n{i}", defaultBackend=path("/")["backend"]) for i, it in enumerate(bare)]
+
+
 @kind("Ingress: empty rules and paths", 10)
 def ingress_empty(n: int) -> Manifests:
     return [ingress([{}] * n + [rule([{}] * n)])]
@@ -509,6 +515,26 @@ def routes(n: int) -> Manifests:
 def routes_listeners(n: int) -> Manifests:
     listeners = gateway({"hostname": host} for host in hosts(min(n, 64)))
     return [listeners, *(route([route_rule(first=i)], f"r{i}") for i in range(n))]
+
+
+@kind("Namespaces × matches × listeners", 1)
+def namespaces_listeners(n: int) -> Manifests:
+    allowed = {"allowedRoutes": {"namespaces": {"from": "All"}}}
+    listeners = gateway({"hostname": host} | allowed for host in hosts(64))
+    routes = [route([route_rule(30, first=30 * i)], parentRefs=[{"name": "g", "namespace": "a"}]) for i in range(n)]
+    return [listeners, *(it | {"metadata": {"name": "r", "namespace": f"n{i}"}} for i, it in enumerate(routes))]
+
+
+@kind("HTTPRoute: hostnames × listeners", 10)
+def route_combinations(n: int) -> Manifests:
+    listeners = gateway({"hostname": host} for host in hosts(min(n, 64)))
+    return [listeners, route([route_rule()], hostnames=hosts(n))]
+
+
+@kind("HTTPRoute: hostnames × uses of an anchor", 10)
+def route_anchor(n: int) -> Manifests:
+    rules = f"[&r {json.dumps(route_rule(10))}{', *r' * n}]"
+    return [gateway(), "# YAML\n" + json.dumps(route([], hostnames=hosts(n))).replace("[]", rules)]
 
 
 @kind("Gateway: listeners with certificates", 10)

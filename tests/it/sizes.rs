@@ -125,3 +125,51 @@ fn the_entries_and_parents_of_a_route_are_limited() {
     };
     assert_eq!([is_refused(32, 1000), is_refused(257, 1), is_refused(1, 100_000)], [false, true, true]);
 }
+
+#[test]
+fn each_host_of_a_large_refused_ingress_gets_503() {
+    let backend = Backend::echo();
+    let wider = Ingress::new("wider", "*.test").path("Prefix", "/", "web").yaml();
+    let bomb = format!("a: &a [{}]\nb: [{}]", "1,".repeat(1000), "*a,".repeat(300));
+    let refused = ingress(&json!({}), &(rules(100) + &bomb));
+    let refused = refused.split_once("---\n").unwrap().1.to_owned();
+    let gateway =
+        Setup::new().manifest([service("web", &[backend.address()]), wider, refused].join("\n---\n")).start();
+    assert_eq!(
+        ["h0.test", "h99.test", "h100.test"].map(|host| gateway.client().get(host, "/").status),
+        [503, 503, 200]
+    );
+}
+
+#[test]
+fn a_route_that_is_too_complex_closes_its_hostnames_for_its_namespace() {
+    let object = |kind: &str, namespace: &str, name: &str, spec: &str| {
+        format!(
+            "apiVersion: gateway.networking.k8s.io/v1\nkind: {kind}\nspec: {{{spec}}}\n\
+             metadata: {{name: {name}, namespace: {namespace}}}\n"
+        )
+    };
+    let route = |namespace, name, hostname: &str, path: &str| {
+        let rule = format!(
+            "{{matches: [{{path: {{value: {path}}}}}], filters: [{{type: RequestRedirect, requestRedirect: {{scheme: https}}}}]}}"
+        );
+        let spec = format!(
+            "parentRefs: [{{name: edge, namespace: admin}}], hostnames: ['{hostname}'], rules: [{rule}]"
+        );
+        object("HTTPRoute", namespace, name, &spec)
+    };
+    let listener = "{name: http, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}";
+    let bomb = format!("a: &a [{}]\nb: [{}]", "1,".repeat(1000), "*a,".repeat(300));
+    let manifests = [
+        object("GatewayClass", "''", "web", "controllerName: portcullis.dev/gateway-controller"),
+        object("Gateway", "admin", "edge", &format!("gatewayClassName: web, listeners: [{listener}]")),
+        route("shop", "wider", "*.test", "/"),
+        route("shop", "public", "a.test", "/admin/public"),
+        route("shop", "secured", "a.test", "/admin") + &bomb,
+        route("team", "guest", "a.test", "/team"),
+    ];
+    let gateway = Setup::new().manifest(manifests.join("\n---\n")).start();
+    let requests =
+        [("a.test", "/admin"), ("a.test", "/admin/public"), ("a.test", "/team"), ("b.test", "/admin")];
+    assert_eq!(requests.map(|(host, path)| gateway.client().get(host, path).status), [503, 503, 302, 302]);
+}

@@ -31,6 +31,7 @@ mod sharing;
 mod sites;
 mod state;
 mod status;
+mod unattached;
 mod weights;
 
 use std::collections::BTreeSet;
@@ -91,6 +92,8 @@ impl Compiled {
                 _ => _ = dirty.routes.insert(key.clone()),
             }
         }
+        let charged = changes.routes_of_files.iter().filter(|key| self.gateways.fan_out.is_charged(key));
+        dirty.routes.extend(charged.cloned());
         let due = self.rechecks.due(now).filter_map(|subject| match subject {
             Subject::GatewayHost(host) => Some(host),
             _ => None,

@@ -16,7 +16,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::Snippet;
 use portcullis_snapshot::client_auth::ClientAuth;
-use portcullis_snapshot::hosts::{HostOwner, HttpsRedirect, RoutePolicy};
+use portcullis_snapshot::hosts::{HostOwner, HttpsRedirect, REFUSED_OBJECT, RoutePolicy};
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::{Effects, StatedTls};
 use portcullis_store::{Store, annotations};
@@ -81,6 +81,12 @@ impl HostWide {
             restricts_access: with_snippet.clone().any(|(_, snippet)| !snippet.is_passive()),
         };
         let backend_tls = with_snippet.filter_map(|(set, _)| set.host_effects.backend_tls.clone()).next();
+        // A refused route covers the paths of guests only if its snippet could have restricted them.
+        let spares_guests = |set: &RouteSet| {
+            set.owner.kind.is_route()
+                && set.host_effects.refusal == Some(REFUSED_OBJECT)
+                && !(settings.allow_snippet_annotations && set.own_annotations.contains(&SERVER_SNIPPET))
+        };
         let mut host = Self {
             forwarders: forwarders.map(|(set, _)| set.clone()).collect(),
             backend_tls: backend_tls.map(Arc::from),
@@ -88,10 +94,16 @@ impl HostWide {
             recheck_at,
             snippet: snippets::of_host(settings, &own, derived),
             owner: Some(owner),
-            refusal: own.iter().find_map(|set| snippets::refusal(settings, set)),
+            refusal: own
+                .iter()
+                .filter(|set| !spares_guests(set))
+                .find_map(|set| snippets::refusal(settings, set)),
             guests: BTreeMap::new(),
             tls,
         };
+        for set in own.iter().filter(|set| spares_guests(set)) {
+            host.close(set.name(), REFUSED_OBJECT);
+        }
         for (guest, annotation) in closed {
             host.close(&guest, annotation);
         }
@@ -148,7 +160,7 @@ impl HostWide {
         Some((severity, LIMITED))
     }
 
-    /// Closes the paths of the guest's namespace.
+    /// Closes the paths of the namespace of an object.
     pub fn close(&mut self, guest: &ObjectName, annotation: &'static str) {
         self.options_of(guest).refusal.get_or_insert(annotation);
     }

@@ -10,18 +10,20 @@ mod nginx;
 pub(super) mod passthrough;
 mod paths;
 pub(super) mod policies;
+mod refused;
 pub(super) mod routes;
 mod syntax;
 
 use std::sync::Arc;
 
+use ahash::HashMap;
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::work;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterMap;
-use portcullis_snapshot::hosts::Host;
+use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::paths::{PathMap, PathMatch};
 use portcullis_snapshot::redirects::{Location, Redirect};
 use portcullis_store::routes::RouteSet;
@@ -30,6 +32,7 @@ use portcullis_tls::policy::TlsPolicy;
 
 use super::classes::Classes;
 use super::client_auth::ClientAuths;
+use super::derived::Identity;
 use super::host_wide::HostWide;
 use super::ownership::CONTESTED;
 use super::residents::Residents;
@@ -46,6 +49,8 @@ pub(super) struct Hosts<'a> {
     settings: &'a Settings,
     policies: RoutePolicies<'a>,
     patterns: Patterns,
+    /// The route that the hosts of a refused set share.
+    refused: HashMap<Identity, Arc<Route>>,
     tls: Arc<TlsPolicy>,
     now: i64,
 }
@@ -69,7 +74,16 @@ impl<'a> Hosts<'a> {
         now: i64,
     ) -> Self {
         let policies = RoutePolicies::new(store, settings, defaults);
-        Self { store, classes, settings, policies, patterns: Patterns::default(), tls, now }
+        Self {
+            store,
+            classes,
+            settings,
+            policies,
+            patterns: Patterns::default(),
+            refused: HashMap::default(),
+            tls,
+            now,
+        }
     }
 
     pub fn compile_host(
@@ -83,7 +97,10 @@ impl<'a> Hosts<'a> {
         let blame =
             if residents.sets.len() + residents.canaries.len() == 1 { Blame::Full } else { Blame::Partial };
         let _mark = largest.map(|set| mark(set.owner.kind, set.name(), blame));
-        let mut compiled = self.merge(&residents, clusters, previous);
+        let mut compiled = match self.refused_host(&residents, clusters, previous) {
+            None => self.merge(&residents, clusters, previous),
+            host => CompiledHost { host, found: Vec::new(), recheck_at: None },
+        };
         if residents.origin.is_some() {
             // Diagnostics about the routes of an alias belong to the host itself.
             let with_rules =

@@ -129,9 +129,7 @@ impl<'a, 'h> Residents<'a, 'h> {
     /// Reports the claims that have no effect.
     pub fn diagnose(&self, store: &Store, classes: &Classes<'_>, settings: &Settings) -> Vec<Diagnostic> {
         let mut aliases = Aliases { store, classes }.diagnose(self, settings);
-        if let Some((origin, requester)) =
-            self.origin.zip(self.requester.filter(|set| !aliases::is_refused(set)))
-        {
+        if let Some((origin, requester)) = self.origin.zip(self.requester.filter(|set| !set.is_refused())) {
             let guests = self.guests().filter(|_| self.closed_by().is_none());
             let affected = guests.chain([requester]).filter(|set| self.lacks_room(set));
             aliases.extend(affected.map(|set| aliases::too_many_routes(set, requester, origin, settings)));

@@ -9,6 +9,7 @@ mod client_auth;
 mod gateway_advice;
 mod gateway_fields;
 mod gateway_grpc;
+mod gateway_limits;
 mod gateway_owners;
 mod gateways;
 mod incremental;
@@ -92,7 +93,8 @@ impl World {
     }
 
     fn route(&self, host: &str, path: &str) -> Option<&Arc<Route>> {
-        self.compiled.snapshot.hosts.find(host)?.routes.find(path)
+        let host = self.compiled.snapshot.hosts.find(host)?;
+        host.routes.find(path).or(host.unmatched.as_ref().filter(|_| host.is_refused()))
     }
 
     /// The backend of a request, or the status that answers it.

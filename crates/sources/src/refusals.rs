@@ -4,6 +4,7 @@ mod outline;
 mod stand_in;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unexpanded;
 
 use std::hash::Hash;
 
@@ -12,8 +13,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_store::budget::OVER_BUDGET;
 use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, ObjectName, entries};
 use serde::Deserialize;
-
-pub(crate) use outline::outline;
+use serde_json::Value;
 
 pub(crate) struct Refused {
     /// `None` if the object is too large to be decoded.
@@ -99,10 +99,28 @@ pub(crate) fn content_of_text(text: &str) -> Content {
     Content::of(text.as_bytes().get(..1024), |digest| text.hash(digest))
 }
 
-pub(crate) fn stand_in(kind: Kind, element: &Element<'_>) -> Option<Object> {
+/// The stand-ins for a document that is not parsed. If a generation died in the parser, routes have none.
+pub(crate) fn stand_ins_of_text(text: &str, has_crashed: bool) -> Vec<Object> {
+    let mut documents = outline::policies(text);
+    if !has_crashed {
+        documents.extend(unexpanded::routes(text));
+    }
+    let of_document = |kind, document: &Value| stand_in(kind, &Element::deserialize(document).ok()?);
+    let ingress = outline::ingress(text).and_then(|(document, hosts)| {
+        let object = of_document(Kind::Ingress, &document)?;
+        if hosts.is_empty() { Some(object) } else { stand_in::with_hosts(object, hosts) }
+    });
+    documents.into_iter().filter_map(|(kind, document)| of_document(kind, &document)).chain(ingress).collect()
+}
+
+fn stand_in(kind: Kind, element: &Element<'_>) -> Option<Object> {
     let document = stand_in::document(kind, element)?;
-    let element = Element::deserialize(&document).ok()?;
-    match Object::decode(kind.api_versions().first()?, kind.as_str(), &element, &mut Diagnostics::new()) {
+    let reduced = Element::deserialize(&document).ok()?;
+    match Object::decode(kind.api_versions().first()?, kind.as_str(), &reduced, &mut Diagnostics::new()) {
+        Decoded::Object(object) if kind == Kind::Ingress && !stand_in::has_few_paths(element) => {
+            let hosts = element.items_at(["spec", "rules"]).iter().map(|rule| rule.get_str("host"));
+            stand_in::with_hosts(object, hosts.collect())
+        }
         Decoded::Object(object) => Some(object),
         Decoded::Unusable(..) | Decoded::Unknown(_) => None,
     }

@@ -18,7 +18,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 pub use self::closed::all_paths as closed_on_all_paths;
 use self::cost::Cost;
 pub use self::cost::{Limit, Measure};
-pub use self::files::SharedFile;
+pub use self::files::{FileBudget, SharedFile};
 pub(crate) use self::ledger::Ledger;
 pub use self::routes::MAX_ROUTES;
 pub(crate) use self::version::Version;
@@ -64,6 +64,11 @@ impl Store {
         };
         let message = format!("{message} {consequence}");
         Some(Diagnostic::new(Severity::Error, ObjectRef::new(key.0, &key.1), *field, reason, message))
+    }
+
+    /// The budget of the file of an object, if that has objects of several namespaces.
+    pub fn file_of(&self, key: &ObjectKey) -> Option<FileBudget> {
+        self.ledger.files.budget(key)
     }
 
     /// Receives the newest version of an Ingress or a route.

@@ -40,6 +40,8 @@ pub struct Changes {
     pub gateways: bool,
     /// Changed routes, BackendTLSPolicies and Namespaces, and parents whose certificates may have changed.
     pub gateway_objects: HashSet<(Kind, ObjectName)>,
+    /// Routes that share the budget of a changed file, or no longer do.
+    pub routes_of_files: HashSet<(Kind, ObjectName)>,
     /// Objects of other kinds than Ingresses and routes that are refused, or no longer are.
     pub refusals: HashSet<(Kind, ObjectName)>,
     /// TCP or UDP services were added, removed or changed.
@@ -62,6 +64,7 @@ impl Changes {
             && !self.trust
             && !self.gateways
             && self.gateway_objects.is_empty()
+            && self.routes_of_files.is_empty()
             && self.refusals.is_empty()
             && !self.streams
             && self.staples.is_empty()

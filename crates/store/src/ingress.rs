@@ -18,6 +18,8 @@ use crate::routes::{
 };
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+/// Further ones are not reported: a warning takes thirty times the memory of its rule.
+const MAX_EMPTY_RULES: usize = 1000;
 
 /// Shared by all Ingresses without effective annotations, which are most of them.
 static PLAIN: LazyLock<(Arc<Effects>, Arc<HostEffects>)> = LazyLock::new(Default::default);
@@ -162,7 +164,8 @@ fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     let mut warn = |field: String, reason, message: &str| {
         found.push(Diagnostic::new(Severity::Warning, set.object(), field, reason, message));
     };
-    for rule in ingress.rules.iter().filter(|rule| rule.paths.is_empty() && set.default.is_none()) {
+    let empty = ingress.rules.iter().filter(|rule| rule.paths.is_empty() && set.default.is_none());
+    for rule in empty.take(MAX_EMPTY_RULES) {
         let field = format!("spec.rules[{}].http.paths", rule.index);
         warn(
             field,

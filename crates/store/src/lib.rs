@@ -172,7 +172,10 @@ impl Store {
             Event::Apply(object) => self.put(object),
             Event::Close(object) => self.put_closed(object),
             Event::Delete(kind, name) => self.remove(kind, &name),
-            Event::File(file) => self.ledger.set_file(file),
+            Event::File(file) => {
+                self.changes.routes_of_files.extend(file.routes().cloned());
+                self.ledger.set_file(file);
+            }
             Event::Staple(status) => self.put_staple(status),
             Event::StapleGone(leaf) => {
                 if self.staples.remove(&leaf).is_some() {

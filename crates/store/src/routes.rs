@@ -20,6 +20,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_snapshot::canary::CanaryRules;
+use portcullis_snapshot::hosts::REFUSED_OBJECT;
 use portcullis_snapshot::paths::patterns::PathPattern;
 
 use effects::{Effects, HostEffects};
@@ -174,6 +175,11 @@ impl RouteSet {
     pub fn has_certificate_in(&self, secret: &ObjectName) -> bool {
         let reference = Reference { kind: Kind::Secret, name: secret.clone(), used_for: Use::Certificates };
         self.references.binary_search(&reference).is_ok()
+    }
+
+    /// Whether this is the closed form of a refused object.
+    pub fn is_refused(&self) -> bool {
+        self.effects.refusal == Some(REFUSED_OBJECT)
     }
 
     /// Canaries define neither hosts nor certificates.

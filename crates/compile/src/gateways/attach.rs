@@ -1,17 +1,18 @@
 //! Attaches routes to the listeners of their parents.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::names::HostPattern;
+use portcullis_snapshot::host_tree::HostTree;
 use portcullis_snapshot::hosts::REFUSED_OBJECT;
 use portcullis_store::Store;
 use portcullis_store::budget::{MAX_ROUTES, OVER_BUDGET, closed_on_all_paths};
 use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey, ParentRef};
 
-use super::assessments::GatewayProblem;
-use super::fan_out::{FREE_LISTENERS, MAX_NAMESPACE_ROUTES};
+use super::assessments::{ConditionResult, GatewayProblem};
+use super::fan_out::{Copies, FREE_LISTENERS, MAX_NAMESPACE_ROUTES};
 use super::listeners::CheckedListener;
 use super::parents::Parent;
 use super::state::{Attachment, Dirty, GatewayState};
@@ -36,21 +37,28 @@ impl GatewayState {
         }
         let mut routes: Vec<_> = dirty.routes.iter().filter_map(|key| store.gateways().route(key)).collect();
         routes.sort_by_key(|route| route.owner.age_order());
-        let (mut added, mut closed) = (ByHost::new(), HashSet::new());
+        let (mut added, mut closed, mut closed_of_files) = (ByHost::new(), HashSet::new(), HashMap::new());
+        let mut unattached = HashMap::new();
         for route in routes {
             let _mark = mark(route.owner.kind, &route.owner.name, Blame::Full);
             let (key, mut new) = (route.key(), self.attachments(store, route));
-            let is_refused = self.fan_out.refuses(&key);
-            if is_refused {
+            let (is_refused, file) = (self.fan_out.refuses(&key), self.fan_out.full_file(&key));
+            if file.is_some() || new.len() > MAX_ATTACHMENTS {
+                unattached.insert(key.clone(), route);
+            }
+            let place = |it: &Attachment| (Arc::as_ptr(&it.listener), it.hostname.clone());
+            if let Some(file) = file {
+                let closed: &mut HashSet<_> = closed_of_files.entry(file).or_default();
+                new.retain(|it| closed.len() < MAX_ATTACHMENTS && closed.insert(place(it)));
+            } else if is_refused {
                 // The oldest one closes a host for its whole namespace.
-                new.retain(|it| {
-                    closed.insert((key.1.namespace.clone(), Arc::as_ptr(&it.listener), it.hostname.clone()))
-                });
+                new.retain(|it| closed.insert((key.1.namespace.clone(), place(it))));
             }
             if new.is_empty() {
                 continue;
             }
-            let is_oversized = is_refused || is_large_and_refused(route) || copies(route, &new) > MAX_ROUTES;
+            let is_oversized =
+                is_refused || file.is_some() || is_large_and_refused(route) || self.is_too_large(route, &new);
             let route = if is_oversized { Arc::new(closed_on_all_paths(route)) } else { route.clone() };
             let new: Vec<_> = new
                 .into_iter()
@@ -62,42 +70,83 @@ impl GatewayState {
             }
             self.routes.insert(key, new.into());
         }
+        self.track_unattached(&unattached, dirty);
         added
     }
 
-    /// Updates [`FanOut`](super::fan_out::FanOut). Beyond its limit, the routes of a namespace are attached together.
-    fn charge_routes(&mut self, store: &Store, dirty: &mut Dirty) {
-        let (before, mut namespaces) = (self.fan_out.clone(), BTreeSet::new());
-        for key in &dirty.routes {
-            let cost = store.gateways().route(key).map_or(0, |route| self.fan_out_of(store, route));
-            if self.fan_out.charge(key, cost) {
-                namespaces.insert(key.1.namespace.clone());
-            }
-        }
-        for namespace in namespaces.iter().filter(|it| before.is_exceeded(it) || self.fan_out.is_exceeded(it))
-        {
-            dirty.routes.extend(self.fan_out.charged(namespace).cloned());
+    /// `unattached` are those of the dirty routes that lack attachments. Marks the hosts that they can close.
+    fn track_unattached(&mut self, unattached: &HashMap<ObjectKey, &Arc<GatewayRoute>>, dirty: &mut Dirty) {
+        let changed =
+            dirty.routes.iter().filter(|key| self.unattached.set(key, unattached.get(*key).copied()));
+        let namespaces: HashSet<_> = changed.map(|key| &key.1.namespace).collect();
+        if !namespaces.is_empty() {
+            let routes = self.routes.iter().filter(|(key, _)| namespaces.contains(&key.1.namespace));
+            dirty.hosts.extend(routes.flat_map(|(_, all)| all.iter()).map(|it| it.host.clone()));
         }
     }
 
-    fn fan_out_of(&self, store: &Store, route: &Arc<GatewayRoute>) -> usize {
+    fn charge_routes(&mut self, store: &Store, dirty: &mut Dirty) {
+        let cost = |key| self.fan_out_of(store, store.gateways().route(key)?);
+        let costs = dirty.routes.iter().map(|key| (key, cost(key))).collect();
+        let affected = self.fan_out.update(store, costs);
+        dirty.routes.extend(affected);
+    }
+
+    fn fan_out_of(&self, store: &Store, route: &Arc<GatewayRoute>) -> Option<Copies> {
         let _mark = mark(route.owner.kind, &route.owner.name, Blame::Full);
         let attachments = self.attachments(store, route);
-        match copies(route, &attachments) {
-            _ if attachments.len() <= FREE_LISTENERS * route.hosts.len().max(1) => 0,
-            // It is closed by itself, with one match.
-            copies if copies > MAX_ROUTES => attachments.len() * (1 + HOST_WEIGHT),
-            copies => copies,
-        }
+        let closed = attachments.len() * (1 + HOST_WEIGHT);
+        let served =
+            if self.is_too_large(route, &attachments) { closed } else { copies(route, &attachments) };
+        (attachments.len() > FREE_LISTENERS * route.hostnames().len()).then_some(Copies { served, closed })
+    }
+
+    /// Whether the route exceeds a limit by itself.
+    fn is_too_large(&self, route: &GatewayRoute, attachments: &[Attachment]) -> bool {
+        copies(route, attachments) > MAX_ROUTES || self.excess_of_combinations(route).is_some()
+    }
+
+    fn excess_of_combinations(&self, route: &GatewayRoute) -> Option<GatewayProblem> {
+        let mut parents = route.parents.iter().filter_map(|reference| route.parent_key(reference));
+        parents.find_map(|key| check_combinations(route, &key, self.parents.get(&key)?).err())
     }
 
     fn attachments(&self, store: &Store, route: &Arc<GatewayRoute>) -> Vec<Attachment> {
+        if self.excess_of_combinations(route).is_some() {
+            return self.attachments_by_index(store, route);
+        }
         let attached = route.parents.iter().filter_map(|parent| self.attach(store, route, parent)?.ok());
-        // Several parentRefs can select the same listener.
-        let mut seen = HashSet::new();
-        let distinct =
-            attached.flatten().filter(|it| seen.insert((Arc::as_ptr(&it.listener), it.hostname.clone())));
-        distinct.take(MAX_ATTACHMENTS + 1).collect()
+        distinct(attached.flatten())
+    }
+
+    /// The same attachments, in a time that depends on the sum of parentRefs, hostnames and listeners.
+    fn attachments_by_index(&self, store: &Store, route: &Arc<GatewayRoute>) -> Vec<Attachment> {
+        let mut selections = BTreeMap::<_, HashSet<_>>::new();
+        for (key, it) in route.parents.iter().filter_map(|it| Some((route.parent_key(it)?, it))) {
+            selections.entry(key).or_default().insert((it.section.as_deref(), it.port));
+        }
+        let mut by_host = BTreeMap::<_, Vec<_>>::new();
+        for (key, selected) in &selections {
+            for listener in self.parents.get(key).into_iter().flat_map(|parent| &parent.listeners) {
+                let (name, port) = (Some(&*listener.spec.name), Some(listener.spec.port));
+                let forms = [(None, None), (name, None), (None, port), (name, port)];
+                if forms.iter().any(|it| selected.contains(it)) && allows(store, listener, route) {
+                    by_host.entry(&listener.spec.host).or_default().push(listener);
+                }
+            }
+        }
+        let listeners: HostTree<_> = by_host.iter().map(|(host, all)| ((*host).clone(), all)).collect();
+        let hostnames: HostTree<_> = route.hostnames().iter().map(|host| (host.clone(), host)).collect();
+        let narrower = route.hostnames().iter().flat_map(|hostname| {
+            covering(&listeners, hostname).into_iter().flatten().map(move |listener| (*listener, hostname))
+        });
+        let wider = by_host.iter().flat_map(|(host, all)| {
+            let covering = covering(&hostnames, host).into_iter();
+            covering.flat_map(move |hostname| all.iter().map(move |listener| (*listener, hostname)))
+        });
+        distinct(
+            narrower.chain(wider).filter_map(|(listener, hostname)| attachment(route, listener, hostname)),
+        )
     }
 
     /// Adds `change` to the route count of the listeners, and marks what the attachments of one route affect.
@@ -121,6 +170,18 @@ impl GatewayState {
  sectionName or by hostnames."
             );
             return Some(GatewayProblem::new(OVER_BUDGET, message));
+        }
+        if let Some(file) = self.fan_out.full_file(&route.key()) {
+            let message = format!(
+                "With this route, those of its file that attach to more than {FREE_LISTENERS} listeners exceed the limit \
+ of {} routes (matches times listeners), so its hosts get 503 for its namespace. Select listeners by sectionName or by \
+ hostnames, or split the file.",
+                file.limit(MAX_NAMESPACE_ROUTES)
+            );
+            return Some(GatewayProblem::new(OVER_BUDGET, message));
+        }
+        if let Some(problem) = self.excess_of_combinations(route) {
+            return Some(problem);
         }
         self.routes
             .get(&route.key())?
@@ -158,23 +219,55 @@ fn is_large_and_refused(route: &GatewayRoute) -> bool {
         && route.hosts.len() * matches > MAX_MATCHES
 }
 
+fn check_combinations(route: &GatewayRoute, (kind, name): &ObjectKey, parent: &Parent) -> ConditionResult {
+    if (route.parents.len() * parent.listeners.len()).saturating_mul(route.hostnames().len())
+        <= MAX_COMBINATIONS
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "Its parentRefs times hostnames times the listeners of {kind} {name} exceed the limit of {MAX_COMBINATIONS}, so \
+ the routes of its namespace get 503 on its hosts. Split the route."
+    );
+    Err(GatewayProblem::new(OVER_BUDGET, message))
+}
+
+/// Several parentRefs can select the same listener.
+fn distinct(attachments: impl Iterator<Item = Attachment>) -> Vec<Attachment> {
+    let mut seen = HashSet::new();
+    let distinct = attachments.filter(|it| seen.insert((Arc::as_ptr(&it.listener), it.hostname.clone())));
+    distinct.take(MAX_ATTACHMENTS + 1).collect()
+}
+
+fn allows(store: &Store, listener: &CheckedListener, route: &GatewayRoute) -> bool {
+    listener.kinds.contains(&route.owner.kind)
+        && listener.allows_namespace(store, &route.owner.name.namespace)
+}
+
+fn attachment(
+    route: &Arc<GatewayRoute>,
+    listener: &CheckedListener,
+    hostname: &HostPattern,
+) -> Option<Attachment> {
+    let host = intersection(&listener.spec.host, hostname)?.clone();
+    let (route, listener, hostname) = (route.clone(), listener.id.clone(), hostname.clone());
+    Some(Attachment { route, listener, hostname, host, is_oversized: false })
+}
+
+fn covering<T: Copy>(tree: &HostTree<T>, host: &HostPattern) -> Vec<T> {
+    tree.covering(Some(host.to_string()).filter(|_| *host != HostPattern::Any).as_deref()).copied().collect()
+}
+
 /// The error is about the first check that no listener passes.
 fn attach_to(
     store: &Store,
     route: &Arc<GatewayRoute>,
     reference: &ParentRef,
-    (kind, name): &ObjectKey,
+    key: &ObjectKey,
     parent: &Parent,
 ) -> Result<Vec<Attachment>, GatewayProblem> {
-    if (route.parents.len() * parent.listeners.len()).saturating_mul(route.hosts.len().max(1))
-        > MAX_COMBINATIONS
-    {
-        let message = format!(
-            "Its parentRefs times hostnames times the listeners of {kind} {name} exceed the limit of \
- {MAX_COMBINATIONS}: split the route."
-        );
-        return Err(GatewayProblem::new(OVER_BUDGET, message));
-    }
+    check_combinations(route, key, parent)?;
+    let (kind, name) = key;
     let is_selected = |listener: &&CheckedListener| {
         reference.section.as_ref().is_none_or(|section| **section == *listener.spec.name)
             && reference.port.is_none_or(|port| port == listener.spec.port)
@@ -185,27 +278,15 @@ fn attach_to(
         return Err(GatewayProblem::new("NoMatchingParent", message));
     }
     let (route_kind, namespace) = (route.owner.kind, &route.owner.name.namespace);
-    listeners.retain(|listener| {
-        listener.kinds.contains(&route_kind) && listener.allows_namespace(store, namespace)
-    });
+    listeners.retain(|listener| allows(store, listener, route));
     if listeners.is_empty() {
         let message =
             format!("No listener of {kind} {name} allows {route_kind}s from namespace {namespace}.");
         return Err(GatewayProblem::new("NotAllowedByListeners", message));
     }
-    let hostnames: &[_] = if route.hosts.is_empty() { &[HostPattern::Any] } else { &route.hosts };
-    let attachments = listeners.iter().flat_map(|listener| {
-        hostnames.iter().filter_map(|hostname| {
-            let host = intersection(&listener.spec.host, hostname)?.clone();
-            Some(Attachment {
-                route: route.clone(),
-                listener: listener.id.clone(),
-                hostname: hostname.clone(),
-                host,
-                is_oversized: false,
-            })
-        })
-    });
+    let attachments = listeners
+        .iter()
+        .flat_map(|listener| route.hostnames().iter().filter_map(|it| attachment(route, listener, it)));
     let attachments: Vec<_> = attachments.take(MAX_ATTACHMENTS + 1).collect();
     if attachments.is_empty() {
         let message = format!("No listener of {kind} {name} has a hostname in common with the route.");

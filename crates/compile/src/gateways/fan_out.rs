@@ -1,54 +1,124 @@
-//! The sum, for each namespace, of the routes that are copied to many listeners.
+//! The sums, for each namespace and each file, of the routes that are copied to many listeners.
 
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use portcullis_store::Store;
+use portcullis_store::budget::FileBudget;
 use portcullis_store::routes::gateway::ObjectKey;
 
 /// A hostname on up to this many listeners costs nothing, so a namespace can have any number of such routes.
 pub(super) const FREE_LISTENERS: usize = 4;
-pub(super) const MAX_NAMESPACE_ROUTES: usize = 150_000;
+pub(super) const MAX_NAMESPACE_ROUTES: usize = 75_000;
 
 #[derive(Clone, Default)]
-pub(super) struct FanOut(OrdMap<Arc<str>, Account>);
+pub(super) struct FanOut {
+    accounts: OrdMap<Arc<str>, Account>,
+    /// Routes for which a file with several namespaces has no room.
+    beyond_file: OrdMap<ObjectKey, FileBudget>,
+}
 
 #[derive(Clone, Default)]
 struct Account {
     total: usize,
-    routes: OrdMap<ObjectKey, usize>,
+    routes: OrdMap<ObjectKey, Copies>,
+}
+
+/// The number of routes that a route counts as.
+#[derive(Clone, Copy)]
+pub(super) struct Copies {
+    pub served: usize,
+    pub closed: usize,
 }
 
 impl FanOut {
-    /// Replaces the cost of a route. Returns whether the route had a cost or has one now.
-    pub fn charge(&mut self, key: &ObjectKey, cost: usize) -> bool {
+    /// Replaces the costs of routes. Returns the routes that must be attached with them: beyond a limit, those of a
+    /// namespace or a file are attached together.
+    pub fn update(&mut self, store: &Store, costs: Vec<(&ObjectKey, Option<Copies>)>) -> Vec<ObjectKey> {
+        let (before, mut namespaces) = (self.clone(), BTreeSet::new());
+        for (key, cost) in costs {
+            if self.charge(key, cost) {
+                namespaces.insert(&key.1.namespace);
+            }
+        }
+        if namespaces.is_empty() {
+            return Vec::new();
+        }
+        self.beyond_file = self.check_files(store);
+        let mut affected = Vec::new();
+        let beyond = || before.beyond_file.keys().chain(self.beyond_file.keys());
+        if before.beyond_file != self.beyond_file || beyond().any(|key| namespaces.contains(&key.1.namespace))
+        {
+            affected.extend(beyond().cloned());
+            namespaces.extend(beyond().map(|key| &key.1.namespace));
+        }
+        let exceeded = namespaces.into_iter().filter(|it| before.is_exceeded(it) || self.is_exceeded(it));
+        let accounts = exceeded.filter_map(|namespace| self.accounts.get(namespace));
+        affected.extend(accounts.flat_map(|account| account.routes.keys().cloned()));
+        affected
+    }
+
+    /// Returns whether the route had a cost or has one now.
+    fn charge(&mut self, key: &ObjectKey, cost: Option<Copies>) -> bool {
         let namespace = &key.1.namespace;
-        if cost == 0 && !self.is_charged(key) {
+        if cost.is_none() && !self.is_charged(key) {
             return false;
         }
-        let account = self.0.entry(namespace.clone()).or_default();
-        let old =
-            if cost == 0 { account.routes.remove(key) } else { account.routes.insert(key.clone(), cost) };
-        account.total = account.total - old.unwrap_or(0) + cost;
+        let account = self.accounts.entry(namespace.clone()).or_default();
+        let old = match cost {
+            Some(cost) => account.routes.insert(key.clone(), cost),
+            None => account.routes.remove(key),
+        };
+        account.total = account.total - old.map_or(0, |it| it.served) + cost.map_or(0, |it| it.served);
         if account.routes.is_empty() {
-            self.0.remove(namespace);
+            self.accounts.remove(namespace);
         }
         true
     }
 
-    pub fn is_exceeded(&self, namespace: &str) -> bool {
-        self.0.get(namespace).is_some_and(|account| account.total > MAX_NAMESPACE_ROUTES)
+    /// The oldest routes of a file get its room. After the first route that does not fit, none of its namespace does.
+    fn check_files(&self, store: &Store) -> OrdMap<ObjectKey, FileBudget> {
+        let all = self.accounts.values().flat_map(|account| &account.routes);
+        let in_file = |(key, cost)| Some((store.file_of(key)?, store.gateways().route(key)?, key, cost));
+        let mut routes: Vec<(_, _, _, &Copies)> = all.filter_map(in_file).collect();
+        routes.sort_by_key(|(_, route, key, _)| (route.owner.age_order(), key.0));
+        let (mut rooms, mut closed, mut full) = (HashMap::new(), HashSet::new(), HashSet::new());
+        let mut beyond = OrdMap::new();
+        for (file, _, key, cost) in routes {
+            let share = (file, &key.1.namespace);
+            let needed = match self.is_exceeded(&key.1.namespace) {
+                false => cost.served,
+                // The first one closes the hosts for the others.
+                true if closed.insert(share) => cost.closed,
+                true => 0,
+            };
+            let room = rooms.entry(file).or_insert_with(|| file.limit(MAX_NAMESPACE_ROUTES));
+            if needed <= *room && !full.contains(&share) {
+                *room -= needed;
+            } else {
+                full.insert(share);
+                beyond.insert(key.clone(), file);
+            }
+        }
+        beyond
     }
 
-    /// Whether the route is one of those that exceed the limit together.
+    fn is_exceeded(&self, namespace: &str) -> bool {
+        self.accounts.get(namespace).is_some_and(|account| account.total > MAX_NAMESPACE_ROUTES)
+    }
+
+    /// Whether the route is one of those that exceed the limit of their namespace together.
     pub fn refuses(&self, key: &ObjectKey) -> bool {
         self.is_exceeded(&key.1.namespace) && self.is_charged(key)
     }
 
-    pub fn charged(&self, namespace: &str) -> impl Iterator<Item = &ObjectKey> + use<'_> {
-        self.0.get(namespace).into_iter().flat_map(|account| account.routes.keys())
+    /// The file of the route, if that has no room for it.
+    pub fn full_file(&self, key: &ObjectKey) -> Option<FileBudget> {
+        self.beyond_file.get(key).copied()
     }
 
-    fn is_charged(&self, key: &ObjectKey) -> bool {
-        self.0.get(&key.1.namespace).is_some_and(|account| account.routes.contains_key(key))
+    pub fn is_charged(&self, key: &ObjectKey) -> bool {
+        self.accounts.get(&key.1.namespace).is_some_and(|account| account.routes.contains_key(key))
     }
 }

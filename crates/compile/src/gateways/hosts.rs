@@ -23,6 +23,7 @@ use super::parents::Parent;
 use super::rules::{Candidate, RouteBuilder, RuleTarget};
 use super::sharing;
 use super::state::{self, Attachment, Dirty, GatewayState, HostState, ListenerRoutes, MatchKey};
+use super::unattached::Unattached;
 use crate::Compiled;
 use crate::classes::Classes;
 use crate::client_auth::ClientAuths;
@@ -45,7 +46,7 @@ impl Compiled {
     ) {
         let Self { snapshot, gateways: state, report, rechecks, .. } = self;
         let mut routes = RouteBuilder::new(store, snapshot);
-        let mut contested = Vec::new();
+        let (mut contested, unattached) = (Vec::new(), state.unattached.clone());
         // All are cleared first: if a listener changes, the hostname of a route can move to another host.
         let cleared: Vec<_> = dirty.hosts.iter().map(|host| (host, state.clear_host(host))).collect();
         for (host, previous) in cleared {
@@ -59,6 +60,7 @@ impl Compiled {
                 store,
                 snapshot,
                 routes: &mut routes,
+                unattached: &unattached,
                 now,
                 previous_stats: previous.stats.iter().cloned().collect(),
                 stats: HashMap::new(),
@@ -114,6 +116,7 @@ struct HostBuilder<'a, 'b> {
     store: &'a Store,
     snapshot: &'a Snapshot,
     routes: &'b mut RouteBuilder<'a>,
+    unattached: &'b Unattached,
     now: i64,
     previous_stats: HashMap<MatchKey, Arc<RouteStats>>,
     stats: HashMap<MatchKey, Arc<RouteStats>>,
@@ -238,37 +241,43 @@ impl HostBuilder<'_, '_> {
         let oversized: Vec<_> =
             attachments.iter().filter(|it| it.is_oversized).map(|it| &it.route.owner).collect();
         for (hostname, routes) in by_hostname {
+            let owners = routes.iter().map(|route| &route.owner);
+            let exposed = owners.filter(|it| self.unattached.closes(&it.name.namespace, hostname));
+            let closed: Vec<_> = exposed.chain(oversized.iter().copied()).collect();
             if routes.iter().all(|route| route.is_http()) {
                 // A handshake uses the most specific hostname, so that of a guest needs the options of the owner.
                 let is_of_guests = routes.iter().all(|route| ownership.is_guest(&route.owner));
                 let own = attachments.iter().map(|it| &*it.route);
                 let own = own.filter(|route| is_of_guests && !ownership.is_guest(&route.owner));
                 let sets: Vec<_> = own.chain(routes.iter().copied()).flat_map(|it| &it.annotated).collect();
-                served.hosts.insert(
-                    hostname.clone(),
-                    self.host(target, ownership, &sets, &routes, &oversized).into(),
-                );
+                served
+                    .hosts
+                    .insert(hostname.clone(), self.host(target, ownership, &sets, &routes, &closed).into());
             } else if let Some(first) = routes.into_iter().flat_map(Candidate::all).next() {
-                served.backends.insert(hostname.clone(), self.passthrough(target, first).into());
+                let mut backend = self.passthrough(target, first);
+                if closed.iter().any(|it| it.is_beside(&first.route.owner)) {
+                    backend.closed_by.get_or_insert(REFUSED_OBJECT);
+                }
+                served.backends.insert(hostname.clone(), backend.into());
             }
         }
     }
 
-    /// `routes` are sorted, the oldest first. `sets` are the annotations for the host.
+    /// `routes` are sorted, the oldest first. `sets` are the annotations for the host. The namespaces of `closed`
+    /// have a refused route, whose paths could have restricted those of their other routes.
     fn host(
         &mut self,
         target: RuleTarget<'_>,
         ownership: Ownership<'_>,
         sets: &[&Arc<RouteSet>],
         routes: &[&GatewayRoute],
-        oversized: &[&Owner],
+        closed: &[&Owner],
     ) -> Host {
         let Snapshot { settings, tls, .. } = self.snapshot;
         let context = ClientAuths { store: self.store, settings, tls, now: self.now };
         let mut options =
             HostWide::compile(context, self.routes.derived(), ownership, sets, None, &mut self.found);
-        // Its own paths could have restricted those of the other routes.
-        oversized.iter().for_each(|route| options.close(&route.name, REFUSED_OBJECT));
+        closed.iter().for_each(|route| options.close(&route.name, REFUSED_OBJECT));
         self.recheck_at = self.recheck_at.into_iter().chain(options.recheck_at).min();
         let is_rest = |Candidate { matched, .. }: Candidate<'_>| {
             (matched.kind, &*matched.path) == (PathMatch::Prefix, "/") && matched.conditions.is_empty()

@@ -17,6 +17,7 @@ use super::assessments::Assessments;
 use super::fan_out::FanOut;
 use super::listeners::{CheckedListener, ListenerId};
 use super::parents::{Parent, Parents};
+use super::unattached::Unattached;
 
 #[derive(Clone, Default)]
 pub(crate) struct GatewayState {
@@ -25,6 +26,7 @@ pub(crate) struct GatewayState {
     /// Routes with at least one attachment.
     pub(super) routes: OrdMap<ObjectKey, Arc<[Arc<Attachment>]>>,
     pub(super) fan_out: FanOut,
+    pub(super) unattached: Unattached,
     pub(super) hosts: OrdMap<HostPattern, Arc<HostState>>,
     pub(super) listeners: OrdMap<Arc<ListenerId>, Arc<ListenerRoutes>>,
     /// By Gateway.

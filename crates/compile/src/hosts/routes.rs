@@ -88,7 +88,11 @@ impl<'a> Hosts<'a> {
             });
         }
         let previous = previous.and_then(|host| host.unmatched.as_ref());
-        reuse_route(route, previous.filter(|it| it.ingress == *set.name()), derived)
+        reuse_route(
+            route,
+            previous.filter(|it| it.ingress == *set.name() && it.host == *common.host),
+            derived,
+        )
     }
 
     fn route(

@@ -10,7 +10,6 @@ use ahash::{HashMap, HashSet};
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
-use portcullis_snapshot::hosts::REFUSED_OBJECT;
 use portcullis_store::budget::MAX_ROUTES;
 use portcullis_store::routes::{RouteSet, Rule};
 use portcullis_store::{Store, annotations};
@@ -109,7 +108,7 @@ pub(super) fn without_room<'a>(
     origin: &HostPattern,
     sets: impl Iterator<Item = &'a Arc<RouteSet>>,
 ) -> HashSet<&'a str> {
-    let limit = if is_refused(requester) { MAX_REFUSED_ROUTES } else { MAX_ROUTES };
+    let limit = if requester.is_refused() { MAX_REFUSED_ROUTES } else { MAX_ROUTES };
     let mut room = limit / requester.host_effects.aliases.len().max(1);
     let mut needs = vec![(&*requester.name().namespace, 0)];
     let mut positions: HashMap<_, _> = needs.iter().copied().collect();
@@ -149,8 +148,4 @@ pub(super) fn too_many_routes(
         requester.host_effects.aliases.len()
     );
     Diagnostic::new(Severity::Error, set.object(), field, "TooManyAliasRoutes", message)
-}
-
-pub(super) fn is_refused(set: &RouteSet) -> bool {
-    set.effects.refusal == Some(REFUSED_OBJECT)
 }

@@ -9,8 +9,8 @@ use portcullis_settings::Settings;
 use portcullis_snapshot::gateways::SiteKey;
 use portcullis_snapshot::hosts::RouteAction;
 use portcullis_store::objects::{
-    ConfigMap, EndpointPort, Ingress, IngressBackend, IngressTls, Kind, Object, ObjectName, PathType,
-    ServicePort, ServicePortRef, TlsSecretName,
+    ConfigMap, EndpointPort, Ingress, IngressBackend, IngressRule, IngressTls, Kind, Object, ObjectName,
+    PathType, ServicePort, ServicePortRef, TlsSecretName,
 };
 use portcullis_store::{Event, Store};
 use serde_json::{Value, json};
@@ -163,14 +163,15 @@ fn the_alias_routes_of_a_namespace_are_added_up() {
 }
 
 #[test]
-fn the_aliases_of_a_refused_ingress_get_one_route_each() {
+fn the_aliases_of_a_refused_ingress_share_one_route() {
     let mut world = World::new([]);
     let web = with_paths("web", 101).annotation(ALIAS, &aliases(100));
     let to = |port| IngressBackend::Service { name: "web".into(), port: ServicePortRef::Number(port) };
     let web =
         (1..=101).fold(web, |it, port| it.path_of(PathType::Prefix, "b.test", &format!("/{port}"), to(port)));
     world.apply([web.object()]);
-    assert_eq!(world.compiled.snapshot.hosts.find("alias0.test").unwrap().routes.iter().count(), 1);
+    let [first, last] = ["alias0.test", "alias99.test"].map(|host| world.route(host, "/web0").unwrap());
+    assert!(Arc::ptr_eq(first, last));
     assert_eq!(world.serves("alias0.test", "/web0"), "503 object");
     assert_eq!(world.reasons(), [("OverBudget", "web".to_owned())]);
 }
@@ -215,15 +216,15 @@ fn a_route_with_too_many_copies_is_closed() {
     assert_eq!(outcome(with_route(64, 32, 32, 2)), (Some(false), false));
     assert_eq!(outcome(with_route(1, 1, 400, 400)), (Some(true), true), "by itself");
     assert_eq!(outcome(with_route(64, 1, 128, 16)), (Some(true), true), "with the listeners");
-    assert_eq!(outcome(with_route(4001, 250, 1, 1)), (None, true));
+    assert_eq!(outcome(with_route(4001, 250, 1, 1)), (Some(true), true), "with the parentRefs");
 }
 
 #[test]
 fn the_copies_of_the_routes_of_a_namespace_on_many_listeners_are_added_up() {
-    // Each counts as 64 times 752 routes.
+    // Each counts as 64 times 352 routes.
     let route = |name: &str| {
         let matches: Value =
-            (0..750).map(|it| json!({ "path": { "value": format!("/{name}{it}") } })).collect();
+            (0..350).map(|it| json!({ "path": { "value": format!("/{name}{it}") } })).collect();
         let rule = json!({ "matches": matches, "backendRefs": [{ "name": "web", "port": 80 }] });
         let spec = json!({ "parentRefs": [{ "name": "web" }], "rules": [rule] });
         gateways::decoded(Kind::HttpRoute, &json!({ "metadata": { "name": name }, "spec": spec }))
@@ -250,7 +251,27 @@ fn redirected_hosts_count_as_routes() {
         let ingress = ingress.annotation("portcullis.dev/from-to-www-redirect", "true");
         reporting(&World::new([ingress.object()]), "OverBudget").len()
     };
-    assert_eq!([2000, 25_001].map(refusals), [0, 1]);
+    assert_eq!([2000, 16_667].map(refusals), [0, 1]);
+}
+
+#[test]
+fn too_many_hosts_without_paths_are_closed_together() {
+    let bare = |hosts: usize| {
+        let rule = |index| IngressRule { index, host: Some(format!("h{index}.test")), paths: Vec::new() };
+        Ingress { rules: (0..hosts).map(rule).collect(), ..ingress("bare").default_service("bare") }.object()
+    };
+    let wider = ingress("wider").path("*.test", "/", "wider").path("h1.test", "/own", "wider");
+    let mut world = World::new([bare(16_667), wider.object()]);
+    let served = |world: &World| {
+        [("h0.test", "/"), ("h1.test", "/"), ("h1.test", "/own"), ("x.test", "/")]
+            .map(|(host, path)| world.serves(host, path))
+    };
+    assert_eq!(served(&world), ["503 object", "503 object", "a/wider:80", "a/wider:80"]);
+    assert_eq!(reporting(&world, "OverBudget"), ["bare"]);
+    let [first, last] = ["h0.test", "h16666.test"].map(|host| world.route(host, "/").unwrap());
+    assert!(Arc::ptr_eq(first, last));
+    world.apply([bare(10_000)]);
+    assert_eq!(served(&world), ["a/bare:80", "a/bare:80", "a/wider:80", "a/wider:80"]);
 }
 
 #[test]

@@ -14,7 +14,6 @@ use portcullis_store::objects::{
     Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields, ReadyPolicy, Secret,
     Unknown,
 };
-use serde::Deserialize;
 
 use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
 use super::endpoints;
@@ -214,8 +213,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
     }
 
     fn refuse_outline(&mut self, text: &str, refusal: Option<Refusal>, mut diagnostic: Diagnostic) {
-        let stand_in = |(kind, outline)| refusals::stand_in(kind, &Element::deserialize(&outline).ok()?);
-        let stand_ins: Vec<_> = refusals::outline(text).into_iter().filter_map(stand_in).collect();
+        let stand_ins = refusals::stand_ins_of_text(text, refusal.is_some());
         if let [object] = &stand_ins[..] {
             diagnostic.object = Some(ObjectRef::new(object.kind(), &object.metadata().name));
         }

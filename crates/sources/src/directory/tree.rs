@@ -55,6 +55,8 @@ struct Loaded {
     stamps: Stamps,
     /// Digest of the files; `None` while they are invalid.
     digest: Option<u64>,
+    /// Digest of an invalid manifest. A retry does not parse the same bytes again.
+    invalid_digest: Option<u64>,
     /// Last valid text of a manifest.
     text: Option<Arc<SecretText>>,
     objects: Box<[(ObjectId, u64)]>,
@@ -395,6 +397,16 @@ impl Tree {
             && known.digest == Some(digest)
         {
             known.stamps = stamps;
+            return;
+        }
+        if check != Check::Again
+            && !self.refusals.contains_key(place)
+            && self
+                .units
+                .get(place)
+                .is_some_and(|it| it.invalid_digest == Some(digest) && it.stamps == stamps)
+        {
+            self.schedule.retry(place, false, now);
             return;
         }
         let content = content::decode(unit, &contents, &self.namespace, &self.hasher);

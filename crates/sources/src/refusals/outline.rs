@@ -7,57 +7,82 @@ use portcullis_store::annotations::CLOSES_NAMESPACE;
 use portcullis_store::objects::Kind;
 use serde_json::{Value, json};
 
-use super::stand_in::{MAX_HOSTS, MAX_PATHS};
+use super::stand_in::{MAX_PATHS, PLACEHOLDER};
 
-/// Limit for hosts, paths and namespaces together.
-const MAX_VALUES: usize = 100_000;
+const MAX_NAMESPACES: usize = 100_000;
 
-/// The policies of `text`, each for its whole namespace, or the hosts and paths of a single Ingress.
-pub(crate) fn outline(text: &str) -> Vec<(Kind, Value)> {
-    let words =
-        text.split(|it: char| it.is_whitespace() || "{}[],:\"'".contains(it)).filter(|it| !it.is_empty());
-    let pairs = words.clone().zip(words.skip(1));
-    let values =
-        |key: &'static str| pairs.clone().filter(move |it| it.0 == key).map(|it| it.1).take(MAX_VALUES);
-    let has = |kind: Kind| values("kind").any(|it| it == kind.as_str());
-    let is_list = pairs.clone().any(|(key, _)| key == "items");
-    let name = pairs.clone().skip_while(|it| it.0 != "metadata").find(|it| it.0 == "name").map(|it| it.1);
-    let mut namespaces: BTreeSet<_> = values("namespace").collect();
+/// The policies of `text`, each for its whole namespace.
+pub(super) fn policies(text: &str) -> Vec<(Kind, Value)> {
+    let mut objects = Vec::new();
+    for kind in [Kind::AuthorizationPolicy, Kind::PeerAuthentication].into_iter().filter(|it| has(text, *it))
+    {
+        objects.extend(metadata(text).map(|metadata| (kind, json!({ "metadata": metadata }))));
+    }
+    objects
+}
+
+/// A single Ingress with its hosts and paths. If the paths are not known, the hosts are separate.
+pub(super) fn ingress(text: &str) -> Option<(Value, BTreeSet<Option<&str>>)> {
+    if !has(text, Kind::Ingress) {
+        return None;
+    }
+    let (mut hosts, mut rules) = (BTreeSet::new(), vec![(None, BTreeSet::new())]);
+    let (mut host, mut paths, mut has_aliases, mut class) = (None, 0, false, None);
+    for (key, value) in pairs(text) {
+        // An alias can stand for any paths.
+        has_aliases |= value.starts_with('*') && !value.starts_with("*.");
+        match key {
+            "items" => return None,
+            "ingressClassName" => class = class.or(Some(value)),
+            "host" => host = Some(value),
+            "path" if paths <= MAX_PATHS => match rules.last_mut() {
+                Some((last, known)) if *last == host => paths += usize::from(known.insert(value)),
+                _ => {
+                    rules.push((host, BTreeSet::from([value])));
+                    paths += 1;
+                }
+            },
+            _ => {}
+        }
+        if key == "host" || key == "path" {
+            hosts.insert(host);
+        }
+    }
+    let mut metadata = metadata(text).next()?;
+    let rule = |(host, paths): &(Option<&str>, BTreeSet<&str>)| {
+        let paths = paths.iter().map(|path| json!({ "path": path, "pathType": "Prefix" }));
+        json!({ "host": host, "http": { "paths": paths.collect::<Vec<_>>() } })
+    };
+    let rules: Vec<_> = if has_aliases || paths > MAX_PATHS {
+        metadata["annotations"] = json!({ CLOSES_NAMESPACE: "true" });
+        hosts.first().map(|_| json!({ "host": PLACEHOLDER })).into_iter().collect()
+    } else {
+        hosts.clear();
+        rules.iter().filter(|(_, paths)| !paths.is_empty()).map(rule).collect()
+    };
+    let document = || json!({ "metadata": metadata, "spec": { "ingressClassName": class, "rules": rules } });
+    (!rules.is_empty()).then(|| (document(), hosts))
+}
+
+/// Each word with the next one.
+fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let is_separator =
+        |it: char| it.is_whitespace() || matches!(it, '{' | '}' | '[' | ']' | ',' | ':' | '"' | '\'');
+    let words = text.split(is_separator).filter(|it| !it.is_empty());
+    words.scan("", |previous, word| Some((std::mem::replace(previous, word), word)))
+}
+
+fn has(text: &str, kind: Kind) -> bool {
+    text.contains(kind.as_str()) && pairs(text).any(|pair| pair == ("kind", kind.as_str()))
+}
+
+/// The name of the first object, with each namespace.
+fn metadata(text: &str) -> impl Iterator<Item = Value> {
+    let name = pairs(text).skip_while(|it| it.0 != "metadata").find(|it| it.0 == "name").map(|it| it.1);
+    let mut namespaces: BTreeSet<_> =
+        pairs(text).filter(|it| it.0 == "namespace").map(|it| it.1).take(MAX_NAMESPACES).collect();
     if namespaces.is_empty() {
         namespaces.insert("default");
     }
-    let metadata = |namespace: &&str| json!({ "name": name, "namespace": namespace });
-    let mut objects = Vec::new();
-    for kind in [Kind::AuthorizationPolicy, Kind::PeerAuthentication].into_iter().filter(|kind| has(*kind)) {
-        objects.extend(namespaces.iter().map(|namespace| (kind, json!({ "metadata": metadata(namespace) }))));
-    }
-    if has(Kind::Ingress) && !is_list {
-        let mut rules = vec![(None, BTreeSet::new())];
-        for (key, value) in pairs.clone().filter(|it| ["host", "path"].contains(&it.0)).take(MAX_VALUES) {
-            match rules.last_mut() {
-                Some((_, paths)) if key == "path" => _ = paths.insert(value),
-                _ => rules.push((Some(value), BTreeSet::new())),
-            }
-        }
-        // An alias can stand for any paths.
-        let has_aliases = pairs.clone().any(|(_, word)| word.starts_with('*') && !word.starts_with("*."));
-        let closes_hosts =
-            has_aliases || rules.iter().map(|(_, paths)| paths.len()).sum::<usize>() > MAX_PATHS;
-        rules.retain(|(host, paths)| !paths.is_empty() || closes_hosts && host.is_some());
-        let rule = |(host, paths): &(Option<&str>, BTreeSet<&str>)| {
-            if closes_hosts {
-                return json!({ "host": host });
-            }
-            let paths = paths.iter().map(|path| json!({ "path": path, "pathType": "Prefix" }));
-            json!({ "host": host, "http": { "paths": paths.collect::<Vec<_>>() } })
-        };
-        let rules: Vec<_> = rules.iter().take(MAX_HOSTS).map(rule).collect();
-        let spec = json!({ "ingressClassName": values("ingressClassName").next(), "rules": rules });
-        let mut object = json!({ "metadata": namespaces.first().map(metadata), "spec": spec });
-        if closes_hosts {
-            object["metadata"]["annotations"] = json!({ CLOSES_NAMESPACE: "true" });
-        }
-        objects.extend((!rules.is_empty()).then_some((Kind::Ingress, object)));
-    }
-    objects
+    namespaces.into_iter().map(move |namespace| json!({ "name": name, "namespace": namespace }))
 }

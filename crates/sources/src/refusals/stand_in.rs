@@ -1,23 +1,25 @@
-//! Replacements for refused objects: documents of limited size that cover the same requests. The store closes
+//! Replacements for refused objects: small documents that cover the same requests. The store closes
 //! Ingresses and routes; policies deny because of an invalid field.
 //!
 //! Kinds whose absence already closes what depends on them have none.
 
 use std::collections::{BTreeSet, HashSet};
 
+use portcullis_base::names::HostPattern;
 use portcullis_store::annotations::CLOSES_NAMESPACE;
 use portcullis_store::objects::entries::MAX_PARENTS;
-use portcullis_store::objects::{Element, Kind};
+use portcullis_store::objects::{Element, IngressRule, Kind, Object};
 use serde_json::{Value, json};
 
 /// An object with more closes all paths of its namespace on its hosts.
 pub(super) const MAX_PATHS: usize = 10_000;
-pub(super) const MAX_HOSTS: usize = 25_000;
-const MAX_ANNOTATIONS: usize = 1000;
+pub(super) const MAX_ANNOTATIONS: usize = 1000;
 /// Limits for what is copied, in bytes.
 const MAX_TEXT: usize = 512;
 const MAX_PATH: usize = 4096;
 const MAX_FIELD: usize = 16 << 10;
+/// The only host of a document until [`with_hosts`] replaces it.
+pub(super) const PLACEHOLDER: &str = "refused.invalid";
 const INVALID: &str = "<refused>";
 const OPERATORS: [char; 12] = ['\\', '+', '*', '?', '(', ')', '|', '[', ']', '{', '^', '$'];
 
@@ -80,7 +82,7 @@ fn annotations(object: &Element<'_>) -> Value {
 }
 
 /// Of an Ingress or a route, whether each can be closed with its own precedence.
-fn has_few_paths(object: &Element<'_>) -> bool {
+pub(super) fn has_few_paths(object: &Element<'_>) -> bool {
     let of_rule = |rule: &Element<'_>| {
         rule.items_at(["http", "paths"]).len().max(rule.items_at(["matches"]).len()).max(1)
     };
@@ -101,8 +103,7 @@ fn ingress(object: &Element<'_>) -> Value {
     let rules: Vec<_> = if has_few_paths(object) {
         rules.iter().map(|it| rule(it.get_str("host"), it.items_at(["http", "paths"]))).collect()
     } else {
-        let hosts: BTreeSet<_> = rules.iter().map(|it| it.get_str("host")).collect();
-        hosts.into_iter().take(MAX_HOSTS).map(|host| rule(host, &[])).collect()
+        vec![rule(Some(PLACEHOLDER), &[])]
     };
     json!({
         "ingressClassName": copy(object.at(["spec", "ingressClassName"])),
@@ -110,6 +111,20 @@ fn ingress(object: &Element<'_>) -> Value {
         "defaultBackend": object.at(["spec", "defaultBackend"]).map(|_| json!({})),
         "rules": rules,
     })
+}
+
+/// Gives an Ingress a rule without paths for each valid host. In a document, each would take a kilobyte.
+pub(super) fn with_hosts(object: Object, hosts: BTreeSet<Option<&str>>) -> Option<Object> {
+    let Object::Ingress(mut ingress) = object else { return None };
+    let valid = hosts.into_iter().filter(|host| HostPattern::parse(host.unwrap_or("")).is_ok());
+    let rule = |(index, host): (_, Option<&str>)| IngressRule {
+        index,
+        host: host.map(Into::into),
+        paths: Vec::new(),
+    };
+    ingress.rules = valid.enumerate().map(rule).collect();
+    // Without rules, it would cover all hosts.
+    (!ingress.rules.is_empty()).then_some(Object::Ingress(ingress))
 }
 
 /// An expression that fails before it is compiled, and is then replaced by its literal start.
@@ -126,7 +141,11 @@ fn literal_folder(path: &str) -> String {
 }
 
 fn hostnames(route: &Element<'_>) -> Vec<Value> {
-    route.items_at(["spec", "hostnames"]).iter().take(MAX_HOSTS).map(|host| copy(Some(host))).collect()
+    let name = |host: &Element<'_>| match host {
+        Element::String(name) if name.len() <= MAX_TEXT => json!(name),
+        _ => json!(INVALID),
+    };
+    route.items_at(["spec", "hostnames"]).iter().map(name).collect()
 }
 
 fn parents(route: &Element<'_>) -> Vec<Value> {

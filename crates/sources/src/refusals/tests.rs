@@ -107,7 +107,7 @@ fn stand_ins_of_policies_deny_and_those_of_routes_fail() {
 
 #[test]
 fn an_outline_is_read_from_yaml_and_json() {
-    let stand_ins = |text| outline(text).iter().map(|(kind, it)| replacement(*kind, it)).collect::<Vec<_>>();
+    let stand_ins = |text| stand_ins_of_text(text, true);
     for text in [
         "kind: Ingress\nmetadata:\n  name: web\nspec:\n  rules:\n  - host: a.test\n    http:\n      paths:\n      - path: /a\n",
         r#"{"kind":"Ingress","metadata":{"name":"web"},"spec":{"rules":[{"host":"a.test","http":{"paths":[{"path":"/a"}]}}]}}"#,
@@ -117,4 +117,56 @@ fn an_outline_is_read_from_yaml_and_json() {
     let policies = stand_ins("kind: AuthorizationPolicy\nmetadata: {name: p, namespace: shop}");
     let [Object::AuthorizationPolicy(policy)] = &policies[..] else { panic!("{policies:?}") };
     assert!(policy.refused && policy.selector.is_empty() && &*policy.metadata.name.namespace == "shop");
+}
+
+#[test]
+fn no_host_of_a_refused_ingress_is_left_out() {
+    let hosts = |object: &Object| {
+        let Object::Ingress(ingress) = object else { panic!("{object:?}") };
+        ingress.rules.len()
+    };
+    let uses: String = (0..30_000).map(|at| format!("- {{host: h{at}.test, http: *p}}\n")).collect();
+    let text = format!("kind: Ingress\nmetadata: {{name: web}}\n{uses}");
+    assert_eq!(hosts(&stand_ins_of_text(&text, false)[0]), 30_000);
+    let rules: Vec<_> = (0..30_000).map(|at| json!({ "host": format!("h{at}.test") })).collect();
+    assert_eq!(hosts(&replacement(Kind::Ingress, &with_spec(json!({ "rules": rules })))), 30_000);
+}
+
+/// Name, parents and hostnames of each stand-in.
+fn closed_routes(text: &str) -> Vec<String> {
+    let describe = |object: Object| {
+        let Object::GatewayRoute(object) = object else { panic!("{object:?}") };
+        let route = &object.route;
+        let parents =
+            route.parents.iter().map(|it| format!("{} {:?}", route.parent_key(it).unwrap().1, it.port));
+        let all: Vec<_> = parents.chain(route.hosts.iter().map(ToString::to_string)).collect();
+        format!("{}: {}", route.owner.name, all.join(", "))
+    };
+    stand_ins_of_text(text, false).into_iter().map(describe).collect()
+}
+
+#[test]
+fn routes_are_read_without_expanding_aliases() {
+    let levels: String = (0..40).map(|at| format!("m{}: &m{0} {{<<: [*m{at}, *m{at}]}}\n", at + 1)).collect();
+    let text = format!(
+        "m0: &m0 {{hostnames: [a.test, '*.b.test']}}\n{levels}kind: List\nitems:\n\
+         - kind: HTTPRoute\n  spec:\n    <<: *m40\n    parentRefs: &edge [{{name: edge, namespace: admin, port: 80}}]\n  \
+           metadata: {{name: web, namespace: shop}}\n\
+         - {{kind: GRPCRoute, metadata: {{name: api}}, spec: {{<<: *m40, hostnames: [c.test], parentRefs: *edge}}}}\n\
+         - {{apiVersion: other.test/v1, kind: HTTPRoute, metadata: {{name: other}}, spec: {{}}}}\n"
+    );
+    assert_eq!(
+        closed_routes(&text),
+        ["shop/web: admin/edge Some(80), a.test, *.b.test", "default/api: admin/edge Some(80), c.test"]
+    );
+}
+
+#[test]
+fn routes_that_share_too_many_hostnames_are_closed_completely_or_not_at_all() {
+    let hostnames: String = (0..2000).map(|at| format!("h{at}.test,")).collect();
+    let item = |at| format!("- {{metadata: {{name: r{at}}}, spec: {{hostnames: *all}}}}\n");
+    let items: String = (0..500).map(item).collect();
+    let closed = closed_routes(&format!("kind: HTTPRouteList\nall: &all [{hostnames}]\nitems:\n{items}"));
+    assert!((10..50).contains(&closed.len()), "{}", closed.len());
+    assert!(closed.iter().all(|route| route.ends_with("h1999.test")));
 }

@@ -2,7 +2,7 @@
 
 use std::ops::{Index, IndexMut};
 
-use super::{MAX_ROUTES, OVER_BUDGET, Refusal};
+use super::{FileBudget, MAX_ROUTES, OVER_BUDGET, Refusal};
 use crate::routes::path_patterns::MAX_PATTERN_TEXT;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum Measure {
     PatternText,
     /// Bytes of their automata, which determine the time to build them.
     PatternMemory,
-    /// Copies of rules, for aliases, hostnames and backends, and redirected hosts.
+    /// Copies of rules, for aliases, hostnames and backends, and hosts without paths.
     Routes,
     /// Ports of one Service, each of which has a copy of its endpoints.
     ServicePorts,
@@ -44,7 +44,7 @@ impl Measure {
                 namespace: Some(75_000),
                 unit: (
                     1,
-                    "routes (paths times aliases, 2 for each redirected host, or matches times hostnames times backends)",
+                    "routes (paths times aliases, 3 for each host that is redirected or has no paths, or matches times hostnames times backends)",
                 ),
                 field: "spec.rules",
                 repair: "Use a wildcard instead of many names, or fewer paths.",
@@ -89,9 +89,8 @@ impl Cost {
         self.check_sum("With this object, its namespace", |amount| amount)
     }
 
-    /// A budget is a fifth more than that of a namespace, so that one namespace cannot use it up.
-    pub fn check_file(self, budgets: usize) -> Result<(), Refusal> {
-        self.check_sum("With this object, its file", |amount| budgets * (amount + amount / 5))
+    pub fn check_file(self, file: FileBudget) -> Result<(), Refusal> {
+        self.check_sum("With this object, its file", |amount| file.limit(amount))
     }
 
     fn check_sum(self, subject: &str, scale: impl Fn(usize) -> usize) -> Result<(), Refusal> {

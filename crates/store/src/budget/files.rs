@@ -22,7 +22,26 @@ pub struct SharedFile {
     bytes: usize,
 }
 
+/// The budget of one version of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct FileBudget {
+    number: u64,
+    budgets: usize,
+}
+
+impl FileBudget {
+    /// A budget is a fifth more than that of a namespace, so that one namespace cannot use it up.
+    pub fn limit(self, of_namespace: usize) -> usize {
+        self.budgets * (of_namespace + of_namespace / 5)
+    }
+}
+
 impl SharedFile {
+    /// The routes of both versions.
+    pub(crate) fn routes(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.former.iter().chain(&self.objects).filter(|(kind, _)| kind.is_route())
+    }
+
     /// For a file that had the `former` objects. `None` if the budget of a namespace covers both versions.
     pub fn new<'a>(
         former: impl Iterator<Item = &'a ObjectKey> + Clone,
@@ -49,7 +68,7 @@ pub(super) struct Files {
 }
 
 struct Account {
-    budgets: usize,
+    budget: FileBudget,
     total: Cost,
     objects: usize,
     namespaces: BTreeSet<Arc<str>>,
@@ -64,12 +83,14 @@ impl Files {
             self.forget(key);
         }
         self.last_number += 1;
+        let budget =
+            FileBudget { number: self.last_number, budgets: file.bytes.div_ceil(BYTES_PER_BUDGET).max(1) };
         for key in &file.objects {
             if self.numbers.insert(key.clone(), self.last_number).is_some() {
                 continue;
             }
             let account = self.accounts.entry(self.last_number).or_insert_with(|| Account {
-                budgets: file.bytes.div_ceil(BYTES_PER_BUDGET).max(1),
+                budget,
                 total: Cost::default(),
                 objects: 0,
                 namespaces: BTreeSet::new(),
@@ -99,7 +120,11 @@ impl Files {
 
     pub fn check(&self, key: &ObjectKey, old: Cost, new: Cost) -> Result<(), Refusal> {
         self.account(key)
-            .map_or(Ok(()), |account| account.total.replacing(old, new).check_file(account.budgets))
+            .map_or(Ok(()), |account| account.total.replacing(old, new).check_file(account.budget))
+    }
+
+    pub fn budget(&self, key: &ObjectKey) -> Option<FileBudget> {
+        self.account(key).map(|account| account.budget)
     }
 
     /// The namespaces of the file of an object.

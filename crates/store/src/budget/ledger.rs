@@ -15,7 +15,7 @@ use crate::routes::path_patterns::SharedPatterns;
 pub(crate) struct Ledger {
     /// By namespace. Most objects cost nothing and have no entry.
     accounts: HashMap<Arc<str>, Account>,
-    files: Files,
+    pub(super) files: Files,
     /// Namespaces with a new waiting version, or with new room.
     unsettled: BTreeSet<Arc<str>>,
     refusals: HashMap<ObjectKey, Refusal>,

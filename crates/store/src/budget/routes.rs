@@ -13,8 +13,8 @@ pub const MAX_ROUTES: usize = 50_000;
 
 /// Objects with fewer copies cost nothing, so a namespace can have any number of them.
 const FREE_COPIES: usize = 50;
-/// A redirected host has a route, and costs as much again itself.
-const REDIRECT_WEIGHT: usize = 2;
+/// A host that is redirected or has no paths takes a few bytes to write. It has a route, and costs twice as much itself.
+const HOST_WEIGHT: usize = 3;
 /// A route counts once more for each this many bytes of its path, conditions and filters.
 const BYTES_PER_ROUTE: usize = 256;
 /// Memory of a header field or condition, besides its text.
@@ -60,11 +60,12 @@ fn match_size(matched: &RuleMatch) -> usize {
     matched.path.len() + headers.chain(query).map(size).sum::<usize>()
 }
 
-/// The routes of the aliases and of the redirected hosts.
+/// The routes of the aliases, and of the hosts that are redirected or have no paths.
 pub(super) fn copies_of_ingress(set: &RouteSet) -> usize {
     let rules = set.named_hosts().next().map_or(&[][..], |host| set.rules_of(host));
     let of_aliases = set.host_effects.aliases.len() * rules.iter().map(Rule::weight).sum::<usize>();
-    charged(of_aliases + REDIRECT_WEIGHT * set.host_effects.redirected.len())
+    let without_paths = set.hosts.iter().filter(|host| host.rules.is_empty()).count();
+    charged(of_aliases + HOST_WEIGHT * (without_paths + set.host_effects.redirected.len()))
 }
 
 /// The routes beyond one for each match and hostname.

@@ -35,7 +35,9 @@ impl RouteObject {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let spec = object.member("spec");
-        let hosts = items(&spec, "hostnames", diagnostics, decode_host);
+        let mut hosts = items(&spec, "hostnames", diagnostics, decode_host);
+        let mut seen = ahash::HashSet::default();
+        hosts.retain(|host| seen.insert(host.clone()));
         let has_hosts = spec.get("hostnames").is_some_and(|list| !is_empty(&list));
         if has_hosts && hosts.is_empty() {
             return None;

@@ -31,7 +31,7 @@ pub struct GatewayRoute {
     /// `metadata.generation`.
     pub generation: i64,
     pub parents: Box<[Arc<ParentRef>]>,
-    /// `spec.hostnames`; empty for all hosts of a listener.
+    /// `spec.hostnames` without duplicates; empty for all hosts of a listener.
     pub hosts: Box<[HostPattern]>,
     pub rules: Box<[GatewayRule]>,
     /// The annotations, as a route set without rules.
@@ -55,6 +55,11 @@ impl GatewayRoute {
         let namespace =
             parent.namespace.as_deref().map_or_else(|| self.owner.name.namespace.clone(), Arc::from);
         Some((kind, ObjectName::new(namespace, &*parent.name)))
+    }
+
+    /// `hosts`, or the pattern for all hosts.
+    pub fn hostnames(&self) -> &[HostPattern] {
+        if self.hosts.is_empty() { &[HostPattern::Any] } else { &self.hosts }
     }
 
     pub fn effects(&self) -> &Arc<Effects> {

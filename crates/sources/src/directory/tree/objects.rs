@@ -72,6 +72,7 @@ impl Tree {
         let loaded = Loaded {
             stamps,
             digest: (!content.broken).then_some(digest),
+            invalid_digest: (content.broken && place.unit.key.is_none()).then_some(digest),
             text: if content.broken { last_good } else { content.text },
             objects: objects.into(),
             unknown: content.unknown.into(),
@@ -184,7 +185,7 @@ impl Tree {
     fn keep_silently(&mut self, place: &Arc<Place>, stamps: Stamps) {
         let known = self.units.entry(place.clone()).or_default();
         known.stamps = stamps;
-        known.digest = None;
+        (known.digest, known.invalid_digest) = (None, None);
         self.outdated = true;
     }
 

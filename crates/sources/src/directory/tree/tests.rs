@@ -218,3 +218,18 @@ fn the_last_good_version_outlives_a_crash_of_the_parser() {
         assert_eq!(outcome(&mut next), (Some(forwards), vec!["RefusedAfterCrash"]));
     }
 }
+
+#[test]
+fn a_retry_does_not_parse_the_same_invalid_manifest_again() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let path = folder.path().join("a.json");
+    fs::write(&path, "{").unwrap();
+    let mut tree = Tree::new(vec![folder.path().into()], "pem");
+    tree.scan(now);
+    tree.units.values_mut().for_each(|unit| unit.diagnostics = Box::default());
+    tree.tick(now + Duration::from_secs(10));
+    assert!(tree.units.values().all(|unit| unit.diagnostics.is_empty()));
+    fs::write(&path, ingress_named("completed", "a.test").to_string()).unwrap();
+    tree.tick(now + Duration::from_secs(20));
+    assert_eq!(outcome(&mut tree), (Some(true), vec![]));
+}

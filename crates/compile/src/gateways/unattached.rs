@@ -1,0 +1,61 @@
+//! Refused routes that lack some of their attachments, because even closing them all would cost too much. Their requests
+//! would reach routes with the same or a wider hostname, so those of the same namespace are closed.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use portcullis_base::names::HostPattern;
+use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey};
+
+#[derive(Clone, Default)]
+pub(super) struct Unattached {
+    routes: OrdMap<ObjectKey, Arc<GatewayRoute>>,
+    /// The number of routes, by namespace and [`reversed`] hostname.
+    hostnames: OrdMap<(Arc<str>, Box<str>), usize>,
+}
+
+impl Unattached {
+    /// Replaces or removes a route. Returns whether that is a change.
+    pub fn set(&mut self, key: &ObjectKey, route: Option<&Arc<GatewayRoute>>) -> bool {
+        if self.routes.get(key).map(Arc::as_ptr) == route.map(Arc::as_ptr) {
+            return false;
+        }
+        let old = match route {
+            Some(route) => self.routes.insert(key.clone(), route.clone()),
+            None => self.routes.remove(key),
+        };
+        let entry = |hostname| (key.1.namespace.clone(), reversed(hostname));
+        for entry in old.iter().flat_map(|old| old.hostnames()).map(entry) {
+            match self.hostnames.get_mut(&entry) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => _ = self.hostnames.remove(&entry),
+            }
+        }
+        for entry in route.iter().flat_map(|new| new.hostnames()).map(entry) {
+            *self.hostnames.entry(entry).or_default() += 1;
+        }
+        true
+    }
+
+    /// Whether a route of `namespace` with this hostname could get their requests.
+    pub fn closes(&self, namespace: &Arc<str>, hostname: &HostPattern) -> bool {
+        if self.hostnames.is_empty() {
+            return false;
+        }
+        let start = reversed(hostname);
+        let next = self.hostnames.get_next(&(namespace.clone(), start.clone()));
+        next.is_some_and(|((other, name), _)| {
+            other == namespace
+                && if matches!(hostname, HostPattern::Exact(_)) {
+                    *name == start
+                } else {
+                    name.starts_with(&*start)
+                }
+        })
+    }
+}
+
+/// Backwards and without `*`, so that a wildcard is the start of all names that it covers.
+fn reversed(hostname: &HostPattern) -> Box<str> {
+    hostname.to_string().trim_start_matches('*').chars().rev().collect()
+}

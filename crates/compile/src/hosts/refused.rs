@@ -1,0 +1,63 @@
+//! Hosts that only a large refused Ingress claims. No budget covers them, so they share one route.
+
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::clusters::ClusterMap;
+use portcullis_snapshot::hosts::{Host, HostOwner};
+use portcullis_snapshot::paths::PathMap;
+
+use super::Hosts;
+use super::routes::{SharedByRoutes, reuse_host};
+use crate::derived::Identity;
+use crate::host_wide::HostWide;
+use crate::residents::Residents;
+
+/// The hosts and aliases of a smaller Ingress have routes of their own, so the admin API lists them.
+const MAX_LISTED_HOSTS: usize = 50;
+
+impl<'a> Hosts<'a> {
+    /// A host that answers all requests with 503. `None` if it has paths, or another object has a claim to it.
+    pub(super) fn refused_host(
+        &mut self,
+        residents: &Residents<'a, '_>,
+        clusters: &ClusterMap,
+        previous: Option<&Arc<Host>>,
+    ) -> Option<Arc<Host>> {
+        let [set] = residents.sets[..] else { return None };
+        let is_shared = set.is_refused()
+            && set.hosts.len() + set.host_effects.aliases.len() > MAX_LISTED_HOSTS
+            && *residents.host != HostPattern::Any
+            && residents.rules_of(set).is_empty()
+            && residents.canaries.is_empty()
+            && residents.redirecting.is_empty()
+            && !residents.is_guest(set);
+        if !is_shared {
+            return None;
+        }
+        let route = match self.refused.get(&Identity::of(set)) {
+            Some(route) => route.clone(),
+            None => {
+                let (host, options) = (&HostPattern::Any, &HostWide::default());
+                let shared = SharedByRoutes { host, options, tls_backends: Default::default(), clusters };
+                let route = self.unmatched(set, &shared, previous);
+                self.refused.insert(Identity::of(set), route.clone());
+                route
+            }
+        };
+        let host = Host {
+            pattern: residents.host.clone(),
+            routes: PathMap::default(),
+            unmatched: Some(route),
+            has_tls: !set.tls.is_empty(),
+            tls: None,
+            client_auth: None,
+            passthrough: None,
+            snippet: None,
+            location_route: None,
+            owner: Some(HostOwner { namespace: set.name().namespace.clone(), restricts_access: false }),
+            tenure: None,
+        };
+        Some(reuse_host(host, previous, &self.policies.derived))
+    }
+}

@@ -1,0 +1,174 @@
+//! What the routes of a `TooComplex` document cover. It is read without expanding aliases: an alias is one more
+//! reference to its node.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::{HashMap, HashSet};
+
+use portcullis_store::annotations::{CLOSES_NAMESPACE, OWN_PREFIX};
+use portcullis_store::objects::Kind;
+use serde_json::{Map, Value, json};
+use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle};
+
+use super::stand_in::MAX_ANNOTATIONS;
+
+/// Work units for a copied value, besides one for each byte.
+const VALUE_COST: usize = 32;
+/// For each byte of the text. Without aliases, no document needs more.
+const ALLOWANCE: usize = 12;
+
+enum Node<'a> {
+    Null,
+    Text(Cow<'a, str>),
+    List(Vec<usize>),
+    /// Keys and values alternate.
+    Map(Vec<usize>),
+}
+
+struct Graph<'a> {
+    /// The root is the first. There can be cycles.
+    nodes: Vec<Node<'a>>,
+    /// `None` once it is used up. Later results are incomplete.
+    allowance: Cell<Option<usize>>,
+}
+
+/// The routes of a document or a `List`, without their rules. Each closes the paths of its namespace on its hostnames.
+pub(crate) fn routes(text: &str) -> Vec<(Kind, Value)> {
+    let mentions_route = Kind::routes().any(|kind| text.contains(kind.as_str()));
+    let Some(graph) = mentions_route.then(|| Graph::parse(text)).flatten() else { return Vec::new() };
+    let (mut routes, mut pending, mut seen) = (Vec::new(), vec![(0, None)], HashSet::new());
+    while let Some((node, implied)) = pending.pop() {
+        let Some(name) = graph.text_at(node, "kind").or(implied).filter(|_| seen.insert(node)) else {
+            continue;
+        };
+        if let Some(item) = name.strip_suffix("List") {
+            pending.extend(graph.items_at(node, "items").into_iter().rev().map(|node| (node, Some(item))));
+        }
+        let Some(kind) = Kind::routes().find(|kind| kind.as_str() == name) else { continue };
+        if graph.text_at(node, "apiVersion").is_none_or(|version| kind.api_versions().contains(&version)) {
+            // A route without its namespace or its hostnames would close something else.
+            routes.extend(graph.route(node).filter(|_| graph.spend(VALUE_COST)).map(|route| (kind, route)));
+        }
+    }
+    routes
+}
+
+impl<'a> Graph<'a> {
+    /// `None` if the text is not valid YAML.
+    fn parse(text: &'a str) -> Option<Self> {
+        let (mut nodes, mut open, mut anchors) = (Vec::new(), Vec::<usize>::new(), HashMap::new());
+        for event in Parser::new_from_str(text) {
+            let parent = open.last().copied();
+            let mut add = |node, anchor| {
+                let position = nodes.len();
+                open.extend(matches!(node, Node::List(_) | Node::Map(_)).then_some(position));
+                nodes.push(node);
+                anchors.insert(anchor, position);
+                position
+            };
+            let child = match event.ok()?.0 {
+                Event::Scalar(text, ScalarStyle::Plain, anchor, _) if ["", "~", "null"].contains(&&*text) => {
+                    add(Node::Null, anchor)
+                }
+                Event::Scalar(text, _, anchor, _) => add(Node::Text(text), anchor),
+                Event::SequenceStart(_, anchor, _) => add(Node::List(Vec::new()), anchor),
+                Event::MappingStart(_, anchor, _) => add(Node::Map(Vec::new()), anchor),
+                Event::Alias(anchor) => *anchors.get(&anchor)?,
+                Event::SequenceEnd | Event::MappingEnd => {
+                    open.pop();
+                    continue;
+                }
+                _ => continue,
+            };
+            if let Some(Node::List(children) | Node::Map(children)) = parent.and_then(|it| nodes.get_mut(it))
+            {
+                children.push(child);
+            }
+        }
+        Some(Self { nodes, allowance: Cell::new(Some(ALLOWANCE * text.len() + (1 << 20))) })
+    }
+
+    fn route(&self, node: usize) -> Option<Value> {
+        let (about, spec) = (self.get(node, "metadata")?, self.get(node, "spec")?);
+        let mut annotations = Map::from_iter([(CLOSES_NAMESPACE.into(), "true".into())]);
+        let written = self.get(about, "annotations").map(|map| self.entries(map)).unwrap_or_default();
+        let own = written.into_iter().filter(|(key, _)| key.starts_with(OWN_PREFIX));
+        for (key, value) in own.take(MAX_ANNOTATIONS - 1).filter(|(key, _)| self.spend(key.len())) {
+            annotations.entry(key).or_insert_with(|| self.copy(value));
+        }
+        let mut metadata = self.fields(about, &["name", "namespace", "creationTimestamp"]);
+        metadata.insert("annotations".into(), annotations.into());
+        let parent = |node| {
+            let mut parent = self.fields(node, &["group", "kind", "namespace", "name", "sectionName"]);
+            let port = self.text_at(node, "port").and_then(|port| port.parse::<u16>().ok());
+            parent.extend(port.map(|port| ("port".into(), port.into())));
+            self.spend(8 * VALUE_COST).then_some(parent)
+        };
+        let mut seen = HashSet::new();
+        let parents = self.items_at(spec, "parentRefs").into_iter().filter(|node| seen.insert(*node));
+        let parents: Vec<_> = parents.map_while(parent).collect();
+        let hostnames: Value = self.items_at(spec, "hostnames").into_iter().map(|it| self.copy(it)).collect();
+        Some(json!({ "metadata": metadata, "spec": { "parentRefs": parents, "hostnames": hostnames } }))
+    }
+
+    fn spend(&self, units: usize) -> bool {
+        self.allowance.set(self.allowance.get().and_then(|left| left.checked_sub(units)));
+        self.allowance.get().is_some()
+    }
+
+    /// Those of the mapping itself, then those that it merges (`<<`).
+    fn entries(&self, map: usize) -> Vec<(&str, usize)> {
+        let (mut entries, mut pending, mut seen) = (Vec::new(), vec![map], HashSet::new());
+        while let Some(node) = pending.pop() {
+            let Some(Node::Map(children)) = self.nodes.get(node).filter(|_| seen.insert(node)) else {
+                continue;
+            };
+            if !self.spend(children.len() / 2) {
+                break;
+            }
+            for (key, value) in children.iter().step_by(2).zip(children.iter().skip(1).step_by(2)) {
+                match self.text(*key) {
+                    Some("<<") => pending.extend(self.items(*value).into_iter().rev()),
+                    key => entries.extend(key.map(|key| (key, *value))),
+                }
+            }
+        }
+        entries
+    }
+
+    /// A single value counts as a list.
+    fn items(&self, node: usize) -> Vec<usize> {
+        match self.nodes.get(node) {
+            Some(Node::List(items)) if self.spend(items.len()) => items.clone(),
+            Some(Node::Text(_) | Node::Map(_)) => vec![node],
+            _ => Vec::new(),
+        }
+    }
+
+    fn text(&self, node: usize) -> Option<&str> {
+        let Node::Text(text) = self.nodes.get(node)? else { return None };
+        Some(text)
+    }
+
+    fn get(&self, map: usize, key: &str) -> Option<usize> {
+        self.entries(map).into_iter().find(|(name, _)| *name == key).map(|(_, value)| value)
+    }
+
+    fn text_at(&self, map: usize, key: &str) -> Option<&str> {
+        self.text(self.get(map, key)?)
+    }
+
+    fn items_at(&self, map: usize, key: &str) -> Vec<usize> {
+        self.get(map, key).map(|list| self.items(list)).unwrap_or_default()
+    }
+
+    /// Null unless it is a text.
+    fn copy(&self, node: usize) -> Value {
+        let text = self.text(node);
+        text.filter(|_| self.spend(VALUE_COST + text.map_or(0, str::len))).into()
+    }
+
+    fn fields(&self, map: usize, keys: &[&str]) -> Map<String, Value> {
+        keys.iter().filter_map(|key| Some(((*key).into(), self.copy(self.get(map, key)?)))).collect()
+    }
+}
