@@ -113,8 +113,8 @@ impl Shedder<'_> {
         let mut freed: usize = self.closing.iter().map(|closing| closing.bytes).sum();
         let budgets = &self.worker.state.budgets;
         while freed < wanted
-            && self.held > kept
-            && let Some((Footprint { bytes, .. }, connection)) = self.candidates.pop()
+            && let Some((Footprint { bytes, .. }, connection)) =
+                self.candidates.pop_if(|(highest, _)| reading.allows_closing(highest, self.held))
         {
             self.held -= bytes;
             let Some(open) = connection.upgrade().filter(|open| budgets.connections.shed(open)) else {

@@ -2,6 +2,11 @@
 
 use std::time::Instant;
 
+use portcullis_net::connections::{Footprint, OPEN};
+
+/// A connection of this rank has a few requests at most, and nothing stalls on it.
+const SMALL: usize = 4 * OPEN;
+
 /// Each step includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
@@ -84,6 +89,12 @@ impl Reading {
     /// configuration or of others, and ending them would not help.
     pub fn kept(&self) -> usize {
         self.share() / 16
+    }
+
+    /// Whether the connection with the highest rank may be closed, if those of its worker hold `held` together. Small
+    /// ones are spared longer: in a burst, the memory is more likely that of connections that no survey has seen yet.
+    pub fn allows_closing(&self, highest: &Footprint, held: usize) -> bool {
+        held > if highest.rank <= SMALL { self.share() / 4 } else { self.kept() }
     }
 
     /// One worker's part of what is left until connections are closed.

@@ -2,7 +2,7 @@ use std::iter::from_fn;
 use std::rc::Rc;
 
 use portcullis_base::names::object::ObjectName;
-use portcullis_net::connections::OpenConnection;
+use portcullis_net::connections::{Footprint, OPEN, OpenConnection};
 
 use super::*;
 
@@ -118,6 +118,15 @@ fn load_is_shed_in_order() {
         );
         assert!(streams(&budgets, &backend("b", "holds-little")).len() > 1000);
     }
+}
+
+#[test]
+fn small_connections_are_closed_only_if_they_hold_much_together() {
+    let reading = Reading { limit: 256 << 20, workers: 2, ..Reading::unlimited() };
+    let [one_request, stalled] = [2 * OPEN, OPEN + BLOCKED].map(|bytes| Footprint { bytes, rank: bytes });
+    let closes = |highest: Footprint, count| reading.allows_closing(&highest, count * highest.bytes);
+    assert!(!closes(one_request, 1000) && closes(one_request, 1100));
+    assert!(!closes(stalled, 30) && closes(stalled, 31));
 }
 
 #[test]
