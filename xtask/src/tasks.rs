@@ -24,7 +24,7 @@ const TASKS: [(&str, &str); 9] = [
     ("fuzz SECONDS [TARGET…]", "fuzz the parsers"),
     ("build NAME", "build a static program, or a tool that tests use"),
     ("release [ARCH…]", "build the files of a release"),
-    ("ci", "run everything that a change must pass"),
+    ("ci", "run everything that a change must pass; requires root"),
 ];
 
 pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {

@@ -35,7 +35,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// A broken or half-written file keeps its last good certificate.
+/// A file that cannot be parsed, such as a half-written one, keeps its last certificate.
 fn read(folder: &str, pairs: &mut BTreeMap<PathBuf, KeyPair>) -> std::io::Result<()> {
     let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
     pairs.retain(|path, _| paths.contains(path));

@@ -39,7 +39,8 @@ const TLS13_SUITES: RangeInclusive<u16> = 0x1301..=0x1305;
 ///
 /// Pass it to [`with_cert_resolver`](rustls::ConfigBuilder::with_cert_resolver), and keep a clone of the [`Arc`] to
 /// change certificates while serving. Any thread may do so. Each change is atomic and applies from the next
-/// handshake on; handshakes never wait for one.
+/// handshake on; handshakes never wait for one. A resumed session presents no certificate, so it outlives the one
+/// with which it started.
 ///
 /// # Selection
 ///
@@ -72,8 +73,9 @@ impl Resolver {
 
     /// Serves `pair` for its [names](KeyPair::names).
     ///
-    /// It replaces certificates with the same names and key algorithm, so a renewal needs no other call. If `pair` is
-    /// expired or not yet valid, a valid predecessor stays and is served while `pair` is not valid.
+    /// It replaces certificates with the same names and key algorithm (ECDSA on any curve, Ed25519 or RSA), so a
+    /// renewal needs no other call. If `pair` is expired or not yet valid, a valid predecessor stays and is served
+    /// while `pair` is not valid.
     ///
     /// A certificate that shares only some names stays: it serves its other names, and the shared ones again when
     /// `pair` is removed. Use [`replace`](Self::replace) if the names change in a rotation.

@@ -1,5 +1,5 @@
-//! Tolerant PEM parser (RFC 7468): accepts CRLF, extra whitespace, byte-order marks, text between blocks, files joined
-//! without a newline, and RFC 1421 headers of encrypted keys.
+//! Tolerant PEM parser (RFC 7468): accepts all line ends, extra whitespace, byte-order marks, text between blocks,
+//! files joined without a newline, and RFC 1421 headers of encrypted keys.
 //!
 //! Not done by a library, because errors need line numbers and encrypted keys must be distinguished from damaged ones.
 
@@ -66,8 +66,9 @@ pub(super) fn blocks<'a>(
     let mut blocks = Vec::new();
     let mut open: Option<Block<'_>> = None;
     let mut in_header = false;
+    let line_end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
 
-    for (index, line) in text.split(|&byte| byte == b'\n').enumerate() {
+    for (index, line) in text.split(|&byte| byte == line_end).enumerate() {
         let number = index + 1;
         let mut line = bare(line);
         if let Some(mut block) = open.take() {

@@ -138,8 +138,9 @@ fn variants_of_pem_are_accepted() {
     let (certificates, key) = (pem.certificates_pem(), &pem.key_pem);
     let expected = pem.parse();
     type Spelling = fn(&str) -> String;
-    let spellings: [(&str, Spelling); 11] = [
+    let spellings: [(&str, Spelling); 12] = [
         ("CRLF", |text| text.replace('\n', "\r\n")),
+        ("CR", |text| text.replace('\n', "\r")),
         ("CRLF at END only", |text| text.replace("E-----\n", "E-----\r\n")),
         ("trailing blanks", |text| text.replace('\n', " \t\n")),
         ("leading blanks", |text| text.lines().map(|line| format!("  {line}\n")).collect()),

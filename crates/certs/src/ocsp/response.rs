@@ -72,7 +72,7 @@ pub enum ResponseError {
     NotBasic,
     #[error("the response has an unknown critical extension")]
     CriticalExtension,
-    #[error("the response is about another certificate")]
+    #[error("the response is about another certificate, or its CertID has another hash than the request")]
     OtherCertificate,
     #[error("the response has several entries for the certificate")]
     Ambiguous,

@@ -44,10 +44,11 @@ pub struct Inventory {
     task: Option<(u64, mpsc::UnboundedSender<Update>)>,
 }
 
-type Lineage = (Box<[HostPattern]>, Algorithm);
+/// The names, and the [`preference`] of the key.
+type Lineage = (Box<[HostPattern]>, u8);
 
 fn lineage(pair: &KeyPair) -> Lineage {
-    (pair.inner().names.clone(), pair.inner().algorithm)
+    (pair.inner().names.clone(), preference(pair))
 }
 
 struct Leaf {

@@ -25,8 +25,8 @@ struct Parsed {
 impl KeyPair {
     /// Parses a certificate chain and its private key from PEM. Both arguments may be the same text.
     ///
-    /// The leaf is the certificate that matches the key. The others may come in any order; those that are not part of
-    /// its chain are dropped. Stapling requires the issuer of the leaf in the chain.
+    /// The leaf is the first certificate that matches the first key. The others may come in any order; those that are
+    /// not part of its chain are dropped. Stapling requires the issuer of the leaf in the chain.
     ///
     /// Keys are RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519, in PKCS #8, PKCS #1 or SEC1.
     ///
@@ -56,7 +56,8 @@ impl KeyPair {
 
     /// The DNS names of the leaf in lower case, or its common name if it has no subject alternative names.
     ///
-    /// IP addresses and malformed names are omitted. A certificate without names can only serve as the default.
+    /// IP addresses, malformed names and wildcards for a top-level domain (`*.test`) are omitted, because clients do
+    /// not match them. A certificate without names can only serve as the default.
     pub fn names(&self) -> impl Iterator<Item = String> {
         self.inner().names.iter().map(ToString::to_string)
     }

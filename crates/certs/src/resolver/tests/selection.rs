@@ -150,6 +150,7 @@ fn a_renewal_may_change_the_curve() {
     let p256 = pair(&["a.test"]);
     resolver.insert(p256.clone());
     expect(&resolver, "a.test", &p256);
+    assert_eq!(resolver.key_pairs(), [p256]);
 }
 
 #[test]
