@@ -151,6 +151,8 @@ impl Supervisor {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut hang_up = signal(SignalKind::hangup())?;
         let mut child = signal(SignalKind::child())?;
+        // Children of the shell that this process replaced may have exited before there was a handler.
+        self.reap();
         let mut actions = self.lifecycle.start();
         loop {
             if let Some(exit) = self.act(actions) {
