@@ -1,6 +1,7 @@
 //! States of other processes. A signal takes effect in one thread after the other, later than `kill` returns.
 
 use std::fs;
+use std::process::Child;
 
 use portcullis_net::testing::eventually;
 use rustix::process::{Pid, Signal, kill_process};
@@ -21,4 +22,17 @@ pub fn has_exited(process: Pid) -> bool {
         return true;
     };
     status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
+}
+
+/// The only generation of a supervisor.
+pub fn generation_of(supervisor: &Child) -> Pid {
+    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", supervisor.id()));
+    Pid::from_raw(children.expect("a process").trim().parse().expect("one child")).expect("a process ID")
+}
+
+/// Resident memory in KiB, without the pages of the program's file.
+pub fn own_memory(process: Pid) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", process.as_raw_nonzero())).expect("a process");
+    let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next());
+    value.and_then(|value| value.parse().ok()).expect("a running process")
 }

@@ -14,6 +14,7 @@ use portcullis::testing::client::Client;
 use portcullis::testing::frames::Frames;
 use portcullis::testing::http2::Http2;
 use portcullis::testing::ports;
+use portcullis::testing::process::{generation_of, own_memory};
 use portcullis::testing::wire::Wire;
 use portcullis::testing::{TEST_TIMEOUT, eventually};
 use serde_json::Value;
@@ -259,17 +260,12 @@ impl Gateway {
 
     /// Process IDs of the supervisor and its only generation.
     pub fn processes(&self) -> [rustix::process::Pid; 2] {
-        let supervisor = self.process.id();
-        let children = fs::read_to_string(format!("/proc/{supervisor}/task/{supervisor}/children")).unwrap();
-        let generation = rustix::process::Pid::from_raw(children.trim().parse().unwrap()).unwrap();
-        [rustix::process::Pid::from_child(&self.process), generation]
+        [rustix::process::Pid::from_child(&self.process), generation_of(&self.process)]
     }
 
-    /// Resident memory in KiB.
-    pub fn resident(&self) -> usize {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-        line.trim().trim_end_matches(" kB").parse().unwrap()
+    /// Memory of the generation in KiB.
+    pub fn resident(&self) -> u64 {
+        own_memory(generation_of(&self.process))
     }
 
     /// Sets the limit of file descriptors to the open ones. Returns `false` while a lower number is free.

@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 
 use portcullis::settings::Class;
 use portcullis::settings::schema::FIELDS;
-use portcullis::testing::process::{freeze, has_exited};
+use portcullis::testing::process::{freeze, has_exited, own_memory};
 use portcullis::testing::{eventually, ports};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 
 use crate::manifests;
-use gateway::{Gateway, Plan, TEST_TIMEOUT, in_state, kill, own_memory, process};
+use gateway::{Gateway, Plan, TEST_TIMEOUT, in_state, kill, process};
 use load::{Clients, Load, during};
 
 /// Each client opens a new connection as soon as it has the response.
@@ -90,10 +90,10 @@ fn dynamic_changes_close_no_connections() {
             sleep(Duration::from_millis(5));
             // All buffers are allocated by now.
             if change == 300 {
-                memory = own_memory(pid);
+                memory = own_memory(process(pid));
             }
         }
-        let grown = own_memory(pid).saturating_sub(memory);
+        let grown = own_memory(process(pid)).saturating_sub(memory);
         assert!(grown < 8 * 1024, "{grown} KiB more after 700 changes");
         gateway
     });
@@ -312,10 +312,10 @@ fn reaps_orphaned_processes() {
     let orphan = plan.folder.path().join("orphan");
     let serve = plan.command();
     let mut command = Command::new("sh");
-    command.args(["-c", "sleep 120 & echo $! > \"$0\"; exec \"$@\""]).arg(&orphan);
+    command.args(["-c", "exec 3<&0; cat <&3 & echo $! > \"$0\"; exec \"$@\" 3<&-"]).arg(&orphan);
     command.arg(serve.get_program()).args(serve.get_args());
     command.envs(serve.get_envs().filter_map(|(key, value)| Some((key, value?))));
-    command.stdin(Stdio::null()).stdout(Stdio::null());
+    command.stdin(Stdio::piped()).stdout(Stdio::null());
     command.stderr(fs::File::create(plan.folder.path().join("log")).unwrap());
     let gateway = plan.start_as(command);
     let pid = fs::read_to_string(&orphan).unwrap().trim().parse().unwrap();

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::ports;
+use portcullis::testing::process::{generation_of, own_memory};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -226,10 +227,9 @@ impl Site {
         get(self.http, host, path).expect("an answer")
     }
 
+    /// Memory of the generation in KiB.
     pub fn resident(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-        line.trim().trim_end_matches(" kB").parse().unwrap()
+        own_memory(generation_of(&self.process))
     }
 }
 

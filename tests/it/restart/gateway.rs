@@ -250,13 +250,6 @@ fn copy_program(from: &str, to: &Path) {
     assert!(Command::new("cp").arg(from).arg(to).status().unwrap().success());
 }
 
-/// Private memory of a process in KiB.
-pub fn own_memory(pid: u32) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-    line.split_whitespace().next().unwrap().parse().unwrap()
-}
-
 fn set(settings: &mut Vec<(String, String)>, key: &str, value: &str) {
     settings.retain(|(known, _)| known != key);
     settings.push((key.into(), value.into()));

@@ -14,14 +14,14 @@ use portcullis::supervisor::messages::{FromGeneration, ToGeneration};
 use portcullis::testing::backend::Backend;
 use portcullis::testing::client::Client;
 use portcullis::testing::eventually_async;
-use portcullis::testing::process::has_exited;
+use portcullis::testing::process::{has_exited, own_memory};
 use quinn::{ConnectionError, ReadError, TransportConfig};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
 use super::backend::{self, PIECE, PIECES};
-use super::gateway::{Gateway, HOST, Plan, kill, own_memory, process};
+use super::gateway::{Gateway, HOST, Plan, kill, process};
 use crate::http3::client::{DATA, Http3, config, control, frame, head, receive};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -200,7 +200,7 @@ async fn an_idle_connection_takes_at_most_40_kib() {
             assert_eq!(client.get(HOST, "/").await.status, 200);
             clients.push(client);
         }
-        own_memory(pid)
+        own_memory(process(pid))
     };
     let (before, after) = (memory_with(50).await, memory_with(250).await);
     assert!(after - before <= 200 * 40, "{} KiB each", (after - before) / 200);
