@@ -179,3 +179,20 @@ fn a_redirect_passes_no_guard_of_the_other_namespace() {
         assert_eq!(ask(&gateway, "/download", "X-To: /blog/secret\r\n"), expected, "{guard:?}");
     }
 }
+
+#[test]
+fn an_owner_that_is_too_complex_keeps_its_host_and_its_restrictions() {
+    let [shop, blog] = &tenants();
+    let anchors = format!("\na: &a [{}]\nb: [{}]\n", "1,".repeat(1000), "*a,".repeat(300));
+    let gateway = Setup::new()
+        .setting("allow-snippet-annotations: true")
+        .manifest(blog.own(&service("web", &[blog.backend.address()])))
+        .manifest(shop.annotated("/cart", &[(SERVER, "deny all;")]) + &anchors)
+        .manifest(blog.annotated("/", &[]))
+        .start();
+    assert!(gateway.admin("/api/v1/diagnostics").contains("TooComplex"));
+    for path in ["/cart", "/"] {
+        let answer = ask(&gateway, path, "");
+        assert!(["403", "503"].contains(&&*answer), "{path}: {answer}");
+    }
+}

@@ -49,6 +49,7 @@ pub(super) fn ingress(text: &str) -> Option<(Value, BTreeSet<Option<&str>>)> {
         }
     }
     let mut metadata = metadata(text).next()?;
+    metadata["creationTimestamp"] = created(text).into();
     let rule = |(host, paths): &(Option<&str>, BTreeSet<&str>)| {
         let paths = paths.iter().map(|path| json!({ "path": path, "pathType": "Prefix" }));
         json!({ "host": host, "http": { "paths": paths.collect::<Vec<_>>() } })
@@ -62,6 +63,13 @@ pub(super) fn ingress(text: &str) -> Option<(Value, BTreeSet<Option<&str>>)> {
     };
     let document = || json!({ "metadata": metadata, "spec": { "ingressClassName": class, "rules": rules } });
     (!rules.is_empty()).then(|| (document(), hosts))
+}
+
+/// The age decides who owns a host. Unlike other values, it contains colons.
+fn created(text: &str) -> Option<&str> {
+    let value = text.split_once("creationTimestamp")?.1.trim_start_matches([':', '"', '\'', ' ']);
+    let mut words = value.split(|it: char| !it.is_ascii_digit() && !"TZ:+-.".contains(it));
+    words.next().filter(|word| !word.is_empty())
 }
 
 /// Each word with the next one.

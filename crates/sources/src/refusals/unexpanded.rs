@@ -1,5 +1,5 @@
-//! What the routes of a `TooComplex` document cover. It is read without expanding aliases: an alias is one more
-//! reference to its node.
+//! What a `TooComplex` document covers. It is read without expanding aliases: an alias is one more reference to its
+//! node.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -53,6 +53,12 @@ pub(crate) fn routes(text: &str) -> Vec<(Kind, Value)> {
     routes
 }
 
+/// The annotations of a single object. Those of an Ingress can restrict other objects of its hosts.
+pub(super) fn annotations(text: &str) -> Map<String, Value> {
+    let graph = text.contains("annotations").then(|| Graph::parse(text)).flatten();
+    graph.and_then(|graph| Some(graph.annotations(graph.get(0, "metadata")?, ""))).unwrap_or_default()
+}
+
 impl<'a> Graph<'a> {
     /// `None` if the text is not valid YAML.
     fn parse(text: &'a str) -> Option<Self> {
@@ -90,12 +96,8 @@ impl<'a> Graph<'a> {
 
     fn route(&self, node: usize) -> Option<Value> {
         let (about, spec) = (self.get(node, "metadata")?, self.get(node, "spec")?);
-        let mut annotations = Map::from_iter([(CLOSES_NAMESPACE.into(), "true".into())]);
-        let written = self.get(about, "annotations").map(|map| self.entries(map)).unwrap_or_default();
-        let own = written.into_iter().filter(|(key, _)| key.starts_with(OWN_PREFIX));
-        for (key, value) in own.take(MAX_ANNOTATIONS - 1).filter(|(key, _)| self.spend(key.len())) {
-            annotations.entry(key).or_insert_with(|| self.copy(value));
-        }
+        let mut annotations = self.annotations(about, OWN_PREFIX);
+        annotations.insert(CLOSES_NAMESPACE.into(), "true".into());
         let mut metadata = self.fields(about, &["name", "namespace", "creationTimestamp"]);
         metadata.insert("annotations".into(), annotations.into());
         let parent = |node| {
@@ -109,6 +111,17 @@ impl<'a> Graph<'a> {
         let parents: Vec<_> = parents.map_while(parent).collect();
         let hostnames: Value = self.items_at(spec, "hostnames").into_iter().map(|it| self.copy(it)).collect();
         Some(json!({ "metadata": metadata, "spec": { "parentRefs": parents, "hostnames": hostnames } }))
+    }
+
+    /// Leaves room for [`CLOSES_NAMESPACE`].
+    fn annotations(&self, metadata: usize, prefix: &str) -> Map<String, Value> {
+        let written = self.get(metadata, "annotations").map(|map| self.entries(map)).unwrap_or_default();
+        let selected = written.into_iter().filter(|(key, _)| key.starts_with(prefix));
+        let mut annotations = Map::new();
+        for (key, value) in selected.take(MAX_ANNOTATIONS - 1).filter(|(key, _)| self.spend(key.len())) {
+            annotations.entry(key).or_insert_with(|| self.copy(value));
+        }
+        annotations
     }
 
     fn spend(&self, units: usize) -> bool {
