@@ -54,6 +54,17 @@
     GET /%66iles/a
     GET /old/a
 
+- name: X-Accel fields that are ignored or passed
+  ingresses:
+  - configuration-snippet: proxy_ignore_headers X-Accel-Redirect;
+  - { path: /passed, configuration-snippet: "proxy_pass_header X-Accel-Expires;" }
+  - { path: /files, service: mirror }
+  replies:
+    backend: ["X-Accel-Expires: 1"]
+  requests: |
+    GET /accel/files/a
+    GET /passed
+
 - name: an error page precedes X-Accel-Redirect
   ingresses:
   - { custom-http-errors: "404", default-backend: errors }
