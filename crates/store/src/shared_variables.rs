@@ -184,11 +184,11 @@ impl Store {
             [&self.shared_variables.of_settings].into_iter().chain(of_hosts.iter().map(|it| &**it));
         let named = foreign.names.iter().filter(|name| assigned.clone().any(|names| names.contains(*name)));
         // The other annotations keep the variables of the gateway that a snippet overrides.
-        let is_own = |name: &&Box<str>| {
+        let is_own = |name: &str| {
             name.len() <= MAX_NAME && unknown_variables(&format!("${name}"), &[]).next().is_some()
         };
         let further = assigned.clone().flatten().take(if foreign.has_field_map { MAX_VARIABLES } else { 0 });
-        named.chain(further.filter(is_own)).cloned().collect()
+        named.chain(further.filter(|name| is_own(name))).cloned().collect()
     }
 }
 
