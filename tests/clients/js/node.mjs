@@ -8,7 +8,8 @@ import { readFileSync } from "node:fs";
 import { runAll } from "./scenarios.js";
 
 const base = process.argv[2];
-const ca = [...tls.rootCertificates, readFileSync(process.env.NODE_EXTRA_CA_CERTS ?? "", "utf8")];
+// Shared, because creating one for each connection blocks all requests while the sessions reconnect.
+const secureContext = tls.createSecureContext({ ca: readFileSync(process.env.NODE_EXTRA_CA_CERTS ?? "") });
 
 /** @type {import("./scenarios.js").Send} */
 async function sendByFetch(path, { method, cookies = [], body, signal } = {}) {
@@ -28,7 +29,7 @@ function connectByHttp2() {
   let session;
   return async (path, { method = "GET", cookies = [], body, signal } = {}) => {
     if (!session || session.closed || session.destroyed) {
-      session = http2.connect(base, { ca });
+      session = http2.connect(base, { secureContext });
       // Requests of the session report the error, too.
       session.on("error", () => {});
     }
