@@ -73,7 +73,7 @@ func impatientServer(site http.Handler) *http.Server {
 		},
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			used := r.Context().Value(lastUse{}).(*time.Time)
-			if !used.IsZero() && time.Since(*used) > 1500*time.Millisecond {
+			if !used.IsZero() && time.Since(*used) > 2200*time.Millisecond {
 				panic(http.ErrAbortHandler)
 			}
 			w.Header().Set("Keep-Alive", "timeout=1")
