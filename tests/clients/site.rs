@@ -63,7 +63,8 @@ impl Site {
         fs::write(folder.path().join("tls.crt"), pair.certificates_pem()).unwrap();
         fs::write(folder.path().join("tls.key"), &pair.key_pem).unwrap();
         let backend = Backend::start(folder.path());
-        let plan = settings(Plan::new(backend.http));
+        // A client that starts all scenarios at once can take longer than the default to send its `Finished`.
+        let plan = settings(Plan::new(backend.http).with("tls-handshake-timeout", "60s"));
         write_secret(&plan.folder, &pair);
         let services = [
             service("web", "/", backend.http, "HTTP"),
