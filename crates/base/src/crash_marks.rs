@@ -209,7 +209,7 @@ pub fn mark(kind: Kind, name: &ObjectName, blame: Blame) -> Mark {
 
 /// Marks work that no stored object is to blame for.
 pub fn mark_foreign_work() -> Mark {
-    Mark::new(Version { id: record::NOBODY, digest: 0 }, Blame::Pinned)
+    Mark::new(Version { id: record::NO_OBJECT, digest: 0 }, Blame::Pinned)
 }
 
 /// Restores the outer mark of its thread when dropped. Must not be held across an `await`.

@@ -16,7 +16,7 @@ const FIRST_REFUSAL: usize = (1 + SLOTS) * SLOT_WORDS;
 /// The oldest refusals end beyond this number.
 const MAX_REFUSALS: usize = 256;
 /// The id of work without an object.
-pub(super) const NOBODY: u64 = u64::MAX;
+pub(super) const NO_OBJECT: u64 = u64::MAX;
 /// Seconds for which a version is refused if the cause of the crash is uncertain.
 pub const PROBATION: i64 = 30;
 /// Seconds between the retries of several suspects, so that another crash has only one.
@@ -107,7 +107,7 @@ impl<'a> Record<'a> {
     }
 
     pub(super) fn claim_slot(self) -> Option<Slot<'a>> {
-        self.slots().find(|slot| slot.0[ID].compare_exchange(0, NOBODY, Acquire, Relaxed).is_ok())
+        self.slots().find(|slot| slot.0[ID].compare_exchange(0, NO_OBJECT, Acquire, Relaxed).is_ok())
     }
 
     /// Removes all marks, and sets the refusals.
@@ -153,7 +153,7 @@ impl<'a> Record<'a> {
             }
         }
         let is_sole = suspects.len() == 1;
-        for (slot, place) in suspects.into_iter().filter(|slot| slot.version().id != NOBODY).zip(0..) {
+        for (slot, place) in suspects.into_iter().filter(|slot| slot.version().id != NO_OBJECT).zip(0..) {
             let version = slot.version();
             let is_repeated = refusals.iter().any(|known| known.version == version);
             let is_proven = !slot.is_partial() && (slot.has(CONVICTED) || exit == Exit::Fault);
@@ -202,7 +202,7 @@ pub(super) mod tests {
     #[test]
     fn only_a_certain_cause_is_refused_without_a_retry() {
         assert_eq!(after(marked(&[], &[]), Exit::Fault), []);
-        assert_eq!(after(marked(&[], &[NOBODY]), Exit::Fault), []);
+        assert_eq!(after(marked(&[], &[NO_OBJECT]), Exit::Fault), []);
         assert_eq!(after(marked(&[], &[1]), Exit::Intended), []);
         assert_eq!(after(marked(&[], &[1]), Exit::Fault), [(1, None)]);
         assert_eq!(after(marked(&[], &[1]), Exit::Killed), [(1, Some(30))]);
