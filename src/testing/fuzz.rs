@@ -2,7 +2,7 @@
 //! properties that the gateway relies on. Called by the targets under `fuzz/`.
 
 pub use portcullis_admin::fuzz::admin_query;
-pub use portcullis_base::fuzz::host;
+pub use portcullis_base::fuzz::{host, proxy_variables};
 pub use portcullis_ca::fuzz::{root_bundle, signing_request, token};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair};
 pub use portcullis_net::fuzz::proxy_header;

@@ -1,10 +1,16 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
 use crate::names::canonical_host;
+use crate::outgoing::variables::Variables;
 
 /// The canonical host name must be stable.
 pub fn host(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let Ok(host) = canonical_host(text) else { return };
     assert_eq!(canonical_host(&host).expect("canonical"), host);
+}
+
+/// The value of `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+pub fn proxy_variables(bytes: &[u8]) {
+    Variables::read(|_| Some(String::from_utf8_lossy(bytes).into()));
 }

@@ -11,6 +11,7 @@ pub mod fair_queue;
 pub mod fuzz;
 pub mod http_exchange;
 pub mod names;
+pub mod outgoing;
 pub mod pem;
 pub mod pod;
 pub mod regex;

@@ -9,7 +9,6 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use portcullis_tls::services::{ChainAndKey, Protocol, ServiceClient, TlsError};
 use rustls_pki_types::{CertificateDer, ServerName};
-use tokio::net::TcpStream;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -42,8 +41,7 @@ pub async fn connect<'a>(
     let name = ServerName::try_from(host).map_err(|_| malformed())?;
     let client = ServiceClient::new(roots, identity, Protocol::Http2)?;
     let open = async {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        let stream = portcullis_base::outgoing::connect_directly(address).await?;
         client.connect(name, stream).await
     };
     let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);

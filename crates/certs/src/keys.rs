@@ -15,6 +15,7 @@ mod private;
 mod tests;
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
@@ -44,6 +45,8 @@ pub struct KeyPair {
     pub certified: Arc<CertifiedKey>,
     /// DNS names of the subject alternative names, or the common name if there are none. Malformed names are omitted.
     pub names: Box<[HostPattern]>,
+    /// IP addresses of the subject alternative names, sorted. Clients send no server name for them.
+    pub addresses: Box<[IpAddr]>,
     /// Serial number of the leaf in lower-case hex.
     pub serial: Box<str>,
     pub algorithm: Algorithm,
@@ -94,6 +97,7 @@ impl KeyPair {
         let chain = Chain::read(certificates_pem, &key.public, &mut warnings)?;
         Ok(Self {
             names: chain.names.into(),
+            addresses: chain.addresses.into(),
             serial: chain.serial.into(),
             algorithm: key.algorithm,
             not_before: chain.not_before,

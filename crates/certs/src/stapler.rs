@@ -16,7 +16,6 @@ use crate::ocsp::OcspStatus;
 use crate::ocsp::certificate::{OcspFacts, fingerprint};
 use crate::ocsp::status::Withdrawal;
 
-pub mod address;
 pub mod cache;
 mod entry;
 pub mod fetch;

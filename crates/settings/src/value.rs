@@ -261,7 +261,7 @@ impl Scalar for String {
 
 impl Scalar for ResponderUrl {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        Self::parse(text).ok()
+        Self::parse_trusted(text).ok()
     }
 
     fn write(&self, _: Unit) -> Json {
@@ -269,8 +269,7 @@ impl Scalar for ResponderUrl {
     }
 
     fn expected(_: Unit) -> String {
-        "an HTTP or HTTPS URL such as http://ocsp.example.com:8080/path, without user name and password, on port 80, \
-         443 or above 1023"
+        "an HTTP or HTTPS URL such as http://ocsp.example.com:8080/path, without user name and password"
             .into()
     }
 

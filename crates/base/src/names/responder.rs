@@ -1,8 +1,7 @@
-//! URL of an OCSP responder, or of a proxy to it.
+//! URL of a server that the gateway itself sends requests to: an OCSP responder, a CA, a proxy.
 //!
 //! Certificates of tenants contain such URLs, so only simple ones are accepted: http or https, a host name or an IP
-//! address, a common port. `certs::stapler::address` checks the resolved addresses. The same rules apply to URLs in
-//! settings.
+//! address, a common port. `outgoing` checks the resolved addresses. URLs of the operator may have any port.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -56,7 +55,17 @@ pub struct ResponderUrl {
 }
 
 impl ResponderUrl {
+    /// For a URL that a tenant controls.
     pub fn parse(url: &str) -> Result<Self, UrlError> {
+        let url = Self::parse_trusted(url)?;
+        match url.port {
+            80 | 443 | FIRST_FREE_PORT.. => Ok(url),
+            port => Err(UrlError::Port(port)),
+        }
+    }
+
+    /// For a URL of the operator.
+    pub fn parse_trusted(url: &str) -> Result<Self, UrlError> {
         if url.len() > MAX_URL {
             return Err(UrlError::TooLong);
         }
@@ -89,12 +98,20 @@ impl ResponderUrl {
 
     /// For URLs and the Host header: IPv6 in brackets, no default port.
     pub fn authority(&self) -> String {
-        let host = match &self.host {
+        let usual = if self.https { 443 } else { 80 };
+        if self.port == usual { self.bracketed_host() } else { self.host_and_port() }
+    }
+
+    /// For CONNECT, which has no default port.
+    pub fn host_and_port(&self) -> String {
+        format!("{}:{}", self.bracketed_host(), self.port)
+    }
+
+    fn bracketed_host(&self) -> String {
+        match &self.host {
             ResponderHost::Address(IpAddr::V6(address)) => format!("[{address}]"),
             _ => self.host(),
-        };
-        let usual = if self.https { 443 } else { 80 };
-        if self.port == usual { host } else { format!("{host}:{}", self.port) }
+        }
     }
 
     /// URLs with the same origin have the same responder.
@@ -132,12 +149,7 @@ fn split_authority(authority: &str) -> Result<(&str, Option<&str>), UrlError> {
 fn parse_port(text: &str) -> Result<u16, UrlError> {
     // `u16::from_str` accepts a plus sign.
     let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-    let port: u16 = text.parse().ok().filter(|_| digits).ok_or(UrlError::PortNumber)?;
-    match port {
-        0 => Err(UrlError::PortNumber),
-        80 | 443 | FIRST_FREE_PORT.. => Ok(port),
-        _ => Err(UrlError::Port(port)),
-    }
+    text.parse().ok().filter(|port| digits && *port != 0).ok_or(UrlError::PortNumber)
 }
 
 fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
@@ -233,6 +245,11 @@ mod tests {
         ] {
             assert_eq!(ResponderUrl::parse(url), Err(error), "{url}");
         }
+    }
+
+    #[test]
+    fn the_operator_may_use_any_port() {
+        assert_eq!(ResponderUrl::parse_trusted("https://ca.test:444/").map(|url| url.port), Ok(444));
     }
 
     proptest! {

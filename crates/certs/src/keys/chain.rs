@@ -1,5 +1,7 @@
 //! The certificate chain of a key pair: finds the leaf, sorts the other certificates and reads the leaf's fields.
 
+use std::net::IpAddr;
+
 use data_encoding::HEXLOWER;
 use portcullis_base::names::HostPattern;
 use rustls::pki_types::CertificateDer;
@@ -15,6 +17,7 @@ pub(super) struct Chain {
     /// Never empty. Leaf first, each certificate followed by its issuers.
     pub certificates: Vec<CertificateDer<'static>>,
     pub names: Vec<HostPattern>,
+    pub addresses: Vec<IpAddr>,
     pub serial: String,
     pub not_before: i64,
     pub not_after: i64,
@@ -50,6 +53,7 @@ impl Chain {
         let validity = leaf.x509.validity();
         Ok(Self {
             names: names(leaf, warnings)?,
+            addresses: addresses(leaf),
             serial: serial(leaf.x509.raw_serial()),
             not_before: validity.not_before.timestamp(),
             not_after: validity.not_after.timestamp(),
@@ -207,6 +211,18 @@ fn names(
     names.sort();
     names.dedup();
     Ok(names)
+}
+
+fn addresses(leaf: &Certificate<'_>) -> Vec<IpAddr> {
+    let Ok(Some(san)) = leaf.x509.subject_alternative_name() else { return Vec::new() };
+    let address = |name: &GeneralName<'_>| {
+        let &GeneralName::IPAddress(octets) = name else { return None };
+        <[u8; 4]>::try_from(octets).map(IpAddr::from).or(<[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
+    };
+    let mut addresses: Vec<_> = san.value.general_names.iter().filter_map(address).collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    addresses
 }
 
 /// `None` for names that clients do not match: with a port or trailing dot, IP addresses, and wildcards directly

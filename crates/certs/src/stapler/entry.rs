@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::names::responder::{ResponderHost, ResponderUrl};
+use portcullis_base::outgoing::is_permitted;
 
 use super::StapleRequest;
-use super::address::is_permitted;
 use super::fetch::{FetchError, Order};
 use super::settings::OcspSettings;
 use crate::ocsp::request::Request;

@@ -5,30 +5,25 @@
 //! redirects, compression or connection reuse. Dropping the future closes the connection.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::Request as HttpRequest;
-use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
+use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HeaderValue};
+use http::{Method, Request as HttpRequest};
 use http_body_util::Full;
-use portcullis_base::http_exchange::{ExchangeError, MAX_HEAD, exchange};
-use portcullis_base::names::responder::{ResponderHost, ResponderUrl};
+use portcullis_base::http_exchange::{ExchangeError, exchange};
+use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::outgoing::{ConnectError, Connection, Connector, ProxyError, Resolve};
 use rustls_pki_types::CertificateDer;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
-use super::address::is_permitted;
 use super::settings::OcspSettings;
 use crate::ocsp::https;
 use crate::ocsp::request::Request;
 
 /// In bytes. Typical responses have about 2000.
 pub const MAX_RESPONSE: usize = 64 * 1024;
-/// Limit for the addresses of one host name that are tried.
-const MAX_ADDRESSES: usize = 4;
 
 /// An OCSP request and its destination.
 #[derive(Clone, Debug)]
@@ -57,12 +52,23 @@ pub enum FetchError {
     Connect(io::ErrorKind),
     #[error("the TLS handshake with the OCSP responder failed: {0}")]
     Tls(io::Error),
-    #[error("the proxy rejected the connection to the OCSP responder")]
-    Proxy,
+    #[error(transparent)]
+    Proxy(ProxyError),
     #[error(transparent)]
     Exchange(#[from] ExchangeError),
     #[error("internal error in an OCSP request")]
     Internal,
+}
+
+impl From<ConnectError> for FetchError {
+    fn from(error: ConnectError) -> Self {
+        match error {
+            ConnectError::Resolve => Self::Resolve,
+            ConnectError::AddressRefused => Self::AddressRefused,
+            ConnectError::Connect(kind) => Self::Connect(kind),
+            ConnectError::Proxy(error) => Self::Proxy(error),
+        }
+    }
 }
 
 /// Sends OCSP requests. Tests use an implementation without a network.
@@ -71,64 +77,34 @@ pub trait Fetch: Send + Sync + 'static {
     fn fetch(&self, order: Order) -> BoxFuture<'static, Result<Bytes, FetchError>>;
 }
 
-/// Resolves a host name and a port.
-pub type Resolve = Arc<dyn Fn(String, u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send + Sync>;
-
 #[derive(Clone)]
 pub struct HttpFetch {
-    resolve: Resolve,
+    connector: Connector,
 }
 
 impl HttpFetch {
-    /// Uses the resolver of the system.
+    /// Uses the resolver and the proxy variables of the system.
     pub fn new() -> Self {
-        Self::with_resolver(Arc::new(|host, port| {
-            Box::pin(async move { Ok(tokio::net::lookup_host((host, port)).await?.collect()) })
-        }))
+        Self { connector: Connector::system().clone() }
     }
 
     pub fn with_resolver(resolve: Resolve) -> Self {
-        Self { resolve }
+        Self { connector: Connector::with_resolver(resolve) }
     }
 
-    async fn attempt(&self, order: &Order, deadline: Instant) -> Result<Bytes, FetchError> {
+    async fn attempt(&self, order: &Order) -> Result<Bytes, FetchError> {
         let target = &order.target;
-        let mut stream = self.connect(order, deadline).await?;
+        let mut rules = order.settings.rules();
+        rules.public_or.take_if(|_| order.trusted);
+        let connection = self.connector.connect(target, rules).await?;
+        let request = http_request(order, &connection)?;
         if !target.https {
-            return Ok(exchange(stream, http_request(order)?, MAX_RESPONSE).await?);
-        }
-        if order.settings.proxy.is_some() {
-            open_tunnel(&mut stream, target).await?;
+            return Ok(exchange(connection.stream, request, MAX_RESPONSE).await?);
         }
         let host = target.host();
-        let stream = https::connect(stream, &host, &order.issuer).await.map_err(FetchError::Tls)?;
-        Ok(exchange(stream, http_request(order)?, MAX_RESPONSE).await?)
-    }
-
-    /// Connects to the proxy if there is one, otherwise to an allowed address of the responder.
-    async fn connect(&self, order: &Order, deadline: Instant) -> Result<TcpStream, FetchError> {
-        let (target, trusted) = match &order.settings.proxy {
-            Some(proxy) => (proxy, true),
-            None => (&order.target, order.trusted),
-        };
-        let mut addresses = self.addresses(target).await?;
-        if !trusted {
-            addresses.retain(|address| is_permitted(address.ip(), &order.settings.allowed_cidrs));
-        }
-        if addresses.is_empty() {
-            return Err(FetchError::AddressRefused);
-        }
-        addresses.truncate(MAX_ADDRESSES);
-        connect_any(&addresses, deadline).await
-    }
-
-    async fn addresses(&self, target: &ResponderUrl) -> Result<Vec<SocketAddr>, FetchError> {
-        let name = match &target.host {
-            ResponderHost::Address(address) => return Ok(vec![SocketAddr::new(*address, target.port)]),
-            ResponderHost::Name(name) => name.clone(),
-        };
-        let addresses = (self.resolve)(name, target.port).await.map_err(|_| FetchError::Resolve)?;
-        if addresses.is_empty() { Err(FetchError::Resolve) } else { Ok(addresses) }
+        let stream =
+            https::connect(connection.stream, &host, &order.issuer).await.map_err(FetchError::Tls)?;
+        Ok(exchange(stream, request, MAX_RESPONSE).await?)
     }
 }
 
@@ -142,74 +118,26 @@ impl Fetch for HttpFetch {
     fn fetch(&self, order: Order) -> BoxFuture<'static, Result<Bytes, FetchError>> {
         let client = self.clone();
         Box::pin(async move {
-            let time = order.settings.timeout;
-            let deadline = Instant::now() + time;
-            timeout(time, client.attempt(&order, deadline)).await.unwrap_or(Err(FetchError::Timeout))
+            timeout(order.settings.timeout, client.attempt(&order)).await.unwrap_or(Err(FetchError::Timeout))
         })
     }
 }
 
-/// Tries the addresses one after the other. Each gets an equal share of the remaining time, because one may not
-/// respond at all.
-async fn connect_any(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, FetchError> {
-    let mut error = FetchError::Timeout;
-    for (tried, address) in addresses.iter().enumerate() {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let share = left / u32::try_from(addresses.len() - tried).unwrap_or(1);
-        match timeout_at(Instant::now() + share, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(refused)) => error = FetchError::Connect(refused.kind()),
-            Err(_) => {}
-        }
-    }
-    Err(error)
-}
-
-/// Opens a tunnel to an HTTPS responder through the proxy (RFC 9110, section 9.3.6).
-async fn open_tunnel(stream: &mut TcpStream, target: &ResponderUrl) -> Result<(), FetchError> {
-    let authority = match &target.host {
-        ResponderHost::Address(std::net::IpAddr::V6(address)) => format!("[{address}]:{}", target.port),
-        _ => format!("{}:{}", target.host(), target.port),
-    };
-    let head = format!("CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n\r\n");
-    stream.write_all(head.as_bytes()).await.map_err(|_| FetchError::Proxy)?;
-    let mut answer = Vec::new();
-    // The responder sends nothing before the ClientHello, so all bytes belong to the response of the proxy.
-    while answer.len() < MAX_HEAD {
-        if stream.read_buf(&mut answer).await.map_err(|_| FetchError::Proxy)? == 0 {
-            return Err(FetchError::Proxy);
-        }
-        let mut headers = [httparse::EMPTY_HEADER; 64];
-        let mut response = httparse::Response::new(&mut headers);
-        match response.parse(&answer) {
-            Ok(httparse::Status::Partial) => {}
-            Ok(httparse::Status::Complete(_)) if response.code == Some(200) => return Ok(()),
-            _ => return Err(FetchError::Proxy),
-        }
-    }
-    Err(FetchError::Proxy)
-}
-
 /// GET with the request in the path, or POST with the request in the body.
-fn http_request(order: &Order) -> Result<HttpRequest<Full<Bytes>>, FetchError> {
+fn http_request(order: &Order, connection: &Connection) -> Result<HttpRequest<Full<Bytes>>, FetchError> {
     let target = &order.target;
     let url = target.to_string();
     let get = if order.post { None } else { order.request.get_url(&url) };
     let full = get.as_deref().unwrap_or(&url);
-    // Proxies require the complete URL.
-    let through_proxy = order.settings.proxy.is_some() && !target.https;
-    let uri = if through_proxy { full } else { full.strip_prefix(&target.origin()).unwrap_or(full) };
-    let builder = HttpRequest::builder()
-        .uri(uri)
-        .header(HOST, target.authority())
+    let path = full.strip_prefix(&target.origin()).unwrap_or(full);
+    let builder = connection
+        .request(if get.is_some() { Method::GET } else { Method::POST }, path)
         .header(ACCEPT, HeaderValue::from_static("application/ocsp-response"))
-        .header(USER_AGENT, HeaderValue::from_static("portcullis"))
         .header(CONNECTION, HeaderValue::from_static("close"));
     let request = if get.is_some() {
-        builder.method("GET").body(Full::default())
+        builder.body(Full::default())
     } else {
         builder
-            .method("POST")
             .header(CONTENT_TYPE, HeaderValue::from_static("application/ocsp-request"))
             .body(Full::from(order.request.der().to_vec()))
     };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::outgoing::Rules;
 
 /// The names in parentheses are keys of the settings file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +33,11 @@ impl OcspSettings {
     /// others.
     pub fn per_namespace(&self) -> usize {
         self.concurrency.div_ceil(2)
+    }
+
+    /// For URLs in certificates.
+    pub fn rules(&self) -> Rules<'_> {
+        Rules { public_or: Some(&self.allowed_cidrs), proxy: self.proxy.as_ref() }
     }
 }
 

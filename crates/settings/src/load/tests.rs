@@ -385,8 +385,8 @@ fn reports_unsupported_urls() {
         ("ocsp-proxy: proxy:3128", "ocsp-proxy: \"proxy:3128\" is not an HTTP or HTTPS URL such as http://"),
         ("ocsp-proxy: https://proxy/", "ocsp-proxy: \"https://proxy/\" must start with http://"),
         (
-            "ocsp-proxy: http://proxy:22",
-            "ocsp-proxy: \"http://proxy:22\" is not an HTTP or HTTPS URL such as http://",
+            "ocsp-proxy: http://proxy:0",
+            "ocsp-proxy: \"http://proxy:0\" is not an HTTP or HTTPS URL such as http://",
         ),
         (
             "ocsp-responder-overrides: { \"http://a/\": \"ftp://b/\" }",

@@ -87,7 +87,7 @@ impl AccountConfig {
     fn validated(mut self) -> anyhow::Result<Self> {
         ensure!(self.email.contains('@'), "email: expected an address such as you@example.com");
         ensure!(
-            ResponderUrl::parse(&self.directory).context("directory")?.https,
+            ResponderUrl::parse_trusted(&self.directory).context("directory")?.https,
             "directory: must start with https://"
         );
         ensure!(

@@ -11,9 +11,9 @@ use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::outgoing::{self, Rules};
 use portcullis_base::{http_exchange, text};
 use portcullis_tls::client::{Alpn, ClientTls, Roots};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// In bytes. The largest responses are certificate chains.
@@ -54,16 +54,15 @@ async fn send(
     url: &str,
     request: Request<BodyWrapper<Bytes>>,
 ) -> anyhow::Result<Response<Bytes>> {
-    let target = ResponderUrl::parse(url)?;
+    let target = ResponderUrl::parse_trusted(url)?;
     ensure!(target.https, "ACME requires HTTPS");
     let (mut head, body) = request.into_parts();
     head.uri = target.path.parse()?;
     head.headers.insert(HOST, target.authority().parse()?);
     let request = Request::from_parts(head, Full::new(body.collect().await?.to_bytes()));
 
-    let tcp = TcpStream::connect((target.host(), target.port)).await?;
-    let address = tcp.peer_addr()?.ip();
-    let stream = tls.connect(tcp, &target.host(), address, Alpn::Http1).await?;
+    let connection = outgoing::connect(&target, Rules::TRUSTED).await?;
+    let stream = tls.connect(connection.stream, &target.host(), connection.peer, Alpn::Http1).await?;
     let response = http_exchange::response(stream, request, MAX_BODY).await?;
     // The library would report the error page of a proxy as invalid JSON.
     let is_problem = response.body().trim_ascii_start().starts_with(b"{");

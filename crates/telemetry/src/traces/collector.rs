@@ -9,8 +9,8 @@ use http::header::{CONTENT_TYPE, TE};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use portcullis_base::outgoing;
 use prost::Message;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::otlp::ExportRequest;
@@ -53,8 +53,7 @@ impl Collector {
 }
 
 async fn connect(authority: &str) -> anyhow::Result<SendRequest<Full<Bytes>>> {
-    let stream = TcpStream::connect(authority).await?;
-    stream.set_nodelay(true)?;
+    let stream = outgoing::connect_directly(authority).await?;
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     Ok(sender)

@@ -1,11 +1,12 @@
 //! The OCSP client against misbehaving responders.
 
+use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::io::AsyncRead;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::ocsp::testing::{Ca, Issued};
@@ -334,7 +335,8 @@ async fn a_name_is_resolved_once_and_the_checked_address_is_used() {
 async fn the_next_address_is_tried_when_one_fails() {
     let [gone] = portcullis_net::testing::ports::free_addresses();
     let responder = Responder::start(OK, Then::Close).await;
-    let (client, _) = resolving_to(vec![gone, responder.address]);
+    let silent = portcullis_net::testing::unreachable::Unreachable::new();
+    let (client, _) = resolving_to(vec![silent.address(), gone, responder.address]);
     assert_eq!(client.fetch(order("http://ocsp.example.com/", loopback())).await.unwrap(), "hello");
 }
 
@@ -428,6 +430,6 @@ async fn errors_of_the_proxy_are_reported() {
         let proxy = Some(ResponderUrl::parse(&proxy.url("/")).unwrap());
         let order = order("https://shop.example.com/", OcspSettings { proxy, ..loopback() });
         let result = fetch(order).await;
-        assert!(matches!(result, Err(FetchError::Proxy)), "{answer}: {result:?}");
+        assert!(matches!(result, Err(FetchError::Proxy(_))), "{answer}: {result:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Access control for connections to OCSP responders, whose URLs come from certificates of tenants.
+//! Access control for URLs that come from certificates of tenants, such as those of OCSP responders.
 //!
 //! Only public addresses are allowed, and those in `ocsp-allowed-cidrs`. Addresses with a special meaning in a
 //! cluster, machine or cloud are rejected. The address that was checked is the one that is connected to, so a second

@@ -1,0 +1,103 @@
+//! `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. No standard defines them; the rules are those of Go programs, for which
+//! the values in a cluster are written.
+
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::IpNet;
+
+use super::proxy::{Proxy, ProxyError};
+use crate::names::domains::is_within;
+use crate::names::responder::{ResponderHost, ResponderUrl};
+
+/// Names that mean something else, or nothing, to a proxy outside the pod or the cluster.
+const LOCAL_DOMAINS: [&str; 3] = ["localhost", "svc", "cluster.local"];
+
+/// An invalid proxy fails the requests that it covers, because the operator may not want them to leave directly.
+#[derive(Default)]
+pub(crate) struct Variables {
+    https: Option<Result<Proxy, ProxyError>>,
+    http: Option<Result<Proxy, ProxyError>>,
+    exceptions: Vec<Exception>,
+}
+
+impl Variables {
+    /// The upper-case name has precedence. An empty variable counts as unset.
+    pub fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
+        let first = |names: [&'static str; 2]| {
+            names
+                .into_iter()
+                .find_map(|name| Some((name, variable(name).filter(|it| !it.trim().is_empty())?)))
+        };
+        let proxy = |names| {
+            first(names).map(|(name, text)| Proxy::parse(text.trim()).ok_or(ProxyError::Variable(name)))
+        };
+        let (_, exceptions) = first(["NO_PROXY", "no_proxy"]).unwrap_or_default();
+        Self {
+            https: proxy(["HTTPS_PROXY", "https_proxy"]),
+            http: proxy(["HTTP_PROXY", "http_proxy"]),
+            exceptions: exceptions.split([',', ' ', '\t', '\n']).filter_map(Exception::parse).collect(),
+        }
+    }
+
+    pub(super) fn proxy_for(&self, url: &ResponderUrl) -> Result<Option<&Proxy>, ProxyError> {
+        let is_local = match &url.host {
+            ResponderHost::Name(name) => LOCAL_DOMAINS.iter().any(|domain| is_within(name, domain)),
+            ResponderHost::Address(address) => address.to_canonical().is_loopback(),
+        };
+        if is_local || self.exceptions.iter().any(|exception| exception.covers(url)) {
+            return Ok(None);
+        }
+        let proxy = if url.https { &self.https } else { &self.http };
+        proxy.as_ref().map(|proxy| proxy.as_ref().map_err(|error| *error)).transpose()
+    }
+}
+
+/// An entry of `NO_PROXY`.
+struct Exception {
+    hosts: Hosts,
+    port: Option<u16>,
+}
+
+enum Hosts {
+    All,
+    /// Matches addresses in URLs; names are not resolved for it.
+    Network(IpNet),
+    /// `example.com`: the name and its subdomains.
+    Domain(String),
+    /// `.example.com` or `*.example.com`, with the leading dot.
+    Suffix(String),
+}
+
+impl Exception {
+    fn parse(entry: &str) -> Option<Self> {
+        let address = || entry.trim_matches(['[', ']']).parse::<IpAddr>().map(IpNet::from);
+        if let Some(network) = entry.parse().ok().or_else(|| address().ok()) {
+            return Some(Self { hosts: Hosts::Network(network), port: None });
+        }
+        if let Ok(socket) = entry.parse::<SocketAddr>() {
+            return Some(Self { hosts: Hosts::Network(socket.ip().into()), port: Some(socket.port()) });
+        }
+        let (name, port) = match entry.split_once(':') {
+            Some((name, port)) => (name, Some(port.parse().ok()?)),
+            None => (entry, None),
+        };
+        let hosts = match name.trim_start_matches('*').trim_end_matches('.').to_ascii_lowercase() {
+            _ if name == "*" => Hosts::All,
+            name if name.is_empty() => return None,
+            name if name.starts_with('.') => Hosts::Suffix(name),
+            name => Hosts::Domain(name),
+        };
+        Some(Self { hosts, port })
+    }
+
+    fn covers(&self, url: &ResponderUrl) -> bool {
+        self.port.is_none_or(|port| port == url.port)
+            && match (&self.hosts, &url.host) {
+                (Hosts::All, _) => true,
+                (Hosts::Network(network), ResponderHost::Address(address)) => network.contains(address),
+                (Hosts::Domain(domain), ResponderHost::Name(name)) => is_within(name, domain),
+                (Hosts::Suffix(suffix), ResponderHost::Name(name)) => name.ends_with(suffix),
+                _ => false,
+            }
+    }
+}
