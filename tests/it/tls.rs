@@ -282,6 +282,30 @@ fn tls_1_2_cipher_suites_select_the_certificate() {
 }
 
 #[test]
+fn a_wider_certificate_serves_clients_that_do_not_support_the_key_of_the_exact_one() {
+    let authority = Authority::new("test");
+    let leaf = |serial, name, algorithm| authority.leaf(&[name]).serial(serial).algorithm(algorithm).issue();
+    let mut plan = Plan::new()
+        .setting("default-ssl-certificate: default/default")
+        .secret("default", &leaf(1, "*.default.test", Algorithm::Rsa));
+    for (serial, host, algorithm) in [
+        (2, "*.wild.test", Algorithm::Rsa),
+        (3, "a.wild.test", Algorithm::EcdsaP256),
+        (4, "a.default.test", Algorithm::EcdsaP256),
+        (5, "alone.test", Algorithm::EcdsaP256),
+        (6, "b.wild.test", Algorithm::MlDsa65),
+    ] {
+        let pem = leaf(serial, host, algorithm);
+        plan = plan.file(&format!("{serial}.pem"), pem.certificates_pem() + &pem.key_pem);
+    }
+    let site = plan.start();
+    let served = |host, schemes| site.openssl(&["-servername", host, "-sigalgs", schemes]).serial();
+    assert_eq!(served("a.wild.test", "RSA-PSS+SHA256:ECDSA+SHA256"), Some(3));
+    let hosts = ["a.wild.test", "a.default.test", "alone.test", "b.wild.test"];
+    assert_eq!(hosts.map(|host| served(host, "RSA-PSS+SHA256")), [Some(2), Some(1), None, Some(2)]);
+}
+
+#[test]
 fn supports_all_key_types() {
     let kinds = [
         ("rsa", Algorithm::Rsa),

@@ -109,6 +109,9 @@ impl Ocsp {
 /// Name in the JSON API.
 pub fn algorithm_name(algorithm: Algorithm) -> &'static str {
     match algorithm {
+        Algorithm::MlDsa44 => "ML-DSA-44",
+        Algorithm::MlDsa65 => "ML-DSA-65",
+        Algorithm::MlDsa87 => "ML-DSA-87",
         Algorithm::EcdsaP256 => "ECDSA P-256",
         Algorithm::EcdsaP384 => "ECDSA P-384",
         Algorithm::EcdsaP521 => "ECDSA P-521",

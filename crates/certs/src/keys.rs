@@ -9,6 +9,7 @@ mod contents;
 mod encoding;
 mod error;
 mod interned;
+mod name;
 mod pem;
 mod private;
 #[cfg(test)]
@@ -30,6 +31,7 @@ pub use chain::serial;
 pub use client_keys::ClientKeys;
 pub use contents::{FileContents, KeyId};
 pub use error::{GenerateError, KeyPairError, KeyPairWarning, Part, PemProblem};
+use name::NameId;
 use private::{KeyDer, PrivateKey};
 
 /// Maximum size of `tls.crt` and of `tls.key`, in bytes.
@@ -61,14 +63,18 @@ pub struct KeyPair {
     pub ocsp_responder: Option<Box<str>>,
     /// The leaf requires OCSP stapling (RFC 7633).
     pub must_staple: bool,
+    /// The leaf has an extended key usage without `clientAuth`, so servers reject it as a client certificate.
+    pub lacks_client_auth: bool,
+    /// Start of the fingerprint of the root, for a certificate of the local CA. Parsing leaves it `None`.
+    pub local_root: Option<[u8; 4]>,
     /// SHA-256 of the leaf in DER.
     pub fingerprint: [u8; 32],
     /// SHA-256 of chain and public key. Pairs with equal digests are interchangeable.
     pub digest: [u8; 32],
     /// Problems that do not prevent the use of the pair.
     pub warnings: Box<[KeyPairWarning]>,
-    /// DER subject of the leaf's issuer, if the chain does not contain it.
-    missing_issuer: Option<Box<[u8]>>,
+    /// The leaf's issuer, if the chain does not contain it.
+    missing_issuer: Option<NameId>,
     /// Second copy of the private key, because rustls does not return the first.
     key: KeyDer,
 }
@@ -81,6 +87,8 @@ impl KeyPair {
     /// that are not part of the chain are removed.
     pub fn parse(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
         match Self::decode(certificates_pem, key_pem) {
+            Err(_) if encoding::is_pkcs12(certificates_pem) => Err(KeyPairError::Pkcs12(Part::Certificate)),
+            Err(_) if encoding::is_pkcs12(key_pem) => Err(KeyPairError::Pkcs12(Part::Key)),
             Err(_) if contents::are_swapped(certificates_pem, key_pem) => Err(KeyPairError::Swapped),
             result => result,
         }
@@ -93,7 +101,10 @@ impl KeyPair {
         let key_pem = converted.as_ref().map_or(key_pem, |text| text.as_slice());
 
         let mut warnings = Vec::new();
-        let key = PrivateKey::read(key_pem, &mut warnings)?;
+        let key = PrivateKey::read(key_pem, &mut warnings);
+        // The key is read first, so it meets the syntax errors of a text that has both parts.
+        let key = key
+            .map_err(|error| if certificates_pem == key_pem { pem::blame(error, key_pem) } else { error })?;
         let chain = Chain::read(certificates_pem, &key.public, &mut warnings)?;
         Ok(Self {
             names: chain.names.into(),
@@ -107,6 +118,8 @@ impl KeyPair {
             missing_issuer: chain.missing_issuer,
             ocsp_responder: chain.ocsp_responder.map(Into::into),
             must_staple: chain.must_staple,
+            lacks_client_auth: chain.lacks_client_auth,
+            local_root: None,
             fingerprint: sha256(chain.certificates.iter().take(1).map(|leaf| leaf.as_ref())),
             digest: sha256(chain.certificates.iter().map(|c| c.as_ref()).chain([key.public.as_slice()])),
             warnings: warnings.into(),
@@ -143,7 +156,7 @@ impl KeyPair {
     pub fn lacks_issuer_of(&self, before: &Self) -> bool {
         let Some(issuer) = &self.missing_issuer else { return false };
         before.certified.cert.iter().skip(1).any(|der| {
-            X509Certificate::from_der(der).is_ok_and(|(_, known)| known.subject().as_raw() == &**issuer)
+            X509Certificate::from_der(der).is_ok_and(|(_, known)| NameId::of(known.subject()) == *issuer)
         })
     }
 
@@ -190,6 +203,10 @@ impl fmt::Debug for KeyPair {
 /// Key type of a certificate, in order of preference. A host may have one certificate of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum Algorithm {
+    // First, because every client that supports ML-DSA also supports the others.
+    MlDsa44,
+    MlDsa65,
+    MlDsa87,
     EcdsaP256,
     EcdsaP384,
     EcdsaP521,

@@ -83,6 +83,27 @@ impl CertificateMap {
         find(&self.exact, &self.wildcard, sni).next()
     }
 
+    /// Like [`HostCertificates::select`] for `found`, the certificates of `sni`. A client that supports none of their
+    /// keys gets a wildcard or default certificate that covers the name, if it supports that one.
+    #[inline]
+    pub fn select<'a>(
+        &'a self,
+        found: &'a HostCertificates,
+        sni: Option<&str>,
+        client: ClientKeys,
+    ) -> &'a Arc<Certificate> {
+        let selected = found.supported(client).or_else(|| self.wider(sni?, client));
+        &selected.unwrap_or(&found.preferred).certificate
+    }
+
+    #[cold]
+    fn wider(&self, sni: &str, client: ClientKeys) -> Option<&Binding> {
+        let wildcard = parent_of(sni).and_then(|parent| self.wildcard.get(parent));
+        let bindings = wildcard.into_iter().chain([&self.default]).flat_map(|wider| wider.iter());
+        let covering = bindings.filter(|it| it.certificate.pair.names.iter().any(|name| name.matches(sni)));
+        select(covering, |binding| &binding.certificate.pair, client)
+    }
+
     /// `None` if the certificate names no responder.
     pub fn stapling(&self, pair: &KeyPair) -> Option<&Arc<Stapling>> {
         stapling(&self.staples, pair)
@@ -157,8 +178,12 @@ impl HostCertificates {
     /// rustls then aborts the handshake with the right alert.
     #[inline]
     pub fn select(&self, client: ClientKeys) -> &Arc<Certificate> {
-        let selected = select(self.iter(), |binding| &binding.certificate.pair, client);
-        &selected.unwrap_or(&self.preferred).certificate
+        &self.supported(client).unwrap_or(&self.preferred).certificate
+    }
+
+    #[inline]
+    fn supported(&self, client: ClientKeys) -> Option<&Binding> {
+        select(self.iter(), |binding| &binding.certificate.pair, client)
     }
 
     /// Compares certificates by pointer.

@@ -50,7 +50,7 @@ const TLS13_SUITES: RangeInclusive<u16> = 0x1301..=0x1305;
 /// 3. A certificate that is valid now precedes one that is expired or not yet valid. The latter is served if there is
 ///    no other, so that the client can report the cause.
 /// 4. The exact name precedes the wildcard.
-/// 5. ECDSA on any curve precedes Ed25519, which precedes RSA.
+/// 5. ML-DSA precedes ECDSA on any curve, then Ed25519, then RSA.
 /// 6. The certificate that was inserted last precedes earlier ones. If more than nine unexpired ones share a name
 ///    and an algorithm, the earliest are not considered until later ones are removed.
 pub struct Resolver {
@@ -73,7 +73,7 @@ impl Resolver {
 
     /// Serves `pair` for its [names](KeyPair::names).
     ///
-    /// It replaces certificates with the same names and key algorithm (ECDSA on any curve, Ed25519 or RSA), so a
+    /// It replaces certificates with the same names and key algorithm (ML-DSA, any ECDSA, Ed25519 or RSA), so a
     /// renewal needs no other call. If `pair` is expired or not yet valid, a valid predecessor stays and is served
     /// while `pair` is not valid.
     ///

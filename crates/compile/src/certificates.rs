@@ -94,7 +94,7 @@ fn outcome_of(
                 // A PEM file for exactly this host takes precedence over the default certificate.
                 pem_pairs(store, host, &mut resolver)
             } else {
-                winner.bindings.clone()
+                [winner.bindings.clone(), for_older_clients(winner, host, entries, &mut resolver)].concat()
             }
         }
         None => {
@@ -168,6 +168,25 @@ fn offer_of<'a>(
         bindings = fitting.iter().flat_map(|claim| resolver.resolve(claim)).collect();
     }
     Offer { set, bindings, wants_default, unmatched }
+}
+
+/// Certificates of other entries that cover the host and have a less preferred key, such as an RSA wildcard beside an
+/// ECDSA certificate. Only clients that support none of the keys of `offer` get them.
+fn for_older_clients(
+    offer: &Offer<'_>,
+    host: &HostPattern,
+    entries: &mut TlsEntries,
+    resolver: &mut Resolver<'_>,
+) -> Vec<Binding> {
+    if offer.set.tls.len() == 1 || !offer.is_valid(resolver.now) {
+        return Vec::new();
+    }
+    let last = offer.bindings.iter().map(|binding| binding.certificate.pair.algorithm).max();
+    let candidates = entries.candidates(resolver.store, offer.set, host, resolver.previous);
+    let others = candidates.into_iter().filter(|entry| !entry.names(host));
+    let claims = others.filter_map(|entry| claim_of(offer.set, entry));
+    let claims: Vec<_> = claims.filter(|claim| resolver.algorithm_for(claim, host) > last).collect();
+    claims.iter().flat_map(|claim| resolver.resolve(claim)).collect()
 }
 
 /// For an entry with a `secretName`, valid or not.

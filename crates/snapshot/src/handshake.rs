@@ -69,7 +69,7 @@ impl Snapshot {
         let certificates = bound.unwrap_or(&self.certificates.default);
         let host = self.hosts.for_handshake(sni.as_deref());
         let policy = self.tls_policy(port, host).ok_or(HandshakeError::NoTrust)?.clone();
-        let certificate = certificates.select(hello.keys(&policy)).clone();
+        let certificate = self.certificates.select(certificates, sni.as_deref(), hello.keys(&policy)).clone();
         let (default, listener) = (bound.is_none(), None);
         Ok(self.decision(hello, Choice { certificate, default, known, policy, port, listener }, now))
     }

@@ -10,6 +10,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 
 use super::error::{KeyPairError, KeyPairWarning, Part};
+use super::name::NameId;
 use super::{MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES, interned, pem};
 
 /// The sorted chain and the fields of its leaf.
@@ -23,10 +24,11 @@ pub(super) struct Chain {
     pub not_after: i64,
     /// Period in which leaf and intermediates are valid.
     pub accepted: Span,
-    /// DER subject of the leaf's issuer, if the chain does not contain it and the leaf is not self-signed.
-    pub missing_issuer: Option<Box<[u8]>>,
+    /// The leaf's issuer, if the chain does not contain it and the leaf is not self-signed.
+    pub missing_issuer: Option<NameId>,
     pub ocsp_responder: Option<String>,
     pub must_staple: bool,
+    pub lacks_client_auth: bool,
 }
 
 impl Chain {
@@ -40,7 +42,10 @@ impl Chain {
         let mut certificates = Vec::with_capacity(ders.len());
         for (line, der) in &ders {
             match X509Certificate::from_der(der) {
-                Ok(([], x509)) => certificates.push(Certificate { line: *line, x509 }),
+                Ok(([], x509)) => {
+                    let (subject, issuer) = (NameId::of(x509.subject()), NameId::of(x509.issuer()));
+                    certificates.push(Certificate { line: *line, subject, issuer, x509 });
+                }
                 _ => return Err(KeyPairError::CertificateInvalid { line: *line }),
             }
         }
@@ -61,6 +66,8 @@ impl Chain {
             missing_issuer: missing_issuer(&chain),
             ocsp_responder: ocsp_responder(leaf),
             must_staple: must_staple(leaf),
+            lacks_client_auth: extensions(leaf)
+                .any(|it| matches!(it, ParsedExtension::ExtendedKeyUsage(usage) if !usage.client_auth)),
             certificates: to_serve(&chain),
         })
     }
@@ -68,6 +75,8 @@ impl Chain {
 
 struct Certificate<'a> {
     line: usize,
+    subject: NameId,
+    issuer: NameId,
     x509: X509Certificate<'a>,
 }
 
@@ -103,13 +112,13 @@ fn accepted(chain: &[Certificate<'_>]) -> Span {
     spans.first().copied().unwrap_or(ALWAYS)
 }
 
-fn missing_issuer(chain: &[Certificate<'_>]) -> Option<Box<[u8]>> {
+fn missing_issuer(chain: &[Certificate<'_>]) -> Option<NameId> {
     let [leaf] = chain else { return None };
-    (!is_self_issued(leaf)).then(|| leaf.x509.issuer().as_raw().into())
+    (!is_self_issued(leaf)).then_some(leaf.issuer)
 }
 
 fn is_self_issued(certificate: &Certificate<'_>) -> bool {
-    certificate.x509.subject().as_raw() == certificate.x509.issuer().as_raw()
+    certificate.subject == certificate.issuer
 }
 
 /// The distinct certificates of `text` in DER, each with its line number.
@@ -159,7 +168,7 @@ fn order(certificates: Vec<Certificate<'_>>, leaf: usize) -> (Vec<Certificate<'_
 /// Compares names and, if both exist, key identifiers (RFC 5280, section 4.2.1.1). Does not verify signatures;
 /// clients do.
 fn may_have_issued(issuer: &Certificate<'_>, child: &Certificate<'_>) -> bool {
-    let named = issuer.x509.subject().as_raw() == child.x509.issuer().as_raw();
+    let named = issuer.subject == child.issuer;
     let own = extensions(issuer).find_map(|extension| match extension {
         ParsedExtension::SubjectKeyIdentifier(key) => Some(key.0),
         _ => None,

@@ -17,11 +17,11 @@ impl ClientKeys {
         schemes.iter().filter_map(|scheme| algorithm_of(*scheme)).fold(Self::NONE, Self::with)
     }
 
-    /// Removes ECDSA keys on curves other than `groups`. This only applies to TLS 1.2 (RFC 8422, section 5.3). A client
-    /// that lists no groups accepts all curves.
+    /// For TLS 1.2: removes ML-DSA, and ECDSA keys on curves other than `groups` (RFC 8422, section 5.3). A client that
+    /// lists no groups accepts all curves.
     #[must_use]
     pub fn on_curves(self, groups: Option<&[NamedGroup]>) -> Self {
-        let Some(groups) = groups else { return self };
+        let groups = groups.unwrap_or(&[NamedGroup::secp256r1, NamedGroup::secp384r1, NamedGroup::secp521r1]);
         let curves = groups.iter().filter_map(|group| match group {
             NamedGroup::secp256r1 => Some(Algorithm::EcdsaP256),
             NamedGroup::secp384r1 => Some(Algorithm::EcdsaP384),
@@ -57,6 +57,9 @@ impl ClientKeys {
 /// In TLS 1.3 each ECDSA scheme has a fixed curve (RFC 8446, section 4.2.3); rustls also enforces that in TLS 1.2.
 fn algorithm_of(scheme: SignatureScheme) -> Option<Algorithm> {
     Some(match scheme {
+        SignatureScheme::ML_DSA_44 => Algorithm::MlDsa44,
+        SignatureScheme::ML_DSA_65 => Algorithm::MlDsa65,
+        SignatureScheme::ML_DSA_87 => Algorithm::MlDsa87,
         SignatureScheme::ECDSA_NISTP256_SHA256 => Algorithm::EcdsaP256,
         SignatureScheme::ECDSA_NISTP384_SHA384 => Algorithm::EcdsaP384,
         SignatureScheme::ECDSA_NISTP521_SHA512 => Algorithm::EcdsaP521,

@@ -20,6 +20,7 @@ pub enum FileContents {
     Key(KeyId),
     /// Certificates and a private key, which may be invalid.
     Both,
+    Pkcs12,
     Other,
 }
 
@@ -32,6 +33,7 @@ impl FileContents {
             (Some(certificates), Err(KeyPairError::KeyMissing)) => certificates,
             (Some(_), _) => Self::Both,
             (None, Ok(key)) => Self::Key(digest(&key.public)),
+            (None, Err(_)) if encoding::is_pkcs12(bytes) => Self::Pkcs12,
             (None, Err(_)) => Self::Other,
         }
     }
@@ -40,7 +42,7 @@ impl FileContents {
     pub fn key(&self) -> Option<KeyId> {
         match self {
             Self::Certificates { key, .. } | Self::Key(key) => Some(*key),
-            Self::Both | Self::Other => None,
+            Self::Both | Self::Pkcs12 | Self::Other => None,
         }
     }
 

@@ -30,6 +30,17 @@ pub(super) fn to_pem(input: &[u8], part: Part) -> Option<Zeroizing<Vec<u8>>> {
     label_of(&decoded, part).map(|label| encode(label, &decoded))
 }
 
+/// Whether `input` starts like a PKCS #12 file, also in base64: a SEQUENCE with version 3 (RFC 7292, section 4).
+pub(super) fn is_pkcs12(input: &[u8]) -> bool {
+    let has_version_3 = |ber: &[u8]| {
+        let [0x30, length, rest @ ..] = ber else { return false };
+        let length_octets = usize::from(length.saturating_sub(0x80));
+        rest.get(length_octets..).is_some_and(|fields| fields.starts_with(&[2, 1, 3, 0x30]))
+    };
+    has_version_3(input)
+        || input.len() <= MAX_PEM_BYTES && decode(input).is_some_and(|ber| has_version_3(&ber))
+}
+
 fn is_pem(input: &[u8]) -> bool {
     memmem::find(input, BEGIN).is_some()
 }
@@ -44,13 +55,11 @@ fn label_of(der: &[u8], part: Part) -> Option<&'static str> {
         return Some("CERTIFICATE");
     }
     let elements = private::elements(sequence.data)?;
-    match elements.first_chunk()?.each_ref().map(|element: &Any<'_>| (element.tag(), element.data)) {
-        // PKCS #12 files have version 3 (RFC 7292, section 4).
-        [(Tag::Integer, [3]), (Tag::Sequence, _)] => Some("PKCS12 PRIVATE KEY"),
-        [(Tag::Integer, _), (Tag::Sequence, _)] => Some("PRIVATE KEY"),
-        [(Tag::Integer, _), (Tag::OctetString, _)] => Some("EC PRIVATE KEY"),
-        [(Tag::Integer, _), (Tag::Integer, _)] => Some("RSA PRIVATE KEY"),
-        [(Tag::Sequence, _), (Tag::OctetString, _)] => Some("ENCRYPTED PRIVATE KEY"),
+    match elements.first_chunk()?.each_ref().map(Any::tag) {
+        [Tag::Integer, Tag::Sequence] => Some("PRIVATE KEY"),
+        [Tag::Integer, Tag::OctetString] => Some("EC PRIVATE KEY"),
+        [Tag::Integer, Tag::Integer] => Some("RSA PRIVATE KEY"),
+        [Tag::Sequence, Tag::OctetString] => Some("ENCRYPTED PRIVATE KEY"),
         _ => None,
     }
 }

@@ -28,9 +28,13 @@ pub enum KeyPairError {
     #[error("the private key in line {line} is encrypted: store it without a passphrase")]
     KeyEncrypted { line: usize },
     #[error(
-        "the private key in line {line} is {what}: use a PEM key for RSA, ECDSA (P-256, P-384, P-521) or Ed25519"
+        "the private key in line {line} is {what}: use a PEM key for RSA, ECDSA (P-256, P-384, P-521), Ed25519 or ML-DSA"
     )]
     KeyUnsupported { line: usize, what: &'static str },
+    #[error(
+        "PKCS #12 is not supported: convert the file to PEM with `openssl pkcs12 -nodes -in FILE -out NAME.pem`"
+    )]
+    Pkcs12(Part),
     #[error("the RSA key has {bits} bits: at least 2048 are required")]
     WeakKey { bits: usize },
     #[error("the RSA key has {bits} bits: at most 4096 are supported")]
@@ -52,7 +56,7 @@ impl KeyPairError {
             Self::KeyMissing | Self::Swapped => "KeyMissing",
             Self::KeyInvalid { .. } => "KeyInvalid",
             Self::KeyEncrypted { .. } => "KeyEncrypted",
-            Self::KeyUnsupported { .. } => "KeyUnsupported",
+            Self::KeyUnsupported { .. } | Self::Pkcs12(_) => "KeyUnsupported",
             Self::WeakKey { .. } => "WeakKey",
             Self::KeyTooLarge { .. } => "KeyTooLarge",
             Self::KeyMismatch => "KeyMismatch",
@@ -62,7 +66,7 @@ impl KeyPairError {
     /// The input that contains the error.
     pub fn part(&self) -> Part {
         match self {
-            Self::TooLarge(part) | Self::PemInvalid { part, .. } => *part,
+            Self::TooLarge(part) | Self::Pkcs12(part) | Self::PemInvalid { part, .. } => *part,
             Self::CertificateMissing
             | Self::TooManyCertificates
             | Self::CertificateInvalid { .. }

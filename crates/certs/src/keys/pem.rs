@@ -6,6 +6,7 @@
 use base64::Engine;
 use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
+use memchr::memmem;
 use zeroize::Zeroizing;
 
 use super::error::{KeyPairError, KeyPairWarning, Part, PemProblem};
@@ -66,9 +67,8 @@ pub(super) fn blocks<'a>(
     let mut blocks = Vec::new();
     let mut open: Option<Block<'_>> = None;
     let mut in_header = false;
-    let line_end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
 
-    for (index, line) in text.split(|&byte| byte == line_end).enumerate() {
+    for (index, line) in lines(text).enumerate() {
         let number = index + 1;
         let mut line = bare(line);
         if let Some(mut block) = open.take() {
@@ -97,6 +97,22 @@ pub(super) fn blocks<'a>(
         Some(block) => Err(invalid(block.line, PemProblem::NotEnded)),
         None => Ok(blocks),
     }
+}
+
+/// Attributes a syntax error in a text with both parts to the block that has it.
+pub(super) fn blame(error: KeyPairError, text: &[u8]) -> KeyPairError {
+    let KeyPairError::PemInvalid { line, problem, .. } = error else { return error };
+    // The line of a wrong END may also start the next block.
+    let lines = lines(text).take(line - usize::from(problem == PemProblem::OtherEnd));
+    let begin = lines.filter_map(|line| line.get(memmem::find(line, BEGIN)? + BEGIN.len()..)).last();
+    let label = begin.and_then(|rest| rest.split(|byte| *byte == b'-').next()).unwrap_or_default();
+    let part = if memmem::find(label, b"CERT").is_some() { Part::Certificate } else { Part::Key };
+    KeyPairError::PemInvalid { part, line, problem }
+}
+
+fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let line_end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
+    text.split(move |&byte| byte == line_end)
 }
 
 /// Removes surrounding whitespace and a byte-order mark.

@@ -67,10 +67,6 @@ impl PrivateKey {
                 PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(der.as_slice())),
                 "PRIVATE KEY",
             ),
-            b"PKCS12 PRIVATE KEY" => {
-                let what = "in a PKCS #12 file (convert it with `openssl pkcs12 -nodes`)";
-                return Err(KeyPairError::KeyUnsupported { line, what });
-            }
             b"OPENSSH PRIVATE KEY" => {
                 return Err(KeyPairError::KeyUnsupported { line, what: "in OpenSSH format" });
             }
@@ -80,7 +76,7 @@ impl PrivateKey {
         // Without the type, rustls would parse ECDSA keys twice, which takes most of the time here.
         let signing = match kind {
             Kind::Ecdsa => sign::any_ecdsa_type(&key),
-            Kind::Rsa | Kind::Ed25519 => sign::any_supported_type(&key),
+            Kind::Rsa | Kind::Ed25519 | Kind::MlDsa => sign::any_supported_type(&key),
         };
         let signing = signing.map_err(|_| invalid())?;
         let algorithm = algorithm_of(&*signing).ok_or_else(invalid)?;
@@ -94,6 +90,7 @@ enum Kind {
     Rsa,
     Ecdsa,
     Ed25519,
+    MlDsa,
 }
 
 fn algorithm_of(key: &dyn SigningKey) -> Option<Algorithm> {
@@ -103,6 +100,9 @@ fn algorithm_of(key: &dyn SigningKey) -> Option<Algorithm> {
         (SignatureScheme::ECDSA_NISTP521_SHA512, Algorithm::EcdsaP521),
         (SignatureScheme::ED25519, Algorithm::Ed25519),
         (SignatureScheme::RSA_PSS_SHA256, Algorithm::Rsa),
+        (SignatureScheme::ML_DSA_44, Algorithm::MlDsa44),
+        (SignatureScheme::ML_DSA_65, Algorithm::MlDsa65),
+        (SignatureScheme::ML_DSA_87, Algorithm::MlDsa87),
     ];
     schemes.into_iter().find(|(scheme, _)| key.choose_scheme(&[*scheme]).is_some()).map(|(_, found)| found)
 }
@@ -119,6 +119,9 @@ mod oid {
     pub const EC: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
     pub const ED25519: &[u8] = &[0x2b, 0x65, 0x70];
     pub const ED448: &[u8] = &[0x2b, 0x65, 0x71];
+    pub const ML_DSA_44: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 3, 17];
+    pub const ML_DSA_65: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 3, 18];
+    pub const ML_DSA_87: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 3, 19];
     pub const P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
     pub const P384: &[u8] = &[0x2b, 0x81, 4, 0, 0x22];
     pub const P521: &[u8] = &[0x2b, 0x81, 4, 0, 0x23];
@@ -167,6 +170,7 @@ fn check_pkcs8(der: &[u8], line: usize) -> Result<Kind, KeyPairError> {
             None => Ok(Kind::Ecdsa),
         },
         oid::ED25519 => Ok(Kind::Ed25519),
+        oid::ML_DSA_44 | oid::ML_DSA_65 | oid::ML_DSA_87 => Ok(Kind::MlDsa),
         oid::ED448 => Err(KeyPairError::KeyUnsupported { line, what: "an Ed448 key" }),
         oid::RSA_PSS => Err(KeyPairError::KeyUnsupported { line, what: "an RSA-PSS key" }),
         _ => Err(KeyPairError::KeyUnsupported { line, what: "of an unknown algorithm" }),

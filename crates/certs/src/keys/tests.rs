@@ -83,10 +83,12 @@ fn der_base64_and_utf16_are_converted_to_pem() {
 
 #[test]
 fn the_error_for_a_pkcs_12_file_names_the_format() {
-    // SEQUENCE { INTEGER 3, SEQUENCE {} }
-    let error = KeyPair::parse(fixture!("p256.crt").as_bytes(), &[0x30, 5, 2, 1, 3, 0x30, 0]).unwrap_err();
-    assert_eq!(error.reason(), "KeyUnsupported");
-    assert!(error.to_string().contains("PKCS #12"), "{error}");
+    // SEQUENCE { INTEGER 3, SEQUENCE {} } in DER, with an indefinite length, and in base64.
+    for file in [&[0x30, 5, 2, 1, 3, 0x30, 0][..], &[0x30, 0x80, 2, 1, 3, 0x30, 0, 0, 0], b"MAUCAQMwAA=="] {
+        let error = KeyPair::parse(fixture!("p256.crt").as_bytes(), file).unwrap_err();
+        assert_eq!((error.reason(), error), ("KeyUnsupported", KeyPairError::Pkcs12(Part::Key)));
+        assert_eq!(KeyPair::parse(file, b"").unwrap_err(), KeyPairError::Pkcs12(Part::Certificate));
+    }
 }
 
 #[test]
@@ -184,6 +186,60 @@ fn errors_in_pem_have_a_line_number() {
         let error = parse(&certificates, &pem.key_pem).unwrap_err();
         assert_eq!(error, KeyPairError::PemInvalid { part: Part::Certificate, line, problem });
     }
+}
+
+#[test]
+fn errors_in_a_combined_file_name_the_damaged_part() {
+    let Sample { pem, .. } = sample();
+    let (leaf, key) = (&pem.leaf_pem, &pem.key_pem);
+    let damages: [fn(&str) -> String; 4] = [
+        |text| format!("{}\n", &text[..100]),
+        |text| text.replace("END ", "END X"),
+        |text| text.replacen("-----\n", "\n", 1),
+        |text| text.replacen("\nM", "\n!", 1),
+    ];
+    for damage in damages {
+        for (good, bad, part) in [(key, damage(leaf), Part::Certificate), (leaf, damage(key), Part::Key)] {
+            for text in [format!("{good}{bad}"), format!("{bad}{good}")] {
+                let error = parse(&text, &text).unwrap_err();
+                assert_eq!((error.reason(), error.part()), ("PemInvalid", part), "{error}");
+            }
+        }
+    }
+}
+
+#[test]
+fn issuers_are_found_by_the_meaning_of_their_names() {
+    use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, Issuer};
+    let named = |name: DnValue| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params
+    };
+    let (ca_key, key) = (rcgen::KeyPair::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+    let issuer = Issuer::new(named("Issuing CA".into()), &ca_key);
+    let leaf = named("a.test".into()).signed_by(&key, &issuer).unwrap().pem();
+    let alone = parse(&leaf, &key.serialize_pem()).unwrap();
+    for (subject, is_issuer) in [
+        (DnValue::PrintableString("Issuing CA".try_into().unwrap()), true),
+        (DnValue::BmpString("Issuing CA".try_into().unwrap()), true),
+        (DnValue::UniversalString("Issuing CA".try_into().unwrap()), true),
+        (DnValue::TeletexString("Issuing CA".try_into().unwrap()), true),
+        (" ISSUING   ca ".into(), true),
+        ("IssuingCA".into(), false),
+    ] {
+        let ca = named(subject.clone()).self_signed(&ca_key).unwrap().pem();
+        let pair = parse(&format!("{leaf}{ca}"), &key.serialize_pem()).unwrap();
+        assert_eq!([pair.issuer().is_some(), alone.lacks_issuer_of(&pair)], [is_issuer; 2], "{subject:?}");
+    }
+}
+
+#[test]
+fn addresses_are_separate_from_names() {
+    let pair = Authority::new("root").pair(&["2001:db8::1", "a.test", "192.0.2.1", "192.0.2.1"]);
+    assert_eq!(*pair.addresses, ["192.0.2.1", "2001:db8::1"].map(|it| it.parse::<IpAddr>().unwrap()));
+    assert_eq!((&*pair.names, &*pair.warnings), (&[host("a.test")][..], &[][..]));
 }
 
 #[test]

@@ -281,12 +281,13 @@ fn candidates(algorithms: &BTreeMap<Algorithm, Inserted>, now: i64) -> Candidate
     candidates.into_iter().map(|(_, pair)| pair.clone()).collect()
 }
 
-/// Lower is preferred. Curves are equal, so that a renewal can change the curve.
+/// Lower is preferred. Curves and parameter sets are equal, so that a renewal can change them.
 fn preference(pair: &KeyPair) -> u8 {
     match pair.inner().algorithm {
-        Algorithm::EcdsaP256 | Algorithm::EcdsaP384 | Algorithm::EcdsaP521 => 0,
-        Algorithm::Ed25519 => 1,
-        Algorithm::Rsa => 2,
+        Algorithm::MlDsa44 | Algorithm::MlDsa65 | Algorithm::MlDsa87 => 0,
+        Algorithm::EcdsaP256 | Algorithm::EcdsaP384 | Algorithm::EcdsaP521 => 1,
+        Algorithm::Ed25519 => 2,
+        Algorithm::Rsa => 3,
     }
 }
 

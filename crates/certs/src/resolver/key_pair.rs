@@ -28,7 +28,7 @@ impl KeyPair {
     /// The leaf is the first certificate that matches the first key. The others may come in any order; those that are
     /// not part of its chain are dropped. Stapling requires the issuer of the leaf in the chain.
     ///
-    /// Keys are RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519, in PKCS #8, PKCS #1 or SEC1.
+    /// Keys are RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521), Ed25519 or ML-DSA, in PKCS #8, PKCS #1 or SEC1.
     ///
     /// # Errors
     ///

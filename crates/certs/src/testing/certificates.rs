@@ -260,6 +260,9 @@ fn authority_params(name: &str) -> CertificateParams {
 
 fn generate(algorithm: Algorithm) -> rcgen::KeyPair {
     let algorithm = match algorithm {
+        Algorithm::MlDsa44 => &rcgen::PKCS_ML_DSA_44,
+        Algorithm::MlDsa65 => &rcgen::PKCS_ML_DSA_65,
+        Algorithm::MlDsa87 => &rcgen::PKCS_ML_DSA_87,
         Algorithm::EcdsaP256 => &rcgen::PKCS_ECDSA_P256_SHA256,
         Algorithm::EcdsaP384 => &rcgen::PKCS_ECDSA_P384_SHA384,
         Algorithm::EcdsaP521 => &rcgen::PKCS_ECDSA_P521_SHA512,

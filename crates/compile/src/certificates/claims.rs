@@ -9,7 +9,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::KeyPair;
+use portcullis_certs::keys::{Algorithm, KeyPair};
 use portcullis_certs::map::{Awaited, Binding, Certificate, HostCertificates};
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, Secret, SecretOrigin};
@@ -120,6 +120,14 @@ impl<'a> Resolver<'a> {
             (Err(Cause::OtherHost), _) => served_before(),
             (Err(Cause::Missing | Cause::Unusable), _) => meant || served_before(),
         }
+    }
+
+    /// The key type of the claim's certificate if that covers `host`, otherwise of its previous one.
+    pub fn algorithm_for(&self, claim: &Claim<'_>, host: &HostPattern) -> Option<Algorithm> {
+        let secret = claim.secret.as_ref()?;
+        let current = self.store.secret(secret).and_then(|secret| secret.pair.as_ref()?.as_ref().ok());
+        let previous = || self.served(secret).next().map(|binding| &binding.certificate.pair);
+        current.filter(|pair| pair.covers(host)).or_else(previous).map(|pair| pair.algorithm)
     }
 
     /// At most one certificate, unless several previous ones are the fallback.

@@ -240,6 +240,17 @@ fn invalid_secrets_are_reported_and_the_default_certificate_is_used() {
 }
 
 #[test]
+fn a_wildcard_of_another_entry_serves_only_clients_that_need_its_key() {
+    let mut world = World::new("www.foo.test");
+    let (exact, wildcard): (&[&str], &[&str]) = (&["www.foo.test"], &["*.foo.test"]);
+    world.secret("exact", &pair(1, exact)).secret("wide", &of_kind(2, Algorithm::Rsa, wildcard));
+    world.ingress("i", 1, &[(wildcard, "wide"), (exact, "exact")]);
+    world.expect(&["01", "02"], &[]);
+    world.secret("wide", &pair(3, wildcard)).expect(&["01"], &[]);
+    world.secret("exact", &of_kind(4, Algorithm::Rsa, exact)).expect(&["04"], &[]);
+}
+
+#[test]
 fn a_wildcard_host_requires_a_certificate_for_this_wildcard() {
     let mut world = World::new("*.foo.test");
     world.secret("www", &pair(1, &["www.foo.test"])).secret("wild", &pair(2, &["*.foo.test"]));

@@ -94,7 +94,7 @@ impl Unit {
             }
             (stem, "crt" | "key") => pair(named(stem, "crt"), named(stem, "key")),
             // No convention names their keys.
-            (_, "cer" | "cert" | "der") => pair(path.to_owned(), path.to_owned()),
+            (_, "cer" | "cert" | "der" | "pfx" | "p12") => pair(path.to_owned(), path.to_owned()),
             _ => None,
         }
     }

@@ -63,6 +63,20 @@ fn expect_in_days(resolver: &Resolver, days: i64, name: &str, pair: &KeyPair) {
 }
 
 #[test]
+fn ml_dsa_is_for_clients_that_support_it() {
+    let (names, ecdsa) = (&["a.test"], pair(&["a.test"]));
+    let tls12 = Client { suites: vec![TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256], ..Client::new() };
+    let older = Client { schemes: vec![SignatureScheme::ECDSA_NISTP256_SHA256], ..Client::new() };
+    for algorithm in [Algorithm::MlDsa44, Algorithm::MlDsa65, Algorithm::MlDsa87] {
+        let ml_dsa = issue(Authority::new("ca").leaf(names).algorithm(algorithm));
+        let resolver = resolver_of(&[&ml_dsa, &ecdsa]);
+        expect(&resolver, "a.test", &ml_dsa);
+        tls12.expect(&resolver, "a.test", &ecdsa);
+        older.expect(&resolver, "a.test", &ecdsa);
+    }
+}
+
+#[test]
 fn the_exact_name_precedes_the_wildcard_and_the_default() {
     let (exact, wildcard, default) = (pair(&["a.x.test"]), pair(&["*.x.test"]), pair(&["default.test"]));
     let resolver = Resolver::new(default.clone());

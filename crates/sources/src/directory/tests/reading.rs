@@ -216,6 +216,24 @@ fn errors_of_a_key_refer_to_its_file() {
 }
 
 #[test]
+fn pkcs_12_files_are_reported_and_do_not_affect_the_pair_beside_them() {
+    let (events, diagnostics) = read(|folder| {
+        let pem = pem(1);
+        fs::write(folder.join("shop.crt"), &pem.certificate).unwrap();
+        fs::write(folder.join("shop.key"), &pem.key).unwrap();
+        for name in ["shop.pfx", "other.P12"] {
+            let export = "pkcs12 -export -in shop.crt -inkey shop.key -passout pass:secret -out".split(' ');
+            let mut openssl = std::process::Command::new("openssl");
+            assert!(openssl.args(export).arg(name).current_dir(folder).status().unwrap().success());
+        }
+    });
+    assert_eq!((names(&events), diagnostics.len()), (vec!["shop".to_owned()], 2));
+    for Diagnostic { severity, message, .. } in diagnostics {
+        assert!(severity == Severity::Warning && message.contains("openssl pkcs12"), "{message}");
+    }
+}
+
+#[test]
 fn diagnostics_of_one_file_are_limited() {
     let (events, diagnostics) = read(|folder| {
         fs::write(folder.join("words.yaml"), "---\nx\n".repeat(10_000)).unwrap();

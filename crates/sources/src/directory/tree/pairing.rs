@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Severity};
-use portcullis_certs::keys::FileContents;
+use portcullis_certs::keys::{FileContents, KeyPairError, Part};
 
 use super::super::diagnostics::file_error;
 use super::super::halves::Half;
@@ -44,6 +44,11 @@ impl Tree {
         let failed = |problem| Err(ReadError { file: file.to_owned(), problem });
         match (half.contents, self.halves.counterpart(&half)) {
             (FileContents::Both, _) => Ok(Read::Contents([bytes.clone(), bytes])),
+            (FileContents::Pkcs12, _) if !expects_pair => {
+                let error = KeyPairError::Pkcs12(Part::Certificate);
+                let diagnostic = file_error(error.reason(), format!("not used: {error}"));
+                Ok(Read::NoSecret(Some(Diagnostic { severity: Severity::Warning, ..diagnostic })))
+            }
             (FileContents::Key(_), Some(_)) => Ok(Read::NoSecret(None)),
             (FileContents::Key(_), None) => failed(FileProblem::CertificateMissing),
             (FileContents::Certificates { .. }, Some(key)) => match self.halves.superseding(&half) {
@@ -58,6 +63,7 @@ impl Tree {
                 Ok(Read::NoSecret(None))
             }
             (FileContents::Certificates { .. }, None) => Ok(unused(&FileProblem::KeyMissing.to_string())),
+            (FileContents::Pkcs12, _) => Ok(Read::Contents([bytes.clone(), bytes])),
             // Decoding reports why the key is invalid, and in which line.
             (FileContents::Other, _) if file == place.unit.path && has_key_block(&bytes) => {
                 Ok(Read::Contents([bytes.clone(), bytes]))

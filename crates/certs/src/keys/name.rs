@@ -1,0 +1,52 @@
+//! Comparison of distinguished names (RFC 5280, section 7.1).
+
+use x509_parser::asn1_rs::{Any, Tag};
+use x509_parser::x509::{AttributeTypeAndValue, X509Name};
+
+use super::sha256;
+
+/// Equal for names that differ only in string types, case, insignificant spaces, or the order within a relative
+/// distinguished name. Unicode is not normalized, which OpenSSL does not do either.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct NameId([u8; 32]);
+
+impl NameId {
+    pub fn of(name: &X509Name<'_>) -> Self {
+        let parts = name.iter_rdn().map(|part| {
+            let mut attributes: Vec<_> = part.iter().map(attribute).collect();
+            attributes.sort_unstable();
+            sha256([attributes.as_flattened()].into_iter())
+        });
+        Self(sha256([parts.collect::<Vec<_>>().as_flattened()].into_iter()))
+    }
+}
+
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> [u8; 32] {
+    let (kind, value) = (attribute.attr_type().as_bytes(), attribute.attr_value());
+    let prepared =
+        text(value).map(|text| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" "));
+    let (tag, value) =
+        prepared.as_ref().map_or((value.tag(), value.data), |it| (Tag::Utf8String, it.as_bytes()));
+    sha256([&kind.len().to_be_bytes()[..], kind, &tag.0.to_be_bytes(), value].into_iter())
+}
+
+/// `None` for other types and invalid encodings, which are compared by their bytes.
+fn text(value: &Any<'_>) -> Option<String> {
+    match value.tag() {
+        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::VisibleString => {
+            String::from_utf8(value.data.to_vec()).ok()
+        }
+        // In practice Latin-1.
+        Tag::TeletexString => characters::<1>(value.data),
+        Tag::BmpString => characters::<2>(value.data),
+        Tag::UniversalString => characters::<4>(value.data),
+        _ => None,
+    }
+}
+
+/// Decodes big-endian code points of `WIDTH` bytes.
+fn characters<const WIDTH: usize>(bytes: &[u8]) -> Option<String> {
+    let (units, []) = bytes.as_chunks::<WIDTH>() else { return None };
+    let code = |unit: &[u8; WIDTH]| unit.iter().fold(0, |code, byte| code << 8 | u32::from(*byte));
+    units.iter().map(|unit| char::from_u32(code(unit))).collect()
+}
