@@ -116,6 +116,11 @@ fn presents_a_client_certificate_that_can_be_rotated() {
     eventually("the new certificate", || status("b") == 200);
     assert_eq!(status("a"), 502, "not over a connection with the old certificate");
 
+    let is_reported = || gateway.admin("/api/v1/diagnostics").contains("lacks clientAuth");
+    assert!(!is_reported());
+    gateway.write("secret.yaml", &secret("own", Some(&new.leaf(&["gateway.example"]).issue()), None));
+    eventually("a warning about the usage", || is_reported() && status("b") == 502);
+
     std::fs::remove_file(gateway.path("manifests/secret.yaml")).unwrap();
     eventually("a closed route", || status("b") == 503);
 }

@@ -47,6 +47,8 @@ fn invalid_client_certificates_get_400_over_every_protocol() {
     assert!(missing.text().contains("client certificate required"), "{}", missing.text());
     let text = edge.show(A, &bad).get(A, "/").text();
     assert!(text.contains("invalid client certificate"), "{text}");
+    let text = edge.show(A, &root.leaf(&["server.example"]).issue()).get(A, "/").text();
+    assert!(text.contains("lacks clientAuth"), "{text}");
     // The connection remains open.
     let mut kept = edge.show(A, &good);
     assert_eq!([kept.get(A, "/").status, kept.get(A, "/").status], [200, 200]);

@@ -53,6 +53,18 @@ impl BackendTlsError {
     }
 }
 
+pub(super) const CLIENT_AUTH_MISSING: &str = "ClientAuthUsageMissing";
+
+/// The warning for a client certificate that backends will reject. It is still presented: some do not check the usage.
+pub(super) fn without_client_auth(secret: &ObjectName, pair: &KeyPair) -> Option<String> {
+    pair.lacks_client_auth.then(|| {
+        format!(
+            "The extended key usage of the certificate in Secret {secret} lacks clientAuth, so backends that verify \
+             client certificates reject it. Public CAs no longer include clientAuth: use a certificate of a private CA."
+        )
+    })
+}
+
 /// Whether connections to a backend use these options.
 pub(super) fn applies(backend: &BackendEffects) -> bool {
     use BackendProtocol::{ClientScheme, Grpcs, Https};

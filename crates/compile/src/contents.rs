@@ -108,7 +108,12 @@ fn backend_certificates(effects: &Effects, store: &Store, _: &Settings, policy: 
     let Some(stated) = effects.backend.tls.as_ref().filter(|_| applies) else { return Ok(()) };
     let tls = backend_tls::resolve(stated, store);
     policy.backend_tls = Some(tls.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
-    Ok(())
+    let Some(Ok(secret)) = &stated.secret else { return Ok(()) };
+    let pair = store.secret(secret).and_then(|secret| secret.pair.as_ref()?.as_ref().ok());
+    pair.and_then(|pair| backend_tls::without_client_auth(secret, pair)).map_or(Ok(()), |message| {
+        let problem = Problem::new("proxy-ssl-secret", backend_tls::CLIENT_AUTH_MISSING, message);
+        Err(Problem { severity: Severity::Warning, ..problem })
+    })
 }
 
 fn response_fields(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {

@@ -14,6 +14,7 @@ const REASONS: &[&str] = &[
     "CertificateMissing",
     "CertificateNotYetValid",
     "ClientAuthConflict",
+    "ClientAuthUsageMissing",
     "ClientCaExpired",
     "DuplicatePath",
     "EmptyRule",

@@ -126,11 +126,16 @@ fn a_terminated_tls_route_is_encrypted_again_with_the_client_certificate() {
                 "listeners: [{listener}], tls: {{backend: {{clientCertificateRef: {{name: client}}}}}}"
             )),
         )
-        .secret("client", &authority.leaf(&["edge.example"]).for_clients().issue())
+        .named("client.yaml", &secret("client", &authority.leaf(&["edge.example"]).for_clients().issue()))
         .manifest(ca(&authority.pem()) + &object("BackendTLSPolicy", "web", &policy))
         .manifest(http_route("web", &format!("{{{TO_WEB}}}")).replace("HTTPRoute", "TLSRoute"))
         .start();
     assert!(get(&mut gateway.tls_client("a.example"), "a.example", "/").starts_with("200 web.example"));
+
+    let is_reported = || gateway.admin("/api/v1/diagnostics").contains("lacks clientAuth");
+    assert!(!is_reported());
+    gateway.write("client.yaml", &secret("client", &authority.leaf(&["edge.example"]).issue()));
+    eventually("a warning about the usage", is_reported);
 }
 
 /// Service `dns`, whose endpoint responds to each datagram with `reply`.

@@ -16,8 +16,9 @@ use super::assessments::{
     RouteAssessment, condition,
 };
 use super::backend_tls;
-use super::parents::{Parents, check_class};
+use super::parents::{CheckedGateway, Parents, check_class};
 use super::state::{self, Dirty};
+use crate::backend_tls::{CLIENT_AUTH_MISSING, without_client_auth};
 use crate::ownership::{CONTESTED, NOT_OWNED};
 use crate::report::Subject;
 use crate::{Compiled, contents};
@@ -81,14 +82,17 @@ impl Compiled {
 
     fn update_gateway_status(&mut self, store: &Store, name: &ObjectName) {
         let state = &mut self.gateways;
-        let assessment =
-            state.parents.get(&(Kind::Gateway, name.clone())).map(|it| state.gateway_assessment(store, it));
+        let object = ObjectRef::new(Kind::Gateway, name);
+        let parent = state.parents.get(&(Kind::Gateway, name.clone()));
+        let assessment = parent.map(|it| state.gateway_assessment(store, it));
+        let warning = parent.and_then(|it| about_client_certificate(&object, &it.gateway));
         if assessment.is_none() {
             state.accepted_sets.remove(name);
         }
-        let object = ObjectRef::new(Kind::Gateway, name);
-        let diagnostics = assessment.as_ref().map(|it| about_parent(&object, &it.conditions, &it.listeners));
-        self.report.set(Subject::Object(object), diagnostics.unwrap_or_default());
+        let diagnostics =
+            assessment.iter().flat_map(|it| about_parent(&object, &it.conditions, &it.listeners));
+        let diagnostics = diagnostics.chain(warning).collect();
+        self.report.set(Subject::Object(object), diagnostics);
         if differs(&self.gateways.assessments.gateways, name, assessment.as_ref()) {
             state::set(&mut self.assessments().gateways, name, assessment);
         }
@@ -177,6 +181,13 @@ fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> O
     let first = conditions.iter().find(|it| !it.holds && !is_reported(it))?;
     let severity = if first.reason == PENDING { Severity::Info } else { Severity::Error };
     Some(Diagnostic::new(severity, object.clone(), field, first.reason, first.message.clone()))
+}
+
+fn about_client_certificate(object: &ObjectRef, gateway: &CheckedGateway) -> Option<Diagnostic> {
+    let secret = &gateway.spec.client_certificate.as_ref()?.name;
+    let message = without_client_auth(secret, gateway.client_certificate.first()?)?;
+    let field = "spec.tls.backend.clientCertificateRef";
+    Some(Diagnostic::new(Severity::Warning, object.clone(), field, CLIENT_AUTH_MISSING, message))
 }
 
 fn about_parent(

@@ -175,7 +175,8 @@ impl ClientAuthorities {
                 Verification { trust: ChainTrust::Good { intermediates }, until }
             }
             Err(fault) => {
-                tracing::debug!(reason = fault.failed(), "client certificate rejected");
+                let missing_usage = (fault == ChainError::Purpose).then_some("clientAuth");
+                tracing::debug!(reason = fault.failed(), missing_usage, "client certificate rejected");
                 Verification { trust: ChainTrust::Bad(fault), until: u64::MAX }
             }
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use rustls::server::ProducesTickets;
 use rustls::{CertificateError, DistinguishedName, Error};
 
-use super::{ChainTrust, ClientAuthorities, Verification};
+use super::{ChainError, ChainTrust, ClientAuthorities, Verification};
 use crate::peer_verifier::{ExpectedClient, ExpectedPeer, PresentedChain};
 use crate::tickets::Tickets;
 
@@ -73,6 +73,8 @@ impl ExpectedPeer for ValidClient {
             ChainTrust::Bad(fault) if fault.is_unknown_authority() => {
                 Err(CertificateError::UnknownIssuer.into())
             }
+            // The client gets the alert `unsupported_certificate`.
+            ChainTrust::Bad(ChainError::Purpose) => Err(CertificateError::InvalidPurpose.into()),
             ChainTrust::Bad(_) => Err(CertificateError::ApplicationVerificationFailure.into()),
         }
     }

@@ -6,7 +6,7 @@ use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
 use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::TlsPort;
-use portcullis_tls::client_auth::{ChainTrust, ClientCertificate};
+use portcullis_tls::client_auth::{ChainError, ChainTrust, ClientCertificate};
 
 use crate::exchange::headers::{
     SSL_CLIENT_CERT, SSL_CLIENT_ISSUER_DN, SSL_CLIENT_SUBJECT_DN, SSL_CLIENT_VERIFY,
@@ -126,21 +126,26 @@ fn unverified(auth: &ClientAuth, route: &Route) -> Result<CertificateFields, Box
 
 const MISSING: Fault = (Reason::ClientCertificateMissing, "client certificate required");
 const BAD: Fault = (Reason::ClientCertificateBad, "invalid client certificate");
+/// Named, because renewals at public CAs remove the usage without any change in the configuration.
+const WRONG_USAGE: Fault = (
+    Reason::ClientCertificateBad,
+    "invalid client certificate: the extended key usage of the certificate or of its issuer lacks clientAuth",
+);
 
 type Fault = (Reason, &'static str);
 
 fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields, Option<Fault>) {
-    use portcullis_tls::client_auth::ChainError::TooLong;
     let fault = match client.trust(&check.authorities, clock::seconds()) {
         ChainTrust::Good { intermediates } if intermediates <= check.depth => {
             return (CertificateFields::new("SUCCESS", client, check), None);
         }
-        ChainTrust::Good { .. } => TooLong,
+        ChainTrust::Good { .. } => ChainError::TooLong,
         ChainTrust::Bad(fault) => fault,
     };
     let passes = check.verify == VerifyClient::Unenforced
         || check.verify == VerifyClient::OptionalNoCa && fault.is_unknown_authority();
-    (CertificateFields::new(fault.failed(), client, check), (!passes).then_some(BAD))
+    let refusal = if fault == ChainError::Purpose { WRONG_USAGE } else { BAD };
+    (CertificateFields::new(fault.failed(), client, check), (!passes).then_some(refusal))
 }
 
 fn cannot_be_checked() -> Box<Refusal> {
