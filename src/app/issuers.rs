@@ -12,12 +12,11 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::fair_queue::one_pass;
 use portcullis_base::names::domains::{is_address, is_for_development};
 use portcullis_base::names::{HostName, HostPattern};
-use portcullis_base::state_files;
 use portcullis_certs::keys::KeyPair;
 use portcullis_compile::Compiled;
 use portcullis_compile::issuance::issued_secret;
-use portcullis_sources::acme::{self, AcmeTask, Issued, Storage, default_renewal};
-use portcullis_sources::local_ca::{self, LocalCa};
+use portcullis_sources::acme::{self, AcmeTask, Issued, Storage};
+use portcullis_sources::local_ca::{self, CurrentCa, LocalCa};
 use portcullis_store::objects::{Kind, Metadata, Object, Secret};
 use portcullis_store::{Changes, Event, Store};
 use tokio::sync::watch;
@@ -32,7 +31,7 @@ const ISSUED_PER_PASS: usize = 128;
 
 #[derive(Default)]
 pub(super) struct Issuers {
-    local_ca: Option<LocalCa>,
+    local_ca: Option<CurrentCa>,
     acme: Option<Acme>,
     /// Why an enabled issuer is not running.
     problems: Vec<String>,
@@ -70,11 +69,8 @@ impl Control {
     /// The stored certificates are unreadable, and the generation that serves now may still have them.
     pub(super) async fn open_issuers(&mut self) -> anyhow::Result<Option<watch::Receiver<Issued>>> {
         let (settings, issuers) = (&self.settings, &mut self.issuers);
-        let mut report = |error| issuers.problems.push(with_causes(&error));
-        if settings.local_ca {
-            let open = || LocalCa::open(&state_files::folder(settings.state_dir.as_deref())?);
-            issuers.local_ca = open().map_err(&mut report).ok();
-        }
+        let report = |error| issuers.problems.push(with_causes(&error));
+        issuers.local_ca = settings.local_ca.then(|| CurrentCa::open(settings.state_dir.clone()));
         let api = self.cluster.as_ref().map(|cluster| &cluster.api);
         let storage = acme::is_enabled(settings).then(|| Storage::new(settings, api).map_err(report));
         let Some(Ok(storage)) = storage else { return Ok(None) };
@@ -179,14 +175,16 @@ impl Issuers {
         }
     }
 
-    /// Returns whether certificates must be issued.
+    /// Returns whether certificates must be issued, or the problem of the CA changed.
     fn renew_local(&mut self, now: i64) -> bool {
+        let Some(ca) = &mut self.local_ca else { return false };
+        let changed = ca.refresh();
         for (host, request) in &self.requests {
-            if matches!(&request.source, Source::LocalCa(Some(pair)) if default_renewal(pair) <= now) {
+            if matches!(&request.source, Source::LocalCa(pair) if ca.is_due(pair.as_deref(), now)) {
                 self.unissued.insert(host.clone());
             }
         }
-        self.has_unissued()
+        changed || self.has_unissued()
     }
 
     pub fn has_unissued(&self) -> bool {
@@ -195,7 +193,7 @@ impl Issuers {
 
     /// Issues certificates of the local CA: a share for each namespace, or `all`.
     pub fn issue_local(&mut self, all: bool) {
-        let Some(ca) = &self.local_ca else { return };
+        let Some(ca) = self.local_ca.as_ref().and_then(CurrentCa::get) else { return self.unissued.clear() };
         let namespace = |host: &&HostPattern| self.requests.get(*host).map(|it| &it.ingress.namespace);
         let (hosts, _) = one_pass(&self.unissued, if all { usize::MAX } else { ISSUED_PER_PASS }, namespace);
         for host in hosts.into_iter().cloned().collect::<Vec<_>>() {
@@ -240,6 +238,7 @@ impl Issuers {
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
         let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
         let problems = self.problems.iter().chain(issued.as_ref().and_then(|issued| issued.problem.as_ref()));
+        let problems = problems.chain(self.local_ca.as_ref().and_then(CurrentCa::problem));
         let general = problems.map(|problem| Diagnostic {
             severity: Severity::Error,
             file: None,
@@ -282,7 +281,8 @@ mod tests {
     fn local_certificates_are_renewed_and_deleted_with_their_host() {
         const DAY: i64 = 24 * 3600;
         let (folder, mut store) = (tempfile::tempdir().unwrap(), Store::new());
-        let mut issuers = Issuers { local_ca: LocalCa::open(folder.path()).ok(), ..Issuers::default() };
+        let mut issuers =
+            Issuers { local_ca: Some(CurrentCa::open(Some(folder.path().into()))), ..Issuers::default() };
         let host = HostPattern::parse("a.test").unwrap();
         issuers.add(host.clone(), ObjectRef::new(Kind::Ingress, &ObjectName::new("default", "a")));
         issuers.issue_local(false);
@@ -298,7 +298,8 @@ mod tests {
     #[test]
     fn a_namespace_with_many_hosts_does_not_delay_the_certificate_of_another() {
         let folder = tempfile::tempdir().unwrap();
-        let mut issuers = Issuers { local_ca: LocalCa::open(folder.path()).ok(), ..Issuers::default() };
+        let mut issuers =
+            Issuers { local_ca: Some(CurrentCa::open(Some(folder.path().into()))), ..Issuers::default() };
         let host = |name: &str| HostPattern::parse(&format!("{name}.test")).unwrap();
         let ingress = |namespace| ObjectRef::new(Kind::Ingress, &ObjectName::new(namespace, "web"));
         (0..1000).for_each(|number| issuers.add(host(&format!("a{number}")), ingress("many")));

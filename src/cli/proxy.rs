@@ -103,6 +103,7 @@ impl ProxyArgs {
         let sites = site::parse(&self.sites)?;
         let ports = self.ports(&sites);
         for Site { host, target } in &sites {
+            local_ca::check_wildcard(host).map_err(|error| error.to_string())?;
             if self.acme_email.is_none() && self.save.is_none() && !local_ca::permits(host) {
                 return Err(format!(
                     "the local CA cannot issue a certificate for {host}: add --acme-email for a public one, or use \

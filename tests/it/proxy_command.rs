@@ -9,6 +9,7 @@ use portcullis::local_ca::LocalCa;
 use portcullis::names::HostPattern;
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::Authority;
+use portcullis::testing::client::Client;
 use portcullis::testing::{eventually, ports};
 use tempfile::TempDir;
 
@@ -97,6 +98,15 @@ fn hosts_are_served_with_verifiable_certificates_from_the_first_connection() {
 }
 
 #[test]
+fn certificates_of_the_local_ca_get_no_hsts() {
+    let (home, backend) = (Home::new(), Backend::echo());
+    let proxy = home.start(&format!("proxy app.internal {}", backend.address().port()));
+    let mut client = Client::tls(([127, 0, 0, 1], proxy.https).into(), Some("app.internal"));
+    let response = client.get("app.internal", "/");
+    assert_eq!((response.status, response.field("strict-transport-security")), (200, None));
+}
+
+#[test]
 fn saved_manifests_are_served_by_the_printed_command() {
     let (home, backend) = (Home::new(), Backend::echo());
     let save = format!("proxy app.test {} --save site/app.yaml", backend.address());
@@ -121,6 +131,7 @@ fn wrong_usage_says_what_to_do() {
         ("app.test 3000 APP.test 4000", "two targets"),
         ("app.test 99999", "from 1 to 65535"),
         ("app.test 3000 --http-port 3000", "the gateway itself"),
+        ("*.localhost 3000", "such as *.app.localhost"),
         ("shop.invalid 3000", "add --acme-email"),
     ] {
         let output = Home::new().run(&format!("proxy {arguments}"), "");

@@ -521,8 +521,8 @@ settings! {
     /// requests.
     no_tls_redirect_locations: Vec<String> = vec!["/.well-known/acme-challenge".into()],
         Dynamic, None, "/.well-known/acme-challenge, /healthz";
-    /// Sends `Strict-Transport-Security` (RFC 6797) over HTTPS, except for `localhost`, `*.localhost`, `*.test` and
-    /// IP addresses.
+    /// Sends `Strict-Transport-Security` (RFC 6797) over HTTPS, except for `localhost`, `*.localhost`, `*.test`,
+    /// IP addresses and certificates of the local CA.
     hsts: bool = true,
         Dynamic, None, "false";
     /// `max-age` of `Strict-Transport-Security`.

@@ -2,6 +2,8 @@
 //!
 //! Name constraints limit the root to reserved domains, so that its key cannot be used to impersonate public sites.
 
+mod current;
+
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -17,6 +19,8 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
+
+pub use current::CurrentCa;
 
 /// Domains that cannot be registered.
 pub const DOMAINS: [&str; 9] = [
@@ -36,6 +40,9 @@ const FOLDER: &str = "local-ca";
 const AUTHORITY: &str = "ca.pem";
 const ROOT: &str = "ca.crt";
 const ROOT_LIFETIME: Duration = Duration::days(3650);
+/// 2025-01-01. A root is in trust stores for years, so its start must not depend on a clock that may be wrong.
+const ROOT_START: OffsetDateTime =
+    OffsetDateTime::UNIX_EPOCH.saturating_add(Duration::seconds(1_735_689_600));
 const LEAF_LIFETIME: Duration = Duration::days(90);
 /// For clients whose clock is behind.
 const BACKDATED: Duration = Duration::hours(1);
@@ -46,12 +53,24 @@ pub struct LocalCa {
     pub root_file: PathBuf,
     /// Unique name of the root in trust stores.
     pub name: String,
+    /// Start of the fingerprint of the root.
+    id: [u8; 4],
 }
 
 /// Whether the name constraints of the root permit `host`.
 pub fn permits(host: &HostPattern) -> bool {
     let (HostPattern::Exact(name) | HostPattern::Wildcard(name)) = host else { return false };
     DOMAINS.iter().any(|domain| is_within(name.as_str(), domain))
+}
+
+/// Rejects a wildcard directly below a top-level domain, such as `*.localhost`.
+pub fn check_wildcard(host: &HostPattern) -> anyhow::Result<()> {
+    match host {
+        HostPattern::Wildcard(parent) if !parent.as_str().contains('.') => anyhow::bail!(
+            "clients reject certificates for {host}: list the names, or use a wildcard such as *.app.{parent}"
+        ),
+        _ => Ok(()),
+    }
 }
 
 impl LocalCa {
@@ -73,29 +92,40 @@ impl LocalCa {
     fn read(folder: &Path) -> anyhow::Result<Self> {
         let text = Zeroizing::new(fs::read(folder.join(AUTHORITY))?);
         let pair = KeyPair::parse(&text, &text)?;
-        anyhow::ensure!(pair.not_after > portcullis_base::clock::now(), "its root certificate has expired");
+        let now = portcullis_base::clock::now();
+        anyhow::ensure!(
+            now >= pair.not_before,
+            "its root certificate is not valid yet: check the clock first"
+        );
+        anyhow::ensure!(now < pair.not_after, "its root certificate has expired: check the clock first");
         let key = rcgen::KeyPair::try_from(pem::private_key(&text)?.as_slice())?;
         let (root, root_file) = (pem::encode("CERTIFICATE", pair.leaf()), folder.join(ROOT));
         if fs::read_to_string(&root_file).ok().as_ref() != Some(&root) {
             state_files::stage(folder, root.as_bytes())?.persist(&root_file)?;
         }
-        let name = format!("portcullis-local-ca-{}", HEXLOWER.encode(&pair.fingerprint[..4]));
-        Ok(Self { issuer: Issuer::from_ca_cert_pem(&root, key)?, root_file, name })
+        let id = std::array::from_fn(|index| pair.fingerprint[index]);
+        let name = format!("portcullis-local-ca-{}", HEXLOWER.encode(&id));
+        Ok(Self { issuer: Issuer::from_ca_cert_pem(&root, key)?, root_file, name, id })
     }
 
     pub fn issue(&self, host: &HostPattern) -> anyhow::Result<KeyPair> {
+        check_wildcard(host)?;
         let mut params = params(vec![host.to_string()], LEAF_LIFETIME)?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         let key = rcgen::KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
-        Ok(KeyPair::parse(certificate.der(), key.serialized_der())?)
+        let mut pair = KeyPair::parse(certificate.der(), key.serialized_der())?;
+        pair.local_root = Some(self.id);
+        Ok(pair)
     }
 }
 
 fn create(folder: &Path) -> anyhow::Result<()> {
     let mut params = params(Vec::new(), ROOT_LIFETIME)?;
+    params.not_before = ROOT_START;
+    params.not_after = params.not_after.max(ROOT_START + ROOT_LIFETIME);
     let name = format!("Portcullis Local CA {:08x}", fastrand::u32(..));
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

@@ -219,7 +219,9 @@ fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestCont
     if let Some(cors) = &context.cors {
         cors.mark(headers);
     }
-    if let Some(hsts) = settings.hsts.as_ref().filter(|_| connection.tls.is_some())
+    // A certificate of the local CA marks a development name, whatever its domain.
+    if let Some(hsts) = &settings.hsts
+        && connection.tls.as_ref().is_some_and(|tls| tls.certificate.pair.local_root.is_none())
         && context.allows_hsts.unwrap_or_else(|| connection.sni().is_some_and(allows_hsts))
     {
         headers.insert(STRICT_TRANSPORT_SECURITY, hsts.clone());

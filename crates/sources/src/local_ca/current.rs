@@ -1,0 +1,100 @@
+//! The local CA of a running gateway, which follows repairs of its files and corrections of the clock.
+
+use std::path::PathBuf;
+
+use portcullis_base::causes::with_causes;
+use portcullis_base::state_files;
+use portcullis_certs::keys::KeyPair;
+
+use super::LocalCa;
+use crate::acme::default_renewal;
+
+pub struct CurrentCa {
+    state_dir: Option<PathBuf>,
+    /// The last one that was usable.
+    ca: Option<LocalCa>,
+    problem: Option<String>,
+}
+
+impl CurrentCa {
+    pub fn open(state_dir: Option<PathBuf>) -> Self {
+        let mut current = Self { state_dir, ca: None, problem: None };
+        current.refresh();
+        current
+    }
+
+    pub fn get(&self) -> Option<&LocalCa> {
+        self.ca.as_ref()
+    }
+
+    /// Why the stored CA is unusable.
+    pub fn problem(&self) -> Option<&String> {
+        self.problem.as_ref()
+    }
+
+    /// Reads the CA again. Returns whether the problem changed.
+    pub fn refresh(&mut self) -> bool {
+        let folder = state_files::folder(self.state_dir.as_deref());
+        // Clients still trust the root of a working CA whose files were deleted, and would not trust a new one.
+        let is_working = self.ca.is_some() && self.problem.is_none();
+        if is_working && folder.as_ref().is_ok_and(|folder| !LocalCa::exists(folder)) {
+            return false;
+        }
+        let opened = folder.map_err(anyhow::Error::from).and_then(|folder| LocalCa::open(&folder));
+        let problem = opened.map(|ca| self.ca = Some(ca)).err().map(|error| with_causes(&error));
+        std::mem::replace(&mut self.problem, problem) != self.problem
+    }
+
+    /// Whether a host with the certificate `pair` needs a new one at `now`, and can get it.
+    pub fn is_due(&self, pair: Option<&KeyPair>, now: i64) -> bool {
+        let Some(ca) = &self.ca else { return false };
+        pair.is_none_or(|pair| {
+            pair.local_root != Some(ca.id) || !(pair.not_before..default_renewal(pair)).contains(&now)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use portcullis_base::clock::now;
+    use portcullis_base::names::HostPattern;
+
+    use super::super::{AUTHORITY, FOLDER};
+    use super::*;
+
+    fn issue(current: &CurrentCa) -> KeyPair {
+        current.get().unwrap().issue(&HostPattern::parse("a.test").unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_damaged_ca_is_reported_until_it_is_deleted() {
+        let state = tempfile::tempdir().unwrap();
+        let folder = state.path().join(FOLDER);
+        fs::create_dir(&folder).unwrap();
+        fs::write(folder.join(AUTHORITY), "damaged").unwrap();
+        let mut current = CurrentCa::open(Some(state.path().into()));
+        assert!(current.problem().is_some_and(|problem| problem.contains("to get a new one")));
+        assert!(!current.refresh() && !current.is_due(None, now()));
+
+        fs::remove_dir_all(&folder).unwrap();
+        assert!(current.refresh() && current.problem().is_none() && current.is_due(None, now()));
+    }
+
+    #[test]
+    fn certificates_follow_the_clock_and_a_new_root() {
+        let state = tempfile::tempdir().unwrap();
+        let mut current = CurrentCa::open(Some(state.path().into()));
+        let pair = issue(&current);
+        assert!(current.is_due(Some(&pair), pair.not_before - 1));
+
+        fs::remove_dir_all(state.path().join(FOLDER)).unwrap();
+        current.refresh();
+        assert!(!current.is_due(Some(&pair), now()), "the deleted CA stays in use");
+
+        LocalCa::open(state.path()).unwrap();
+        current.refresh();
+        assert!(current.is_due(Some(&pair), now()) && !current.is_due(Some(&issue(&current)), now()));
+    }
+}
