@@ -299,7 +299,10 @@ fn a_wider_certificate_serves_clients_that_do_not_support_the_key_of_the_exact_o
         plan = plan.file(&format!("{serial}.pem"), pem.certificates_pem() + &pem.key_pem);
     }
     let site = plan.start();
-    let served = |host, schemes| site.openssl(&["-servername", host, "-sigalgs", schemes]).serial();
+    let served = |host, schemes| {
+        let handshake = site.openssl(&["-servername", host, "-sigalgs", schemes]);
+        if handshake.done { handshake.serial() } else { None }
+    };
     assert_eq!(served("a.wild.test", "RSA-PSS+SHA256:ECDSA+SHA256"), Some(3));
     let hosts = ["a.wild.test", "a.default.test", "alone.test", "b.wild.test"];
     assert_eq!(hosts.map(|host| served(host, "RSA-PSS+SHA256")), [Some(2), Some(1), None, Some(2)]);
