@@ -10,12 +10,12 @@ use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::fair_queue::one_pass;
-use portcullis_base::names::domains::{is_address, is_for_development};
-use portcullis_base::names::{HostName, HostPattern};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::domains::is_for_development;
 use portcullis_certs::keys::KeyPair;
 use portcullis_compile::Compiled;
 use portcullis_compile::issuance::issued_secret;
-use portcullis_sources::acme::{self, AcmeTask, Issued, Storage};
+use portcullis_sources::acme::{self, AcmeTask, Issued, Storage, Subject, Wanted};
 use portcullis_sources::local_ca::{self, CurrentCa, LocalCa};
 use portcullis_store::objects::{Kind, Metadata, Object, Secret};
 use portcullis_store::{Changes, Event, Store};
@@ -43,11 +43,19 @@ pub(super) struct Issuers {
 }
 
 struct Acme {
-    hosts: watch::Sender<BTreeSet<HostName>>,
+    hosts: watch::Sender<Wanted>,
     issued: watch::Receiver<Issued>,
     /// Orders start when the workers can answer challenges.
     waiting: Option<AcmeTask>,
     running: Option<JoinHandle<()>>,
+}
+
+impl Acme {
+    fn want(&self, request: &Request) {
+        let Source::Acme(subject) = &request.source else { return };
+        let new = acme::Request { namespace: request.ingress.namespace.clone() };
+        self.hosts.send_if_modified(|hosts| hosts.insert(subject.clone(), new.clone()) != Some(new));
+    }
 }
 
 struct Request {
@@ -58,7 +66,7 @@ struct Request {
 enum Source {
     /// `None` until the first certificate is issued.
     LocalCa(Option<Arc<KeyPair>>),
-    Acme(HostName),
+    Acme(Subject),
     Rejected(String),
 }
 
@@ -128,7 +136,10 @@ impl Issuers {
         }
         for host in hosts {
             match (compiled.certificate_requester(store, &host), self.requests.get_mut(&host)) {
-                (Some(ingress), Some(request)) => request.ingress = ingress,
+                (Some(ingress), Some(request)) => {
+                    request.ingress = ingress;
+                    self.acme.iter().for_each(|acme| acme.want(request));
+                }
                 (Some(ingress), None) => self.add(host, ingress),
                 (None, Some(_)) => self.remove(host),
                 (None, None) => {}
@@ -138,19 +149,18 @@ impl Issuers {
 
     fn add(&mut self, host: HostPattern, ingress: ObjectRef) {
         let source = self.source_for(&host);
-        if let (Source::Acme(name), Some(acme)) = (&source, &self.acme) {
-            acme.hosts.send_if_modified(|hosts| hosts.insert(name.clone()));
-        }
         if matches!(source, Source::LocalCa(_)) {
             self.unissued.insert(host.clone());
         }
-        self.requests.insert(host.clone(), Request { ingress, source });
+        let request = Request { ingress, source };
+        self.acme.iter().for_each(|acme| acme.want(&request));
+        self.requests.insert(host.clone(), request);
         self.dirty.insert(host);
     }
 
     fn remove(&mut self, host: HostPattern) {
-        if let (HostPattern::Exact(name), Some(acme)) = (&host, &self.acme) {
-            acme.hosts.send_if_modified(|hosts| hosts.remove(name));
+        if let (Some(subject), Some(acme)) = (Subject::of(&host), &self.acme) {
+            acme.hosts.send_if_modified(|hosts| hosts.remove(&subject).is_some());
         }
         self.requests.remove(&host);
         self.unissued.remove(&host);
@@ -160,11 +170,9 @@ impl Issuers {
     fn source_for(&self, host: &HostPattern) -> Source {
         let is_local =
             if self.acme.is_some() { is_for_development(&host.to_string()) } else { local_ca::permits(host) };
-        match (&self.local_ca, &self.acme, host) {
+        match (&self.local_ca, &self.acme, Subject::of(host)) {
             (Some(_), ..) if is_local => Source::LocalCa(None),
-            (_, Some(_), HostPattern::Exact(name)) if !is_address(name.as_str()) => {
-                Source::Acme(name.clone())
-            }
+            (_, Some(_), Some(subject @ Subject::Name(_))) => Source::Acme(subject),
             (_, Some(_), _) => Source::Rejected(
                 "ACME is not used for wildcards and IP addresses: provide a certificate".into(),
             ),

@@ -48,7 +48,15 @@ impl Backend {
     }
 
     pub fn secured_echo(pair: &PemPair) -> Self {
-        Self::start(Some(server_config(pair, &["http/1.1"])), Bodies::Read, echo)
+        Self::secured(pair, echo)
+    }
+
+    /// Like [`Self::on_request`], over TLS.
+    pub fn secured(
+        pair: &PemPair,
+        handler: impl Fn(&mut Request, &mut Wire) -> After + Send + Sync + 'static,
+    ) -> Self {
+        Self::start(Some(server_config(pair, &["http/1.1"])), Bodies::Read, handler)
     }
 
     /// Returns the SNI and the cipher suite of the connection. With `clients`, requires a client certificate issued

@@ -1,15 +1,19 @@
-//! Replicas that share their ACME state in a Secret.
+//! Replicas that share their ACME state in Secrets.
 
 use std::fs;
 
+use portcullis::testing::certificates::Authority;
 use portcullis::testing::pebble::{Pebble, served};
-use serde_json::json;
+use serde_json::{Map, json};
 
+use super::chart::{helm, rendered};
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
 use super::rights::{RBAC, kubeconfig};
 use super::secrets::ingress;
 use super::{eventually, required};
+
+const ROLE: &str = include_str!("../../config/kubernetes/optional/acme.yaml");
 
 #[test]
 #[ignore = "requires a control plane and Pebble: cargo xtask test cluster"]
@@ -32,7 +36,7 @@ fn replicas_order_once_with_the_provided_permissions() {
         }
     });
 
-    plane.apply(include_str!("../../config/kubernetes/optional/acme.yaml"));
+    plane.apply(ROLE);
     plane.apply(&ingress("portcullis", "shop", "shop.example", "null"));
     let [first, second] = replicas.each_ref().map(|replica| {
         eventually("a certificate", || {
@@ -43,4 +47,60 @@ fn replicas_order_once_with_the_provided_permissions() {
     let late = Gateway::start(&kubeconfig, &arguments);
     assert_eq!(served(late.https_address(), "shop.example"), Some(first));
     assert_eq!(pebble.issued(), 1);
+}
+
+#[test]
+#[ignore = "requires a control plane and Pebble: cargo xtask test cluster"]
+fn a_full_secret_evicts_deleted_hosts_until_the_role_names_shards() {
+    let mut pebble = Pebble::new(required::tool_folder("pebble"));
+    let plane = ControlPlane::start();
+    plane.namespace("portcullis");
+    plane.apply(RBAC);
+    plane.apply(&ROLE.replace("portcullis-acme-", "other-"));
+    let pair = Authority::new("ca").leaf(&["deleted.example"]).issue().parse();
+    let certificate =
+        json!({ "pem": pair.to_pem(), "directory": pebble.directory(), "not_after": pair.not_after });
+    let host = json!({ "revision": 2, "certificate": certificate });
+    let count = 960 * 1024 / (host.to_string().len() + 20);
+    let hosts: Map<_, _> =
+        (0..count).map(|number| (format!("deleted-{number:04}.test"), host.clone())).collect();
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": { "namespace": "portcullis", "name": "portcullis-acme" },
+        "stringData": { "state.json": json!({ "hosts": hosts }).to_string() },
+    });
+    plane.kubectl_with(&["create", "-f", "-"], &secret.to_string());
+
+    let (settings, kubeconfig) = (plane.path().join("acme.yaml"), kubeconfig(&plane, "portcullis"));
+    fs::write(&settings, pebble.settings()).unwrap();
+    let arguments = ["--acme-secret=portcullis/portcullis-acme", "--settings", settings.to_str().unwrap()];
+    let issue = |pebble: &mut Pebble, name: &str| {
+        let (gateway, host) = (Gateway::start(&kubeconfig, &arguments), format!("{name}.example"));
+        pebble.stop();
+        pebble.start(gateway.http_address(), gateway.https_address(), json!({}));
+        plane.apply(&ingress("portcullis", name, &host, "null"));
+        eventually("a certificate", || served(gateway.https_address(), &host).ok_or_else(|| gateway.log()))
+    };
+    let has_shard = || plane.kubectl(&["-n", "portcullis", "get", "secrets", "-o=name"]).contains("-acme-");
+    let first = issue(&mut pebble, "first");
+    assert!(!has_shard());
+    plane.apply(ROLE);
+    let second = issue(&mut pebble, "second");
+    assert!(has_shard());
+    let late = Gateway::start(&kubeconfig, &arguments);
+    let served = ["first.example", "second.example"].map(|host| served(late.https_address(), host));
+    assert_eq!(served, [Some(first), Some(second)]);
+}
+
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
+fn the_chart_names_the_same_secrets_as_the_role() {
+    let names = |manifests: &str| -> Vec<serde_json::Value> {
+        let objects: Vec<serde_json::Value> = serde_saphyr::from_multiple(manifests).unwrap();
+        let is_acme = |name: &&serde_json::Value| name.as_str().unwrap().contains("acme");
+        let rules = objects.iter().filter_map(|object| object["rules"].as_array()).flatten();
+        rules.filter_map(|rule| rule["resourceNames"].as_array()).flatten().filter(is_acme).cloned().collect()
+    };
+    let values = "controller: { config: { acme-secret: '{{ .Release.Namespace }}/portcullis-acme' } }";
+    assert_eq!((names(&rendered(&helm(), values)), names(ROLE).len()), (names(ROLE), 65));
+    assert!(names(&rendered(&helm(), "{}")).is_empty());
 }

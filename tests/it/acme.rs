@@ -1,4 +1,6 @@
-//! ACME against Pebble.
+//! ACME against Pebble, and against a CA that fails on request.
+
+mod scripted_ca;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -15,6 +17,7 @@ use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
 use crate::proxy_command::curl;
 use crate::required;
+use scripted_ca::ScriptedCa;
 
 fn pebble() -> Pebble {
     Pebble::new(required::tool_folder("pebble"))
@@ -210,6 +213,29 @@ fn a_domain_moves_to_an_account_with_external_binding() {
 
 #[test]
 #[ignore = "requires Pebble: cargo xtask test it"]
+fn the_fallback_issues_with_its_profile_what_the_first_ca_refuses() {
+    let (mut first, mut second) = (pebble(), pebble());
+    let accounts = json!([{
+        "fallback": true, "email": "it@example.com", "directory": second.directory(), "roots": second.roots(),
+        "profile": "short",
+    }]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, accounts.to_string()).unwrap();
+    let settings = format!("acme-profile: unknown\nacme-accounts: {}", file.path().display());
+    let gateway = setup(&first).setting(&settings).start();
+    first.start(gateway.http, gateway.https, json!({ "profiles": { "only": { "validityPeriod": 99_999 } } }));
+    let profiles = json!({ "long": { "validityPeriod": 7_776_000 }, "short": { "validityPeriod": 576_000 } });
+    second.start(gateway.http, gateway.https, json!({ "profiles": profiles }));
+    add(&gateway, "a.example");
+    let der = certificate(&gateway, "a.example");
+    let (_, leaf) = x509_parser::parse_x509_certificate(&der).unwrap();
+    assert!(leaf.validity().not_after.timestamp() - leaf.validity().not_before.timestamp() <= 576_000);
+    assert_eq!((first.issued(), second.issued()), (0, 1));
+    reported(&gateway, "the CA has no profile unknown: set acme-profile to one of its own (only)");
+}
+
+#[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
 fn a_damaged_state_is_reported_without_its_content_and_not_overwritten() {
     const DAMAGED: &str = r#"{"hosts": "confidential"}"#;
     let mut pebble = pebble();
@@ -233,4 +259,26 @@ fn a_ca_with_an_untrusted_certificate_gets_no_request() {
     let setup = Setup::new().setting(&directory).setting("acme-email: ops@example.com\nstate-dir: state");
     reported(&setup.ingress(&ingress("a.example")).start(), "unknown authority");
     assert!(server.requests().is_empty());
+}
+
+#[test]
+fn errors_of_the_ca_cost_neither_a_certificate_nor_the_exemption_of_a_renewal() {
+    let ca = ScriptedCa::start();
+    ca.state.lock().unwrap().errors = vec![("/certificate", 503, "serverInternal")];
+    let setup = Setup::new().setting(&ca.settings()).setting("state-dir: state");
+    let gateway = setup.ingress(&ingress("a.example")).start();
+    let wait_until_served = |number: usize| {
+        eventually("a certificate", || {
+            let served = gateway.tls_client("a.example").wire.certificate().to_vec();
+            ca.state.lock().unwrap().issued.get(number).is_some_and(|issued| **issued.der() == served)
+        });
+    };
+    reported(&gateway, "as scripted");
+    wait_until_served(0);
+
+    ca.state.lock().unwrap().errors =
+        vec![("/new-order", 500, "serverInternal"), ("/new-order", 409, "alreadyReplaced")];
+    gateway.restart();
+    wait_until_served(1);
+    assert_eq!(ca.state.lock().unwrap().replaces, [false, true, true, false]);
 }

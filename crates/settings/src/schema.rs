@@ -373,6 +373,10 @@ settings! {
     /// File with the HMAC key for `acme-eab-key-id`, in base64url.
     acme_eab_key_file: Option<PathBuf> = None,
         Restart("issuers are started with the process"), None, "/etc/portcullis/eab-key";
+    /// Certificate profile of the CA, such as `tlsserver` or `shortlived`. Applies from the next renewal. Default: that
+    /// of the CA.
+    acme_profile: Option<String> = None,
+        Restart("issuers are started with the process"), None, "shortlived";
     /// YAML file with ACME accounts for particular domains, see [certificates.md](certificates.md#several-accounts).
     acme_accounts: Option<PathBuf> = None,
         Restart("issuers are started with the process"), None, "/etc/portcullis/acme-accounts.yaml";

@@ -1,21 +1,41 @@
-//! ACME client (RFC 8555): orders and renews one certificate per host (`docs/adr/0032-acme-with-shared-state.md`).
+//! ACME client (RFC 8555): orders and renews one certificate per name (`docs/adr/0052-acme-planner.md`).
 //!
 //! ```text
-//! hosts ──► task ──► order ──► storage ──► task of every replica ──► Issued, challenges for the data plane
+//! wanted ──► planner ──► jobs ──► CA
+//!              ▲  │        │
+//!              │  │        ▼
+//!              └──┼──── storage ◄──► other replicas
+//!                 ▼
+//!        Issued, challenges for the data plane
 //! ```
 //!
-//! Certificates and challenges reach the data plane only through the storage, so the replica that orders is no
-//! special case.
+//! `planner`, `record` and `document` have no I/O and no clock, so `simulation` runs them through a year. Certificates
+//! and challenges reach the data plane only through the storage: the replica that orders is no special case.
+//!
+//! Times are in seconds since the Unix epoch.
 
 mod accounts;
+mod certificate;
+mod challenge;
+mod document;
+mod format;
 mod http;
 mod order;
+mod planner;
+mod record;
 mod renewal;
-mod state;
+mod session;
+mod setback;
+#[cfg(test)]
+mod simulation;
 mod storage;
+mod subject;
 mod task;
+#[cfg(test)]
+mod testing;
 
 pub use accounts::is_enabled;
 pub use renewal::default_renewal;
 pub use storage::Storage;
-pub use task::{AcmeTask, Issued};
+pub use subject::{Request, Subject, Wanted};
+pub use task::{AcmeTask, Issued, Revoked};

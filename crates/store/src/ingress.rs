@@ -192,11 +192,9 @@ fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     if set.tls.is_empty() {
         return Vec::new();
     }
-    if set.named_hosts().next().is_none() {
-        let names_secret = set.tls.iter().any(|entry| entry.secret.name().is_some());
+    if set.named_hosts().next().is_none() && set.tls.iter().any(|entry| entry.secret.name().is_some()) {
         let message = "rules without a host are served with the default certificate: add a host to the rules to use this Secret";
-        let ignored = || Diagnostic::new(Severity::Warning, set.object(), "spec.tls", "TlsIgnored", message);
-        return names_secret.then(ignored).into_iter().collect();
+        return vec![Diagnostic::new(Severity::Warning, set.object(), "spec.tls", "TlsIgnored", message)];
     }
     let effects = &set.host_effects;
     let own = set.hosts.iter().map(|rules| &rules.host);

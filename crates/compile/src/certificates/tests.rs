@@ -269,6 +269,8 @@ fn rules_without_a_host_use_the_default_certificate() {
 
 #[test]
 fn tls_hosts_without_a_rule_are_reported() {
+    let automatic = ingress("i", 1, &[], &[(&["www.foo.test"], "")]);
+    assert_eq!(about_tls(&automatic), [("spec.tls[0].hosts[0]".into(), "TlsHostWithoutRule")]);
     let tls: &[(&[&str], &str)] = &[(&["a.test", "b.test", "*.foo.test"], "s")];
     let found = about_tls(&ingress("i", 1, &["a.test", "x.foo.test"], tls));
     assert_eq!(found, [("spec.tls[0].hosts[1]".into(), "TlsHostWithoutRule")]);

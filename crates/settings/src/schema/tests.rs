@@ -51,6 +51,7 @@ fn lists_settings_that_require_a_restart() {
         "acme-eab-key-id",
         "acme-email",
         "acme-on-demand",
+        "acme-profile",
         "acme-roots",
         "acme-secret",
         "admin-bind-address",

@@ -12,8 +12,9 @@ use portcullis_base::names::responder::ResponderUrl;
 use portcullis_base::text;
 use portcullis_settings::Settings;
 use serde::Deserialize;
-use tokio::sync::Mutex;
 use zeroize::Zeroizing;
+
+use super::subject::Subject;
 
 pub fn is_enabled(settings: &Settings) -> bool {
     settings.acme_email.is_some() || settings.acme_accounts.is_some()
@@ -22,24 +23,29 @@ pub fn is_enabled(settings: &Settings) -> bool {
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct AccountConfig {
-    /// Empty for the account of all other hosts.
+    /// Empty for the account of all other hosts, and for its fallback.
+    #[serde(default)]
     domains: Vec<String>,
     pub email: String,
     pub directory: String,
     pub roots: Option<PathBuf>,
     eab_key_id: Option<String>,
     eab_key_file: Option<PathBuf>,
-    /// Concurrent orders must not each register the account.
-    #[serde(skip)]
-    pub registering: Mutex<()>,
+    pub profile: Option<String>,
+    /// Used only if the first CA of a name does not issue.
+    #[serde(default)]
+    fallback: bool,
 }
 
+#[derive(Default)]
 pub struct Accounts(Vec<Rc<AccountConfig>>);
 
 impl Accounts {
     pub fn load(settings: &Settings) -> anyhow::Result<Self> {
         let mut accounts = match &settings.acme_accounts {
-            Some(file) => read(file).with_context(|| format!("acme-accounts: {}", file.display()))?,
+            Some(file) => read_text(file)
+                .and_then(|text| parse(&text))
+                .with_context(|| format!("acme-accounts: {}", file.display()))?,
             None => Vec::new(),
         };
         if let Some(email) = &settings.acme_email {
@@ -50,29 +56,47 @@ impl Accounts {
                 roots: settings.acme_roots.clone(),
                 eab_key_id: settings.acme_eab_key_id.clone(),
                 eab_key_file: settings.acme_eab_key_file.clone(),
-                registering: Mutex::default(),
+                profile: settings.acme_profile.clone(),
+                fallback: false,
             };
             accounts.push(account.validated().map_err(|error| anyhow!("acme-{error:#}"))?);
         }
         Ok(Self(accounts.into_iter().map(Rc::new).collect()))
     }
 
-    /// The account with the longest domain that contains `host`.
-    pub fn of(&self, host: &HostName) -> Option<&Rc<AccountConfig>> {
-        let domains =
-            self.0.iter().flat_map(|account| account.domains.iter().map(move |domain| (domain, account)));
-        let matching = domains.filter(|(domain, _)| is_within(host.as_str(), domain));
-        let longest = matching.max_by_key(|(domain, _)| domain.len()).map(|(_, account)| account);
-        longest.or_else(|| self.0.iter().find(|account| account.domains.is_empty()))
+    #[cfg(test)]
+    pub fn from_yaml(text: &str) -> Self {
+        Self(parse(text).unwrap().into_iter().map(Rc::new).collect())
+    }
+
+    pub fn all(&self) -> &[Rc<AccountConfig>] {
+        &self.0
+    }
+
+    /// Positions of the account with the longest domain that contains `subject`, and of its fallback.
+    ///
+    /// The domain of the fallback must be at least as long, so that a public CA never learns the names of a private
+    /// one by default.
+    pub fn of(&self, subject: &Subject) -> Vec<usize> {
+        let best = |is_candidate: &dyn Fn(&AccountConfig) -> bool| {
+            let candidates = self.0.iter().enumerate().filter(|(_, account)| is_candidate(account));
+            candidates.filter_map(|(position, account)| Some((account.matches(subject)?, position))).max()
+        };
+        let Some((length, first)) = best(&|account| !account.fallback) else { return Vec::new() };
+        let fallback = best(&|account| account.fallback && account.directory != self.0[first].directory);
+        [first].into_iter().chain(fallback.filter(|it| it.0 >= length).map(|it| it.1)).collect()
     }
 }
 
-fn read(file: &Path) -> anyhow::Result<Vec<AccountConfig>> {
+fn parse(text: &str) -> anyhow::Result<Vec<AccountConfig>> {
     let mut options = serde_saphyr::Options::default();
     options.with_snippet = false;
-    let accounts: Vec<AccountConfig> = serde_saphyr::from_str_with_options(&read_text(file)?, options)?;
+    let accounts: Vec<AccountConfig> = serde_saphyr::from_str_with_options(text, options)?;
     let validate = |(account, number): (AccountConfig, usize)| {
-        ensure!(!account.domains.is_empty(), "account {number}: domains: list at least one");
+        ensure!(
+            account.fallback || !account.domains.is_empty(),
+            "account {number}: domains: list at least one"
+        );
         account.validated().with_context(|| format!("account {number}"))
     };
     accounts.into_iter().zip(1..).map(validate).collect()
@@ -83,6 +107,13 @@ fn read_text(file: &Path) -> anyhow::Result<Zeroizing<String>> {
 }
 
 impl AccountConfig {
+    /// The length of the longest domain that contains `subject`; 0 for an account without domains.
+    fn matches(&self, subject: &Subject) -> Option<usize> {
+        let name = subject.domain().cloned().or_else(|| subject.host())?;
+        let matching = self.domains.iter().filter(|domain| is_within(name.as_str(), domain));
+        matching.map(String::len).max().or(self.domains.is_empty().then_some(0))
+    }
+
     /// Errors start with the name of the field.
     fn validated(mut self) -> anyhow::Result<Self> {
         ensure!(self.email.contains('@'), "email: expected an address such as you@example.com");
@@ -113,5 +144,24 @@ impl AccountConfig {
         let key =
             key.map_err(|_| anyhow!("{} must contain only the HMAC key, in base64url", file.display()))?;
         Ok(Some(ExternalAccountKey::new(id.clone(), &Zeroizing::new(key))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acme::testing::subject;
+
+    #[test]
+    fn a_fallback_covers_no_name_of_a_more_specific_account() {
+        let accounts = Accounts::from_yaml(
+            "- { domains: [example], email: a@example.com, directory: 'https://public.example/' }
+- { domains: [corp.example], email: a@example.com, directory: 'https://private.example/' }
+- { domains: [example, test], email: a@example.com, directory: 'https://second.example/', fallback: true }
+- { email: a@example.com, directory: 'https://third.example/', fallback: true }",
+        );
+        assert_eq!(accounts.of(&subject("shop.example")), [0, 2]);
+        assert_eq!(accounts.of(&subject("*.corp.example")), [1]);
+        assert!(accounts.of(&subject("a.test")).is_empty());
     }
 }

@@ -2,14 +2,16 @@
 
 use std::path::Path;
 use std::pin::Pin;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
-use http::header::HOST;
-use http::{Request, Response};
+use http::header::{DATE, HOST, RETRY_AFTER};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
-use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
 use portcullis_base::names::responder::ResponderUrl;
 use portcullis_base::outgoing::{self, Rules};
 use portcullis_base::{http_exchange, text};
@@ -19,16 +21,58 @@ use tokio::time::timeout;
 /// In bytes. The largest responses are certificate chains.
 const MAX_BODY: usize = 256 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// In seconds: the longest window of a known rate limit.
+const MAX_RETRY_AFTER: u64 = 7 * 24 * 3600;
 
-pub struct Transport(ClientTls);
+/// Stops all requests to a CA while it is closed.
+#[derive(Default)]
+pub struct Gate(Arc<AtomicBool>);
+
+impl Gate {
+    pub fn set_closed(&self, is_closed: bool) {
+        self.0.store(is_closed, Ordering::Relaxed);
+    }
+
+    pub fn line(&self) -> Line {
+        Line { is_closed: self.0.clone(), last: Arc::default() }
+    }
+}
+
+/// Carries what the library drops from the transport to the session that uses it.
+#[derive(Clone)]
+pub struct Line {
+    is_closed: Arc<AtomicBool>,
+    last: Arc<Mutex<Exchange>>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Exchange {
+    /// `None` without a response.
+    pub status: Option<StatusCode>,
+    /// In seconds.
+    pub retry_after: Option<i64>,
+    pub is_for_nonce: bool,
+}
+
+impl Line {
+    pub fn last(&self) -> Exchange {
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record(&self, exchange: Exchange) {
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = exchange;
+    }
+}
+
+pub struct Transport(ClientTls, Line);
 
 impl Transport {
     /// Without `roots`, the server must have a certificate of a public CA.
-    pub fn new(roots: Option<&Path>) -> anyhow::Result<Self> {
-        let Some(file) = roots else { return Ok(Self(ClientTls::verified(Roots::WebPki)?)) };
+    pub fn new(roots: Option<&Path>, line: Line) -> anyhow::Result<Self> {
+        let Some(file) = roots else { return Ok(Self(ClientTls::verified(Roots::WebPki)?, line)) };
         let context = || format!("root certificates in {}", file.display());
         let pem = text::read(file).with_context(context)?;
-        Ok(Self(ClientTls::verified(Roots::Pem(&pem)).with_context(context)?))
+        Ok(Self(ClientTls::verified(Roots::Pem(&pem)).with_context(context)?, line))
     }
 }
 
@@ -37,16 +81,52 @@ impl HttpClient for Transport {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let tls = self.0.clone();
+        let (tls, line) = (self.0.clone(), self.1.clone());
         Box::pin(async move {
-            let url = request.uri().to_string();
-            let response = timeout(TIMEOUT, send(&tls, &url, request)).await;
-            match response.unwrap_or_else(|_| Err(anyhow!("no response within {} s", TIMEOUT.as_secs()))) {
-                Ok(response) => Ok(response.map(Full::new).into()),
-                Err(error) => Err(Error::Other(format!("{url}: {error}").into())),
+            let (url, is_for_nonce) = (request.uri().to_string(), request.method() == Method::HEAD);
+            let failed = |error| Error::Other(format!("{url}: {error}").into());
+            line.record(Exchange::default());
+            if line.is_closed.load(Ordering::Relaxed) {
+                return Err(failed(anyhow!("the CA is unavailable")));
             }
+            let response = timeout(TIMEOUT, send(&tls, &url, request)).await;
+            let response =
+                response.unwrap_or_else(|_| Err(anyhow!("no response within {} s", TIMEOUT.as_secs())));
+            let mut response = response.map_err(failed)?;
+            let status = response.status();
+            line.record(Exchange {
+                status: Some(status),
+                retry_after: retry_after(response.headers()),
+                is_for_nonce,
+            });
+            // The library requires the field for renewal information, and panics on large values.
+            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(0));
+            if !status.is_success() {
+                // The library would report the error page of a proxy, or an error of the directory, as invalid JSON.
+                let problem = serde_json::from_slice::<Problem>(response.body()).ok();
+                let problem = problem.filter(|it| it.r#type.is_some() || it.detail.is_some());
+                let problem = problem.ok_or_else(|| failed(anyhow!("HTTP status {status}")))?;
+                if problem.r#type.as_deref() != Some("urn:ietf:params:acme:error:badNonce") {
+                    return Err(problem.into());
+                }
+            }
+            Ok(response.map(Full::new).into())
         })
     }
+}
+
+/// In seconds, plus one, because times are rounded down. A date counts from that of the response, not from our clock.
+fn retry_after(headers: &HeaderMap) -> Option<i64> {
+    let text = |name| headers.get(name)?.to_str().ok();
+    let date = |name| httpdate::parse_http_date(text(name)?).ok();
+    let value = text(RETRY_AFTER)?;
+    let seconds = if !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit()) {
+        value.parse().unwrap_or(u64::MAX)
+    } else {
+        let sent = date(DATE).unwrap_or_else(SystemTime::now);
+        date(RETRY_AFTER)?.duration_since(sent).unwrap_or_default().as_secs()
+    };
+    (seconds > 0).then(|| seconds.min(MAX_RETRY_AFTER).cast_signed() + 1)
 }
 
 async fn send(
@@ -63,9 +143,27 @@ async fn send(
 
     let connection = outgoing::connect(&target, Rules::TRUSTED).await?;
     let stream = tls.connect(connection.stream, &target.host(), connection.peer, Alpn::Http1).await?;
-    let response = http_exchange::response(stream, request, MAX_BODY).await?;
-    // The library would report the error page of a proxy as invalid JSON.
-    let is_problem = response.body().trim_ascii_start().starts_with(b"{");
-    ensure!(response.status().is_success() || is_problem, "HTTP status {}", response.status());
-    Ok(response)
+    Ok(http_exchange::response(stream, request, MAX_BODY).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_a_bounded_delay() {
+        for (value, seconds) in [
+            ("120", Some(121)),
+            ("99999999999999999999999", Some(604_801)),
+            ("Sun, 06 Nov 1994 09:49:37 GMT", Some(3601)),
+            ("Sun, 06 Nov 1994 07:49:37 GMT", None),
+            ("0", None),
+            ("-5", None),
+            ("", None),
+        ] {
+            let fields = [(DATE, "Sun, 06 Nov 1994 08:49:37 GMT"), (RETRY_AFTER, value)];
+            let headers = fields.map(|(name, value)| (name, HeaderValue::from_static(value)));
+            assert_eq!(retry_after(&headers.into_iter().collect()), seconds, "{value}");
+        }
+    }
 }

@@ -1,230 +1,344 @@
-//! Exchanges with a CA: accounts, orders and renewal information.
+//! Runs the jobs of the planner. Each step of an order is stored before the next begins, so any process can resume it.
 
-use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
-use futures_util::FutureExt;
-use instant_acme::{
-    Account, AuthorizationStatus, CertificateIdentifier, ChallengeType, Error, Identifier, NewAccount,
-    NewOrder, Order, OrderStatus, Problem, RetryPolicy,
-};
+use instant_acme::{AuthorizationStatus, ChallengeStatus, OrderStatus};
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
-use portcullis_base::names::{HostName, HostPattern};
+use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
-use portcullis_settings::choices::AcmeChallenge;
-use tokio::time::{sleep, timeout};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::accounts::AccountConfig;
-use super::http::Transport;
-use super::renewal::{Suggestion, default_renewal};
-use super::state::{AcmeState, StoredCertificate};
+use super::certificate::{Certificate, Confidential, Pem};
+use super::challenge::{Proof, Solver, challenge_type};
+use super::document::{Claim, Document, Pause, Place};
+use super::http::Gate;
+use super::planner::{Check, Job, Order, Ordered, Report};
+use super::record::{LEASE, PendingOrder, Record};
+use super::renewal::Suggestion;
+use super::session::{Refusal, Session, register};
+use super::setback::{Cause, Setback};
 use super::storage::Storage;
+use super::subject::{Subject, Wanted};
 
-const TIMEOUT: Duration = Duration::from_secs(240);
-/// In seconds. Longer than an order, with room for differing clocks.
-const LEASE: i64 = 300;
-/// Time for all replicas to read a challenge before the CA validates it.
-const PROPAGATION: Duration = Duration::from_secs(2);
-const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(TIMEOUT);
+const HEARTBEAT: Duration = Duration::from_secs(LEASE.unsigned_abs() / 3);
 const SAVE_RETRY: Duration = Duration::from_secs(5);
-/// In characters. Messages contain text of the CA.
-const MAX_MESSAGE: usize = 600;
+/// Interruptions after which `replaces` is left out, in case the CA fails on it without saying so.
+const MAX_ATTEMPTS_WITH_REPLACES: usize = 4;
+/// In bytes: URLs and tokens of the CA that are stored.
+const MAX_STORED_TEXT: usize = 512;
 
 pub struct Client {
-    pub storage: Storage,
+    pub storage: Rc<Storage>,
     /// Name of this process in leases.
     pub holder: String,
-    pub challenges: Vec<AcmeChallenge>,
+    pub solver: Solver,
+    /// By issuer.
+    pub contacts: Vec<Contact>,
 }
 
-pub struct OrderRequest {
-    pub host: HostName,
-    pub account: Rc<AccountConfig>,
-    /// Of the stored entry that made the order necessary.
-    pub sequence: u64,
-    pub challenge_turn: usize,
-    pub replaces: Option<Arc<KeyPair>>,
+#[derive(Default)]
+pub struct Contact {
+    pub gate: Gate,
+    /// Concurrent orders wait for one registration, and share its failure.
+    registration: Mutex<Option<(Instant, Setback)>>,
+}
+
+/// An order whose lease this process has.
+struct Attempt<'a> {
+    client: &'a Client,
+    job: &'a Order,
+    place: Place,
 }
 
 impl Client {
-    /// Orders a certificate, unless another process was first, and stores it or the reason of the failure.
-    ///
-    /// # Errors
-    /// The lease cannot be written.
-    pub async fn order(&self, request: &OrderRequest) -> anyhow::Result<()> {
-        let (host, directory) = (request.host.as_str(), &request.account.directory);
-        let acquire = |state: &mut AcmeState| {
-            state.hosts.entry(host.to_owned()).or_default().acquire(
-                request.sequence,
-                &self.holder,
-                now() + LEASE,
-            )
-        };
-        if !self.storage.update(acquire).await? {
-            return Ok(());
-        }
-        tracing::info!(host, directory, "ordering a certificate");
-        let outcome = contained(self.obtain(request)).await;
-        let finish = |state: &mut AcmeState| {
-            if outcome.as_ref().is_err_and(is_unknown_account) {
-                state.accounts.remove(&request.account.id());
+    pub async fn run(&self, job: Job, wanted: &Wanted) -> Report {
+        match job {
+            Job::Order(order) => {
+                let outcome = self.order(&order, wanted).await;
+                Report::Order(order, outcome)
             }
-            let stored = outcome.as_ref().map_err(message).map(|pair| StoredCertificate {
-                pem: pair.to_pem().into(),
-                directory: directory.clone(),
-                not_after: pair.not_after,
-            });
-            state.hosts.entry(host.to_owned()).or_default().finish(&self.holder, stored, now());
-            true
+            Job::Check(check) => {
+                let outcome = self.check(&check).await;
+                if let Err(Setback { message, .. }) = &outcome {
+                    tracing::debug!(host = %check.subject, error = message, "no renewal information");
+                }
+                Report::Check(check, outcome)
+            }
+            Job::Evict(eviction) => {
+                let place = self.storage.stored().home(&eviction.subject);
+                // The storage reports its errors, and the planner tries again.
+                _ = self.storage.update(place, |it| it.evict(&eviction.subject, &eviction.seen)).await;
+                Report::Evict(eviction)
+            }
+        }
+    }
+
+    async fn order(&self, job: &Order, wanted: &Wanted) -> Ordered {
+        let (subject, holder, directory) = (&job.subject, &*self.holder, &*job.account.directory);
+        let claim = Claim { subject, holder, seen: job.seen.as_ref(), skew: job.skew, wanted };
+        let attempt = match self.storage.claim(&claim).await {
+            Ok(Some(place)) => Attempt { client: self, job, place },
+            Ok(None) => return Ordered::NotNow,
+            Err(error) => return Ordered::NotStorable(with_causes(&error)),
+        };
+        let outcome = tokio::select! {
+            outcome = attempt.obtain() => outcome,
+            never = attempt.keep_lease() => match never {},
+        };
+        if let Err(setback) = &outcome {
+            self.share_pause(&job.account, setback).await;
+        }
+        let finish = |record: &mut Record| match &outcome {
+            Ok(pair) => {
+                let pem = Pem::split(&Zeroizing::new(pair.to_pem()));
+                record.succeed(holder, directory, Certificate::of(pair, pem), now());
+                true
+            }
+            Err(setback) => record.fail(holder, directory, setback, now()),
         };
         // CAs limit repeated orders, so the result is kept until it can be stored.
-        while let Err(error) = self.storage.update(finish).await {
-            tracing::warn!(host, error = with_causes(&error), "cannot store the result of an ACME order");
+        while let Err(error) = self.storage.update(attempt.place, |it| it.change(subject, finish)).await {
+            let error = with_causes(&error);
+            tracing::warn!(host = %subject, error, "cannot store the result of an ACME order");
             sleep(SAVE_RETRY).await;
         }
-        if let Ok(pair) = outcome {
-            tracing::info!(host, serial = &*pair.serial, "certificate issued");
-        }
-        Ok(())
-    }
-
-    pub async fn suggestion(&self, config: &AccountConfig, pair: &KeyPair) -> anyhow::Result<Suggestion> {
-        contained(async {
-            let id = identifier(pair).context("the certificate has no authority key identifier")?;
-            let (info, retry_after) = self.account(config).await?.renewal_info(&id).await?;
-            let window = info.suggested_window;
-            Ok(Suggestion { window: window.start.unix_timestamp()..window.end.unix_timestamp(), retry_after })
+        outcome.map_or_else(Ordered::Failed, |pair| {
+            tracing::info!(host = %subject, serial = &*pair.serial, "certificate issued");
+            Ordered::Issued
         })
-        .await
     }
 
-    async fn account(&self, config: &AccountConfig) -> anyhow::Result<Account> {
-        let builder = Account::builder_with_http(Box::new(Transport::new(config.roots.as_deref())?));
-        let registering = config.registering.lock().await;
-        if let Some(stored) = self.storage.load().await?.accounts.get(&config.id()) {
-            drop(registering);
-            let credentials =
-                serde_json::from_str(stored).map_err(|_| anyhow!("the stored account is damaged"))?;
-            return Ok(builder.from_credentials(credentials).await?);
-        }
-        let contact = format!("mailto:{}", config.email);
-        let new =
-            NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
-        let created = builder.create(&new, config.directory.clone(), config.binding()?.as_ref()).await;
-        let (account, credentials) = created.context("cannot register an account")?;
-        let credentials = Zeroizing::new(serde_json::to_string(&credentials)?);
-        let add = |state: &mut AcmeState| {
-            state.accounts.insert(config.id(), String::clone(&credentials).into()).is_none()
+    async fn check(&self, job: &Check) -> Result<Suggestion, Setback> {
+        let session = async {
+            let credentials = self.credentials(job.issuer, &job.account).await?;
+            Session::open(&job.account, &credentials, self.contacts[job.issuer].gate.line(), &job.subject)
+                .await
         };
-        self.storage.update(add).await?;
-        Ok(account)
-    }
-
-    async fn obtain(&self, request: &OrderRequest) -> anyhow::Result<KeyPair> {
-        let mut order = new_order(&self.account(&request.account).await?, request).await?;
-        if let Some(challenge) = self.start_challenge(&mut order, request).await? {
-            let port = if challenge == AcmeChallenge::Http01 { 80 } else { 443 };
-            validated(&mut order).await.with_context(|| {
-                format!("{challenge} failed (the CA must reach this gateway at {}:{port})", request.host)
-            })?;
+        match session.await {
+            Ok(session) => session.suggestion(&job.certificate).await,
+            Err(setback) => {
+                self.share_pause(&job.account, &setback).await;
+                Err(setback)
+            }
         }
-        let key = Zeroizing::new(order.finalize().await?);
-        let chain = order.poll_certificate(&POLLING).await?;
-        let pair = KeyPair::parse(chain.as_bytes(), key.as_bytes()).context("invalid certificate")?;
-        ensure!(
-            *pair.names == [HostPattern::Exact(request.host.clone())],
-            "the certificate is for other names"
-        );
-        ensure!(
-            default_renewal(&pair) > now(),
-            "the new certificate is already due for renewal: check the clock"
-        );
-        Ok(pair)
     }
 
-    /// Returns `None` if the CA still has a valid authorization.
-    async fn start_challenge(
+    /// If that fails, each replica learns of the pause from the CA.
+    async fn share_pause(&self, account: &AccountConfig, setback: &Setback) {
+        if let Some(pause) = Pause::of(account.id(), setback, now()) {
+            _ = self.storage.update(Place::Main, |main| main.pause(&pause)).await;
+        }
+    }
+
+    fn stored_account(&self, id: &str) -> Option<Confidential> {
+        self.storage.stored().at(Place::Main).accounts.get(id).cloned()
+    }
+
+    /// If several replicas register at once, all use the account that is stored first.
+    async fn credentials(&self, issuer: usize, config: &AccountConfig) -> Result<Confidential, Setback> {
+        let (id, contact, started) = (config.id(), &self.contacts[issuer], Instant::now());
+        if let Some(credentials) = self.stored_account(&id) {
+            return Ok(credentials);
+        }
+        let mut failed = contact.registration.lock().await;
+        if let Some((_, setback)) = failed.as_ref().filter(|(at, _)| *at > started) {
+            return Err(setback.clone());
+        }
+        self.storage.refresh(Place::Main).await.map_err(unstored)?;
+        if let Some(credentials) = self.stored_account(&id) {
+            return Ok(credentials);
+        }
+        let registered = register(config, contact.gate.line()).await;
+        let new = registered.inspect_err(|setback| *failed = Some((Instant::now(), setback.clone())))?;
+        let add = |main: &mut Document| main.accounts.insert(id.clone(), new.clone()).is_none();
+        self.storage.update(Place::Main, add).await.map_err(unstored)?;
+        Ok(self.stored_account(&id).unwrap_or(new))
+    }
+}
+
+impl Attempt<'_> {
+    async fn keep_lease(&self) -> std::convert::Infallible {
+        loop {
+            sleep(HEARTBEAT).await;
+            // The next step of the order notices a lost lease.
+            _ = self.advance(|_| {}).await;
+        }
+    }
+
+    async fn advance(&self, change: impl Fn(&mut Record)) -> Result<(), Setback> {
+        let Client { storage, holder, .. } = self.client;
+        let advance = |record: &mut Record| record.advance(holder, now(), &change);
+        match storage.update(self.place, |document| document.change(&self.job.subject, advance)).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(Setback::new(Cause::Interrupted, "another replica took over the order")),
+            Err(error) => Err(unstored(error)),
+        }
+    }
+
+    async fn obtain(&self) -> Result<KeyPair, Setback> {
+        let Self { client, job, .. } = *self;
+        let pending = job.entry().and_then(|entry| entry.order.as_ref());
+        let owner = pending.and_then(|it| Some((it.account.clone(), client.stored_account(&it.account)?)));
+        let (id, credentials) = match owner {
+            Some(owner) => owner,
+            None => (job.account.id(), client.credentials(job.issuer, &job.account).await?),
+        };
+        let line = client.contacts[job.issuer].gate.line();
+        let session = Session::open(&job.account, &credentials, line, &job.subject).await?;
+        let (host, directory) = (job.subject.to_string(), &job.account.directory);
+        let outcome = if let Some(pending) = pending {
+            tracing::info!(host, directory, "resuming the order of a certificate");
+            self.resume(&session, pending).await
+        } else {
+            tracing::info!(host, directory, "ordering a certificate");
+            self.begin(&session, &id).await
+        };
+        match outcome {
+            Err(refusal) if refusal.kind == "accountDoesNotExist" => {
+                let forget =
+                    |main: &mut Document| main.accounts.remove(&id).is_some_and(|it| it == credentials);
+                client.storage.update(Place::Main, forget).await.map_err(unstored)?;
+                Err(refusal.because(Cause::Refused).setback)
+            }
+            outcome => outcome.map_err(|refusal| refusal.setback),
+        }
+    }
+
+    async fn begin(&self, session: &Session<'_>, account: &str) -> Result<KeyPair, Refusal> {
+        let job = self.job;
+        let key = rcgen::KeyPair::generate().map_err(|error| refused(error.into()))?.serialize_pem().into();
+        let replaces = job.replaces.as_ref().filter(|_| self.interruptions() < MAX_ATTEMPTS_WITH_REPLACES);
+        let order = session.new_order(job.account.profile.as_deref(), replaces).await?;
+        let pending = PendingOrder { url: storable(order.url())?, account: account.to_owned(), key };
+        self.advance(|record| record.begin(&job.account.directory, pending.clone())).await?;
+        self.complete(session, order, &pending.key).await
+    }
+
+    async fn resume(&self, session: &Session<'_>, pending: &PendingOrder) -> Result<KeyPair, Refusal> {
+        let order = session.order(&pending.url).await.map_err(|refusal| self.doubt(refusal))?;
+        self.complete(session, order, &pending.key).await
+    }
+
+    /// Continues from whichever status the order has (RFC 8555, section 7.1.6).
+    async fn complete(
         &self,
-        order: &mut Order,
-        request: &OrderRequest,
-    ) -> anyhow::Result<Option<AcmeChallenge>> {
+        session: &Session<'_>,
+        mut order: instant_acme::Order,
+        key: &str,
+    ) -> Result<KeyPair, Refusal> {
+        if order.state().status == OrderStatus::Pending {
+            self.validate(session, &mut order).await.map_err(|refusal| self.doubt(refusal))?;
+        }
+        let is_validated = order.state().status != OrderStatus::Invalid;
+        if order.state().status == OrderStatus::Ready {
+            let request = signing_request(&self.job.subject, key).map_err(refused)?;
+            session.call(order.finalize_csr(&request)).await?;
+        }
+        // The certificate may exist from here on, so only the status `invalid` ends the order.
+        let insist = |refusal: Refusal| match refusal.setback.cause {
+            Cause::Refused | Cause::Validation => refusal.because(Cause::Interrupted),
+            _ => refusal,
+        };
+        session.wait_while(&mut order, OrderStatus::Processing).await.map_err(insist)?;
+        if order.state().status == OrderStatus::Invalid {
+            let cause = if is_validated { Cause::Refused } else { Cause::Validation };
+            return Err(Setback::new(cause, &session.reason(&mut order).await).into());
+        }
+        let chain = session.call(order.certificate()).await.map_err(insist)?.unwrap_or_default();
+        Ok(self.accept(&chain, key)?)
+    }
+
+    fn accept(&self, chain: &str, key: &str) -> Result<KeyPair, Setback> {
+        // The download may be cut off, or be the page of a proxy.
+        let pair = KeyPair::parse(chain.as_bytes(), key.as_bytes())
+            .map_err(|error| Setback::new(Cause::Interrupted, &format!("invalid certificate: {error}")))?;
+        let covers = match &self.job.subject {
+            Subject::Name(name) => pair.covers(&HostPattern::Exact(name.clone())),
+            Subject::Wildcard(parent) => pair.covers(&HostPattern::Wildcard(parent.clone())),
+            Subject::Address(_) => true,
+        };
+        covers
+            .then_some(pair)
+            .ok_or_else(|| Setback::new(Cause::Unusable, "the certificate is for other names"))
+    }
+
+    /// Returns when the order is no longer pending.
+    async fn validate(&self, session: &Session<'_>, order: &mut instant_acme::Order) -> Result<(), Refusal> {
+        let Self { client, job, .. } = *self;
         let mut authorizations = order.authorizations();
-        let authorization = authorizations.next().await.transpose()?;
-        let Some(mut authorization) = authorization.filter(|it| it.status != AuthorizationStatus::Valid)
+        let authorization = session.call(async { authorizations.next().await.transpose() }).await?;
+        let Some(mut authorization) = authorization.filter(|it| it.status == AuthorizationStatus::Pending)
         else {
-            return Ok(None);
+            return session.wait_while(order, OrderStatus::Pending).await;
         };
-        let mut offered = self.challenges.clone();
-        offered.retain(|kind| authorization.challenges.iter().any(|it| it.r#type == challenge_type(*kind)));
-        let kind =
-            request.challenge_turn.checked_rem(offered.len()).and_then(|turn| offered.get(turn).copied());
-        let kind = kind.context("the CA offers none of the types in acme-challenges")?;
-        let mut challenge = authorization.challenge(challenge_type(kind)).context("no challenge")?;
-        let response = challenge.key_authorization();
-        let publish = |state: &mut AcmeState| {
-            let lease = state.hosts.get_mut(request.host.as_str()).and_then(|host| host.lease.as_mut());
-            let Some(lease) = lease.filter(|lease| lease.holder == self.holder) else { return false };
-            lease.key_authorization = Some(response.as_str().to_owned());
-            true
-        };
-        ensure!(self.storage.update(publish).await?, "another replica took over the order");
-        sleep(PROPAGATION).await;
-        challenge.set_ready().await?;
-        Ok(Some(kind))
+        let mut types = client.solver.types(&job.subject).map_err(unsolvable)?;
+        types.retain(|kind| authorization.challenges.iter().any(|it| it.r#type == challenge_type(*kind)));
+        let turn = job.seen.as_ref().map_or(0, |record| record.challenge_turn);
+        let kind = turn.checked_rem(types.len()).and_then(|turn| types.get(turn).copied());
+        let offered = kind.and_then(|kind| Some((kind, authorization.challenge(challenge_type(kind))?)));
+        let (kind, mut challenge) = offered.ok_or_else(|| {
+            unsolvable(anyhow::anyhow!("the CA offers none of the types in acme-challenges"))
+        })?;
+
+        let response = storable(challenge.key_authorization().as_str())?;
+        self.advance(|record| record.key_authorization = Some(response.clone())).await?;
+        let proof = Proof { kind, subject: &job.subject };
+        let failed =
+            |reason: &str| Setback::new(Cause::Validation, &format!("{}: {reason}", proof.failure()));
+        client.solver.publish(&proof).await.map_err(unsolvable)?;
+        if challenge.status == ChallengeStatus::Pending {
+            match session.call(challenge.set_ready()).await {
+                Err(it) if it.setback.cause == Cause::Validation => {
+                    return Err(failed(&it.setback.message).into());
+                }
+                outcome => outcome?,
+            }
+        }
+        session.wait_while(order, OrderStatus::Pending).await?;
+        match order.state().status {
+            OrderStatus::Invalid => Err(failed(&session.reason(order).await).into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// A CA with lagging database replicas denies an order that it has just created, so a refusal must be repeated.
+    fn doubt(&self, refusal: Refusal) -> Refusal {
+        let is_first = refusal.setback.cause == Cause::Refused && self.interruptions() == 0;
+        if is_first { refusal.because(Cause::Interrupted) } else { refusal }
+    }
+
+    fn interruptions(&self) -> usize {
+        self.job.entry().and_then(|entry| entry.failure.as_ref()).map_or(0, |failure| failure.interruptions)
     }
 }
 
-async fn new_order(account: &Account, request: &OrderRequest) -> Result<Order, Error> {
-    let names = [Identifier::Dns(request.host.to_string())];
-    // A CA rejects `replaces` if it has no ARI, or if another account ordered or replaced the certificate.
-    if let Some(old) = request.replaces.as_deref().and_then(identifier)
-        && let Ok(order) = account.new_order(&NewOrder::new(&names).replaces(old)).await
-    {
-        return Ok(order);
-    }
-    account.new_order(&NewOrder::new(&names)).await
+fn signing_request(subject: &Subject, key: &str) -> anyhow::Result<Vec<u8>> {
+    let mut params = rcgen::CertificateParams::new([subject.to_string()])?;
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    let key = Zeroizing::new(rcgen::KeyPair::from_pem(key)?);
+    Ok(params.serialize_request(&*key)?.der().to_vec())
 }
 
-async fn validated(order: &mut Order) -> anyhow::Result<()> {
-    if order.poll_ready(&POLLING).await? == OrderStatus::Ready {
-        return Ok(());
-    }
-    // Most CAs report the reason only in the challenge.
-    let mut authorizations = order.authorizations();
-    let mut authorization = authorizations.next().await.context("the order is invalid")??;
-    let problem =
-        authorization.refresh().await?.challenges.iter().find_map(|challenge| challenge.error.clone());
-    Err(problem.map_or_else(|| anyhow!("the order is invalid"), Into::into))
+fn storable(text: &str) -> Result<String, Setback> {
+    let is_plain = text.len() <= MAX_STORED_TEXT && text.bytes().all(|byte| byte.is_ascii_graphic());
+    is_plain
+        .then(|| text.to_owned())
+        .ok_or_else(|| Setback::new(Cause::Refused, "the CA sent a malformed response"))
 }
 
-/// Applies the timeout. `instant_acme` panics on some malformed responses, which must count as failures too.
-async fn contained<T>(exchange: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let outcome = timeout(TIMEOUT, AssertUnwindSafe(exchange).catch_unwind()).await;
-    let outcome = outcome.map_err(|_| anyhow!("the CA did not finish within {} s", TIMEOUT.as_secs()))?;
-    outcome.map_err(|_| anyhow!("the CA sent a malformed response"))?
+fn refused(error: anyhow::Error) -> Setback {
+    Setback::new(Cause::Refused, &with_causes(&error))
 }
 
-fn identifier(pair: &KeyPair) -> Option<CertificateIdentifier<'static>> {
-    CertificateIdentifier::try_from(pair.certified.cert.first()?).ok()
+fn unsolvable(error: anyhow::Error) -> Setback {
+    Setback::new(Cause::Validation, &with_causes(&error))
 }
 
-fn challenge_type(challenge: AcmeChallenge) -> ChallengeType {
-    match challenge {
-        AcmeChallenge::Http01 => ChallengeType::Http01,
-        AcmeChallenge::TlsAlpn01 => ChallengeType::TlsAlpn01,
-    }
-}
-
-fn is_unknown_account(error: &anyhow::Error) -> bool {
-    let Some(Error::Api(Problem { r#type: Some(kind), .. })) = error.downcast_ref() else { return false };
-    kind == "urn:ietf:params:acme:error:accountDoesNotExist"
-}
-
-fn message(error: &anyhow::Error) -> String {
-    with_causes(error).replace(char::is_control, " ").chars().take(MAX_MESSAGE).collect()
+fn unstored(error: anyhow::Error) -> Setback {
+    Setback::new(Cause::Interrupted, &with_causes(&error))
 }

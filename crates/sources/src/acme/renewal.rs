@@ -1,72 +1,111 @@
-//! Renewal times, from the lifetime of a certificate or the renewal information of its CA (ARI, RFC 9773). Times are in
-//! seconds since the Unix epoch.
+//! Renewal times, from the lifetime of a certificate or the renewal information of its CA (ARI, RFC 9773).
 
 use std::ops::Range;
-use std::time::Duration;
 
 use portcullis_certs::keys::KeyPair;
 
-/// Also the minimum age at which ARI renews a new certificate, so that a wrong window cannot cause a loop of orders.
-const CHECK_INTERVAL: i64 = 3600;
+use super::certificate::{Certificate, Fingerprint};
+use super::record::{Brake, DAY, HOUR};
 
 /// After two thirds of the lifetime.
 pub fn default_renewal(pair: &KeyPair) -> i64 {
     pair.not_after - (pair.not_after - pair.not_before) / 3
 }
 
-pub struct Suggestion {
-    pub window: Range<i64>,
-    pub retry_after: Duration,
+/// The response to a request for renewal information.
+pub enum Suggestion {
+    Window {
+        window: Range<i64>,
+        retry_after: Option<i64>,
+    },
+    /// The CA has no ARI.
+    Unsupported,
 }
 
-#[derive(Clone, Copy)]
+/// What this process knows about the renewal of one certificate.
 pub struct Renewal {
-    pub at: i64,
+    pub of: Fingerprint,
+    at: i64,
     /// When to request renewal information.
     pub check_at: i64,
 }
 
 impl Renewal {
-    pub fn of_restored(pair: &KeyPair) -> Self {
-        Self { at: default_renewal(pair), check_at: 0 }
+    pub fn of_restored(certificate: &Certificate, now: i64) -> Self {
+        Self { of: certificate.fingerprint, at: certificate.last(3), check_at: now }
     }
 
-    pub fn of_new(pair: &KeyPair, now: i64) -> Self {
-        Self { at: default_renewal(pair), check_at: now + CHECK_INTERVAL }
+    /// The first check is delayed, so that a window that is always in the past does not use up the brake at once.
+    pub fn of_new(certificate: &Certificate, now: i64) -> Self {
+        Self::of_restored(certificate, now + interval(certificate).min(HOUR))
     }
 
-    /// Without a valid suggestion, the time of the renewal stays.
-    pub fn update(&mut self, pair: &KeyPair, suggestion: Option<Suggestion>, now: i64) {
-        self.check_at = now + CHECK_INTERVAL;
-        let Some(Suggestion { window, retry_after }) = suggestion.filter(|it| !it.window.is_empty()) else {
-            return;
-        };
-        // Uniform over certificates, but equal on all replicas and in each check.
-        let [a, b, c, d, ..] = pair.fingerprint;
-        let offset = i64::from(u32::from_be_bytes([a, b, c, d])) % (window.end - window.start);
-        let latest = pair.not_after - (pair.not_after - pair.not_before) / 10;
-        self.at = (window.start + offset).min(latest);
-        self.check_at = now + retry_after.as_secs().clamp(60, 24 * 3600).cast_signed();
+    /// When the renewal is due. To a clock that is ahead every certificate looks old, so a regular renewal also waits
+    /// for the time that has passed since the last one.
+    pub fn due(&self, certificate: &Certificate, brake: Option<&Brake>, now: i64) -> i64 {
+        let is_regular = self.at >= certificate.not_before.saturating_add(certificate.lifetime() / 3);
+        let hold = brake.filter(|_| is_regular).and_then(|brake| {
+            let (end, latest) = (brake.early_until(now)?, certificate.last(10));
+            Some(if brake.last < latest { end.min(latest) } else { end })
+        });
+        hold.map_or(self.at, |end| end.max(self.at))
     }
+
+    pub fn follow(&mut self, certificate: &Certificate, suggestion: Suggestion, now: i64) {
+        match suggestion {
+            Suggestion::Unsupported => self.check_at = i64::MAX,
+            Suggestion::Window { window, retry_after } => {
+                self.postpone(certificate, retry_after, now);
+                if window.is_empty() {
+                    return;
+                }
+                // Uniform over certificates, but equal on all replicas and in each check.
+                let [a, b, c, d, ..] = certificate.fingerprint.0;
+                let offset = i64::from(u32::from_be_bytes([a, b, c, d])) % (window.end - window.start);
+                self.at = (window.start + offset).min(certificate.last(10));
+            }
+        }
+    }
+
+    /// Sets the next check, within the limits that section 4.3.2 requires.
+    pub fn postpone(&mut self, certificate: &Certificate, retry_after: Option<i64>, now: i64) {
+        self.check_at = now + retry_after.map_or_else(|| interval(certificate), |it| it.clamp(60, DAY));
+    }
+}
+
+fn interval(certificate: &Certificate) -> i64 {
+    (certificate.lifetime() / 24).clamp(60, 6 * HOUR)
 }
 
 #[cfg(test)]
 mod tests {
-    use portcullis_certs::testing::certificates::Authority;
-
     use super::*;
+    use crate::acme::testing::certificate;
 
     #[test]
     fn suggestions_apply_within_limits() {
-        let pair = Authority::new("ca").leaf(&["a.example"]).valid(0, 9000).issue().parse();
+        let certificate = certificate(0, 9000);
         let after = |start, end, retry_after| {
-            let mut renewal = Renewal::of_restored(&pair);
-            renewal.update(&pair, Some(Suggestion { window: start..end, retry_after }), 0);
-            (renewal.at, renewal.check_at)
+            let mut renewal = Renewal::of_restored(&certificate, 0);
+            renewal.follow(&certificate, Suggestion::Window { window: start..end, retry_after }, 0);
+            (renewal.due(&certificate, None, 0), renewal.check_at)
         };
-        assert!(matches!(after(100, 200, Duration::from_secs(21_600)), (100..200, 21_600)));
-        assert!(matches!(after(7000, 7100, Duration::ZERO), (7000..7100, 60)));
-        assert_eq!(after(10_000, 20_000, Duration::MAX), (8100, 86_400), "before the expiry");
-        assert_eq!(after(200, 200, Duration::ZERO), (6000, 3600), "an empty window");
+        assert!(matches!(after(100, 200, Some(21_600)), (100..200, 21_600)));
+        assert!(matches!(after(7000, 7100, Some(0)), (7000..7100, 60)));
+        assert_eq!(after(10_000, 20_000, Some(i64::MAX)), (8100, 86_400), "before the expiry");
+        assert_eq!(after(200, 200, None), (6000, 375), "an empty window");
+    }
+
+    #[test]
+    fn a_clock_that_is_ahead_causes_no_loop_and_no_late_renewal() {
+        let certificate = certificate(0, 9000);
+        let due = |issued, now| {
+            let brake = Brake { last: issued, gap: 3000, early: Vec::new() };
+            Renewal::of_restored(&certificate, 0).due(&certificate, Some(&brake), now)
+        };
+        assert_eq!(due(0, 0), 6000);
+        assert_eq!(due(50_000, 50_000), 53_000, "still ahead");
+        assert_eq!(due(50_000, 100), 6000, "corrected");
+        assert_eq!(due(5900, 6000), 8100, "corrected, and the wrong time has come");
     }
 }

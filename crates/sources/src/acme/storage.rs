@@ -1,128 +1,380 @@
-//! Storage of the [`AcmeState`] in a file or a Secret. Updates are compare-and-swap, so that no writer overwrites another.
+//! The documents in files or Secrets, and a copy of them in memory. Updates are compare-and-swap, so that no writer
+//! overwrites another.
 
 mod file;
 mod secret;
 
-use std::fmt;
+use std::cell::{Ref, RefCell};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
+use futures_util::future::join_all;
+use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
 use portcullis_base::state_files;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::state::AcmeState;
-use file::StateFile;
-use secret::StateSecret;
+use super::document::{Claim, Claimed, Document, Place, SHARDS, Stored};
+use super::format;
+use super::planner::Arrival;
+use super::subject::Subject;
+use file::Files;
+use secret::Secrets;
 
 const MAX_CONFLICTS: usize = 20;
+const RETRY: Duration = Duration::from_secs(5);
+/// How often the permission for shards is tested while the main document is full.
+const SHARDING_RETRY: Duration = Duration::from_secs(30);
 
 pub struct Storage {
     location: Location,
-    /// Prevents conflicts between the orders of this process.
-    writing: Mutex<()>,
+    stored: RefCell<Stored>,
+    /// By place. Its lock orders the reads and writes of this process.
+    versions: Vec<Mutex<Version>>,
+    faults: RefCell<BTreeMap<Place, Fault>>,
+    changes: RefCell<Changes>,
     pub(super) changed: Notify,
+    is_sharded: watch::Sender<bool>,
+    /// When and why the shards were last found unusable.
+    sharding: Mutex<Option<(Instant, String)>>,
 }
 
 enum Location {
-    File(StateFile),
-    Secret(StateSecret),
+    Files(Files),
+    Secrets(Secrets),
 }
 
+#[derive(Default, PartialEq)]
+enum Version {
+    #[default]
+    Unread,
+    Absent,
+    Stored(String),
+}
+
+impl Version {
+    fn stored(&self) -> Option<&str> {
+        if let Self::Stored(version) = self { Some(version) } else { None }
+    }
+}
+
+/// The content of a file or Secret.
+type Json = Zeroizing<Vec<u8>>;
+
+struct Fault {
+    message: String,
+    /// Ends only with a successful write, because a storage can be read-only.
+    is_of_write: bool,
+}
+
+/// Since the last [`Storage::take_changes`].
 #[derive(Default)]
-struct Document {
-    json: Zeroizing<Vec<u8>>,
-    /// `None` if the file or Secret does not exist.
-    version: Option<String>,
-}
-
-enum Written {
-    Done,
-    Conflict,
+pub(super) struct Changes {
+    pub records: BTreeMap<Subject, Arrival>,
+    pub pauses: Option<Arrival>,
+    /// A fault began or ended, or there is more room.
+    pub availability: bool,
 }
 
 impl Storage {
     /// `api` is `None` with the directory source.
     pub fn new(settings: &Settings, api: Option<&Api>) -> anyhow::Result<Self> {
         let location = match (api, &settings.acme_secret) {
-            (Some(api), Some(name)) => Location::Secret(StateSecret { api: api.clone(), name: name.clone() }),
+            (Some(api), Some(name)) => Location::Secrets(Secrets { api: api.clone(), name: name.clone() }),
             (Some(_), None) => bail!("set acme-secret, so that all pods share their certificates"),
             (None, Some(_)) => bail!("acme-secret requires the Kubernetes source: use state-dir instead"),
             (None, None) => {
                 let folder = state_files::folder(settings.state_dir.as_deref())?.join("acme");
-                Location::File(StateFile { folder })
+                Location::Files(Files { folder })
             }
         };
-        Ok(Self { location, writing: Mutex::default(), changed: Notify::new() })
+        Ok(Self {
+            stored: RefCell::new(Stored::new(matches!(location, Location::Secrets(_)))),
+            location,
+            versions: (0..=SHARDS).map(|_| Mutex::default()).collect(),
+            faults: RefCell::default(),
+            changes: RefCell::default(),
+            changed: Notify::new(),
+            is_sharded: watch::Sender::new(false),
+            sharding: Mutex::default(),
+        })
     }
 
-    pub(super) async fn load(&self) -> anyhow::Result<AcmeState> {
-        Ok(self.read().await?.0)
+    /// Has the next replica that can order a new certificate, without the delay of earlier failures. Returns `false`
+    /// if nothing is stored for `subject`.
+    pub async fn request_renewal(&self, subject: &Subject) -> anyhow::Result<bool> {
+        self.refresh(Place::Main).await?;
+        if self.stored().is_sharded() {
+            self.refresh(Place::shard_of(subject)).await?;
+        }
+        let place = self.stored().home(subject);
+        let request = |document: &mut Document| {
+            document.change(subject, |record| {
+                record.request_renewal(now());
+                !record.is_empty()
+            })
+        };
+        self.update(place, request).await
     }
 
-    /// Applies `change` to the latest state, again after each conflict. Writes nothing if it returns `false`.
+    /// The copy in memory. It must not be held across an `await`.
+    pub(super) fn stored(&self) -> Ref<'_, Stored> {
+        self.stored.borrow()
+    }
+
+    pub(super) fn take_changes(&self) -> Changes {
+        self.changes.take()
+    }
+
+    pub(super) fn fault(&self) -> Option<String> {
+        self.faults.borrow().values().next().map(|fault| fault.message.clone())
+    }
+
+    /// Reads all documents. Errors become faults.
+    pub(super) async fn load(&self) {
+        if self.refresh(Place::Main).await.is_ok() && self.stored().is_sharded() {
+            join_all(Place::shards().map(|place| self.refresh(place))).await;
+        }
+    }
+
+    /// Follows the updates of other processes, and retries after faults. Never returns.
+    pub(super) async fn follow(&self) {
+        let shards = async {
+            _ = self.is_sharded.subscribe().wait_for(|is_sharded| *is_sharded).await;
+            join_all(Place::shards().map(|place| self.watch(place))).await;
+        };
+        tokio::join!(self.watch(Place::Main), shards, self.retry());
+    }
+
+    async fn watch(&self, place: Place) {
+        let changed = async |version: Option<&str>| {
+            if version.is_none() || self.versions[place.index()].lock().await.stored() != version {
+                _ = self.refresh(place).await;
+            }
+        };
+        match &self.location {
+            Location::Files(files) => files.watch(place, changed).await,
+            Location::Secrets(secrets) => secrets.watch(place, changed).await,
+        }
+    }
+
+    async fn retry(&self) {
+        loop {
+            sleep(RETRY).await;
+            let faults: Vec<_> = self.faults.borrow().iter().map(|(at, it)| (*at, it.is_of_write)).collect();
+            join_all(faults.into_iter().map(|(place, write)| self.update(place, move |_| write))).await;
+        }
+    }
+
+    /// Takes the lease of a name and returns the document that has it, or `None` if that must be tried again.
+    ///
+    /// # Errors
+    /// The certificate could not be stored.
+    pub(super) async fn claim(&self, claim: &Claim<'_>) -> anyhow::Result<Option<Place>> {
+        let subject = claim.subject;
+        let needs_shards = self.stored().needs_shards(subject);
+        let no_shards = if needs_shards { self.enable_shards(subject).await.err() } else { None };
+        let place = self.stored().place_of_order(subject);
+        if let Some(fault) = [Place::Main, place].iter().find_map(|it| self.fault_at(*it)) {
+            bail!(fault);
+        }
+        if self.stored().get(subject) != claim.seen {
+            return Ok(None);
+        }
+        // The copy in memory answers most refusals without a request.
+        let mut copy = self.stored().at(place).clone();
+        let expected = copy.get(subject).cloned();
+        let mut claimed = copy.claim(claim, expected.as_ref(), now());
+        if claimed == Claimed::Granted {
+            self.update(place, |document| {
+                claimed = document.claim(claim, expected.as_ref(), now());
+                claimed == Claimed::Granted
+            })
+            .await?;
+        }
+        match (claimed, no_shards) {
+            (Claimed::Granted, _) => Ok(Some(place)),
+            (Claimed::Full, Some(reason)) => bail!(
+                "{} is full: allow the gateway to use its shards (docs/certificates.md#replicas): {reason}",
+                self.name(place)
+            ),
+            (Claimed::Full, None) if place != Place::Main => {
+                bail!("{} is full: use cert-manager for further hosts", self.name(place))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// A Role may name only the main Secret, so a shard is read, created and changed before any name depends on it.
+    async fn enable_shards(&self, subject: &Subject) -> Result<(), String> {
+        let mut failed = self.sharding.lock().await;
+        if self.stored().is_sharded() {
+            return Ok(());
+        }
+        if let Some((_, reason)) = failed.as_ref().filter(|(at, _)| at.elapsed() < SHARDING_RETRY) {
+            return Err(reason.clone());
+        }
+        let shard = Place::shard_of(subject);
+        let enabled = async {
+            self.update(shard, |_| true).await?;
+            self.update(shard, |_| true).await?;
+            self.update(Place::Main, |main| !std::mem::replace(&mut main.is_sharded, true)).await
+        };
+        let Err(error) = enabled.await else { return Ok(()) };
+        Err(failed.insert((Instant::now(), with_causes(&error))).1.clone())
+    }
+
+    pub(super) async fn refresh(&self, place: Place) -> anyhow::Result<()> {
+        self.update(place, |_| false).await.map(drop)
+    }
+
+    /// Applies `change` to the latest version, again after each conflict. Writes nothing if it returns `false`.
     pub(super) async fn update(
         &self,
-        mut change: impl FnMut(&mut AcmeState) -> bool,
+        place: Place,
+        mut change: impl FnMut(&mut Document) -> bool,
     ) -> anyhow::Result<bool> {
-        let _writing = self.writing.lock().await;
+        let mut version = self.versions[place.index()].lock().await;
         for _ in 0..MAX_CONFLICTS {
-            let (mut state, version) = self.read().await?;
-            if !change(&mut state) {
+            self.note(place, false, self.read(place, &mut version).await)?;
+            let mut document = self.stored().at(place).clone();
+            if !change(&mut document) {
                 return Ok(false);
             }
-            state.prune(now());
-            let document = Document { json: serde_json::to_vec(&state)?.into(), version };
-            let written = match &self.location {
-                Location::File(file) => file.write(document).await,
-                Location::Secret(secret) => secret.write(document).await,
-            };
-            if let Written::Done = written.with_context(|| format!("cannot write {self}"))? {
-                self.changed.notify_one();
+            if self.note(place, true, self.write(document, &mut version).await)? {
                 return Ok(true);
             }
-            tokio::time::sleep(Duration::from_millis(fastrand::u64(..100))).await;
+            sleep(Duration::from_millis(fastrand::u64(..100))).await;
         }
-        bail!("cannot write {self}: other writers keep changing it")
+        bail!("cannot write {}: other writers keep changing it", self.name(place))
     }
 
-    /// Whether the certificate of another host fits.
-    pub(super) fn has_room(&self, state: &AcmeState) -> bool {
-        matches!(self.location, Location::File(_)) || secret::has_room(state)
-    }
-
-    /// Notifies `changed` about the updates of other processes. Never returns.
-    pub(super) async fn watch(&self) {
-        match &self.location {
-            Location::File(file) => file.watch(&self.changed).await,
-            Location::Secret(secret) => secret.watch(&self.changed).await,
-        }
-    }
-
-    async fn read(&self) -> anyhow::Result<(AcmeState, Option<String>)> {
-        let document = match &self.location {
-            Location::File(file) => file.read().await,
-            Location::Secret(secret) => secret.read().await,
+    async fn read(&self, place: Place, version: &mut Version) -> anyhow::Result<()> {
+        let content = match &self.location {
+            Location::Files(files) => files.read(place).await,
+            Location::Secrets(secrets) => secrets.read(place).await,
         };
-        let Document { json, version } = document.with_context(|| format!("cannot read {self}"))?;
-        if json.is_empty() {
-            return Ok((AcmeState::default(), version));
+        let (json, latest) = content.with_context(|| format!("cannot read {}", self.name(place)))?;
+        if latest == *version {
+            return Ok(());
         }
-        // The error of the parser can quote a key.
-        let state =
-            serde_json::from_slice(&json).map_err(|_| anyhow!("{self} is damaged: restore or delete it"))?;
-        Ok((state, version))
+        let document = format::decode(&json, self.stored().at(place));
+        let document =
+            document.ok_or_else(|| anyhow!("{} is damaged: restore or delete it", self.name(place)))?;
+        self.install(document, version, latest);
+        Ok(())
+    }
+
+    /// Returns `false` after a conflict.
+    async fn write(&self, document: Document, version: &mut Version) -> anyhow::Result<bool> {
+        let (place, json) = (document.place, format::encode(&document)?);
+        // Exactly what other readers will see, because claims compare records.
+        let document = format::decode(&json, &document).context("cannot serialize the ACME state")?;
+        let written = match &self.location {
+            Location::Files(files) => files.write(place, json, version.stored()).await,
+            Location::Secrets(secrets) => secrets.write(place, json, version.stored()).await,
+        };
+        let written = written.with_context(|| format!("cannot write {}", self.name(place)))?;
+        let Some(latest) = written else { return Ok(false) };
+        self.install(document, version, Version::Stored(latest));
+        Ok(true)
+    }
+
+    fn install(&self, mut new: Document, version: &mut Version, latest: Version) {
+        let is_first = std::mem::replace(version, latest) == Version::Unread;
+        let arrival = if is_first { Arrival::Restored } else { Arrival::Live };
+        let (mut stored, mut changes) = (self.stored.borrow_mut(), self.changes.borrow_mut());
+        let old = stored.at_mut(new.place);
+        let differs = |subject: &&Subject| old.get(subject) != new.get(subject);
+        for subject in old.records().keys().chain(new.records().keys()).filter(differs) {
+            changes.records.entry(subject.clone()).or_insert(arrival);
+        }
+        if old.pauses != new.pauses {
+            changes.pauses.get_or_insert(arrival);
+        }
+        // The shards outlive a main document that is deleted.
+        new.is_sharded |= old.is_sharded;
+        if new.is_sharded && !old.is_sharded {
+            self.is_sharded.send_replace(true);
+            changes.availability = true;
+        }
+        *old = new;
+        self.changed.notify_one();
+    }
+
+    /// Records the start or end of a fault.
+    fn note<T>(&self, place: Place, is_of_write: bool, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
+        let (mut faults, is_used) =
+            (self.faults.borrow_mut(), place == Place::Main || self.stored().is_sharded());
+        let is_news = match &outcome {
+            Err(error) if is_used => {
+                let message = with_causes(error);
+                let old = faults.insert(place, Fault { message: message.clone(), is_of_write });
+                old.is_none_or(|old| old.message != message)
+            }
+            Ok(_) if faults.get(&place).is_some_and(|it| is_of_write || !it.is_of_write) => {
+                faults.remove(&place).is_some()
+            }
+            _ => false,
+        };
+        if is_news {
+            self.changes.borrow_mut().availability = true;
+            self.changed.notify_one();
+        }
+        outcome
+    }
+
+    fn fault_at(&self, place: Place) -> Option<String> {
+        self.faults.borrow().get(&place).map(|fault| fault.message.clone())
+    }
+
+    fn name(&self, place: Place) -> String {
+        match &self.location {
+            Location::Files(files) => files.path(place).display().to_string(),
+            Location::Secrets(secrets) => format!("Secret {}", secrets.name(place)),
+        }
     }
 }
 
-impl fmt::Display for Storage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.location {
-            Location::File(file) => file.path().display().fmt(f),
-            Location::Secret(secret) => write!(f, "Secret {}", secret.name),
-        }
+#[cfg(test)]
+mod tests {
+    use portcullis_certs::testing::certificates::Authority;
+
+    use super::*;
+    use crate::acme::certificate::{Certificate, Pem};
+    use crate::acme::record::Record;
+    use crate::acme::subject::Wanted;
+    use crate::acme::testing::{CA, subject};
+
+    #[tokio::test]
+    async fn another_process_finds_names_in_shards_and_requests_their_renewal() {
+        let folder = tempfile::tempdir().unwrap();
+        let settings = Settings { state_dir: Some(folder.path().into()), ..Settings::default() };
+        let [first, second] = [(); 2].map(|()| Storage::new(&settings, None).unwrap());
+        let fill =
+            |main: &mut Document| main.accounts.insert("large".into(), "a".repeat(1 << 20).into()).is_none();
+        first.update(Place::Main, fill).await.unwrap();
+
+        let (name, wanted, pair) =
+            (subject("a.example"), Wanted::new(), Authority::new("ca").pair(&["a.example"]));
+        let claim = Claim { subject: &name, holder: "a", seen: None, skew: 0, wanted: &wanted };
+        let place = first.claim(&claim).await.unwrap().unwrap();
+        assert_eq!(place, Place::shard_of(&name));
+        assert_eq!(second.claim(&claim).await.unwrap(), None, "it has not read that there are shards");
+        let succeed = |record: &mut Record| {
+            record.succeed("a", CA, Certificate::of(&pair, Pem::split(&pair.to_pem())), 1);
+            true
+        };
+        first.update(place, |shard| shard.change(&name, succeed)).await.unwrap();
+
+        assert!(second.request_renewal(&name).await.unwrap());
+        assert!(!second.request_renewal(&subject("unknown.example")).await.unwrap());
+        first.load().await;
+        assert!(first.stored().get(&name).is_some_and(|it| it.is_renewal_requested && it.newest().is_some()));
     }
 }

@@ -1,4 +1,4 @@
-//! The task that compares the requested hosts with the stored state, starts orders and publishes the results.
+//! The driver: passes events and the time to the planner, runs its jobs and publishes the results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -6,55 +6,53 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::causes::with_causes;
-use portcullis_base::clock::now;
+use portcullis_base::clock::{now, since_epoch};
 use portcullis_base::names::HostName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
 use portcullis_snapshot::challenges::Challenges;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::accounts::Accounts;
-use super::order::{Client, OrderRequest};
-use super::renewal::{Renewal, Suggestion};
-use super::state::{AcmeState, HostState};
+use super::challenge::Solver;
+use super::document::{Document, Place};
+use super::order::{Client, Contact};
+use super::planner::{Planner, Report};
 use super::storage::Storage;
+use super::subject::{Subject, Wanted};
 
-const MAX_JOBS: usize = 8;
+/// The longest sleep: a change of the clock and the first handshake for a host send no event.
 const TICK: Duration = Duration::from_secs(1);
-/// Seconds without orders after an error of the storage.
-const STORAGE_RETRY: i64 = 5;
+
+/// Fingerprints of revoked certificates. Those that ACME has issued are replaced at once.
+pub type Revoked = BTreeSet<[u8; 32]>;
 
 #[derive(Default)]
 pub struct Issued {
-    /// All stored certificates, also of hosts that are not requested.
-    pub pairs: BTreeMap<HostName, Arc<KeyPair>>,
-    pub failures: BTreeMap<HostName, String>,
+    /// All stored certificates, also of names that are not wanted.
+    pub pairs: BTreeMap<Subject, Arc<KeyPair>>,
+    pub failures: BTreeMap<Subject, String>,
     /// Why no certificate can be ordered.
     pub problem: Option<String>,
 }
 
 pub struct AcmeTask {
     client: Rc<Client>,
-    accounts: Result<Accounts, String>,
+    planner: Planner,
+    invalid_accounts: Option<String>,
+    requested: watch::Receiver<Wanted>,
+    /// `requested` without `waiting`.
+    wanted: Rc<Wanted>,
     on_demand: bool,
-    started: i64,
-    hosts: watch::Receiver<BTreeSet<HostName>>,
-    state: AcmeState,
-    certificates: BTreeMap<HostName, (Arc<KeyPair>, Renewal)>,
-    /// With the time of the next attempt.
-    storage_error: Option<(String, i64)>,
-    jobs: JoinSet<(HostName, Finished)>,
-    busy: BTreeSet<HostName>,
+    /// Hosts whose first certificate is ordered at their first handshake.
+    waiting: BTreeSet<HostName>,
+    revoked: watch::Sender<Revoked>,
+    clock: Clock,
+    jobs: JoinSet<Report>,
     challenges: Arc<Challenges>,
     issued: watch::Sender<Issued>,
-}
-
-enum Finished {
-    Order(anyhow::Result<()>),
-    Check(Arc<KeyPair>, Option<Suggestion>),
 }
 
 impl AcmeTask {
@@ -63,30 +61,44 @@ impl AcmeTask {
         settings: &Settings,
         storage: Storage,
         holder: String,
-        hosts: watch::Receiver<BTreeSet<HostName>>,
+        wanted: watch::Receiver<Wanted>,
     ) -> Self {
+        let (accounts, invalid_accounts) = match Accounts::load(settings) {
+            Ok(accounts) => (accounts, None),
+            Err(error) => (Accounts::default(), Some(with_causes(&error))),
+        };
+        storage.load().await;
+        let contacts = accounts.all().iter().map(|_| Contact::default()).collect();
         let mut task = Self {
-            client: Rc::new(Client { storage, holder, challenges: settings.acme_challenges.clone() }),
-            accounts: Accounts::load(settings).map_err(|error| with_causes(&error)),
+            client: Rc::new(Client {
+                storage: storage.into(),
+                holder,
+                solver: Solver::new(settings),
+                contacts,
+            }),
+            planner: Planner::new(accounts),
+            invalid_accounts,
+            requested: wanted,
+            wanted: Rc::default(),
             on_demand: settings.acme_on_demand,
-            started: now(),
-            hosts,
-            state: AcmeState::default(),
-            certificates: BTreeMap::new(),
-            storage_error: None,
+            waiting: BTreeSet::new(),
+            revoked: watch::Sender::default(),
+            clock: Clock::read(),
             jobs: JoinSet::new(),
-            busy: BTreeSet::new(),
             challenges: Arc::default(),
             issued: watch::Sender::default(),
         };
-        task.reload().await;
-        task.certificates.values_mut().for_each(|(pair, renewal)| *renewal = Renewal::of_restored(pair));
+        task.observe();
         task.publish();
         task
     }
 
-    pub fn storage_error(&self) -> Option<&str> {
-        self.storage_error.as_ref().map(|(error, _)| error.as_str())
+    pub fn storage(&self) -> Rc<Storage> {
+        self.client.storage.clone()
+    }
+
+    pub fn storage_error(&self) -> Option<String> {
+        self.client.storage.fault()
     }
 
     pub fn challenges(&self) -> Arc<Challenges> {
@@ -97,21 +109,22 @@ impl AcmeTask {
         self.issued.subscribe()
     }
 
-    /// Runs until the sender of the hosts is dropped, then releases its leases.
+    pub fn revoked(&self) -> watch::Sender<Revoked> {
+        self.revoked.clone()
+    }
+
+    /// Runs until the sender of the wanted names is dropped, then releases its leases.
     pub async fn run(mut self) {
         let client = self.client.clone();
         tokio::select! {
-            () = client.storage.watch() => {}
+            () = client.storage.follow() => {}
             () = self.reconcile() => {}
         }
         if self.jobs.is_empty() {
             return;
         }
         self.jobs.shutdown().await;
-        let release = |state: &mut AcmeState| {
-            state.hosts.values_mut().fold(false, |any, host| host.release(&client.holder) | any)
-        };
-        if let Err(error) = client.storage.update(release).await {
+        if let Err(error) = self.release_leases().await {
             tracing::warn!(
                 error = with_causes(&error),
                 "interrupted ACME orders wait until their leases expire"
@@ -120,153 +133,154 @@ impl AcmeTask {
     }
 
     async fn reconcile(&mut self) {
+        let mut revoked = self.revoked.subscribe();
+        revoked.mark_changed();
+        self.follow_requests();
         loop {
-            self.start_jobs();
+            let sleep = self.start_jobs();
+            let mut report = None;
             tokio::select! {
-                changed = self.hosts.changed() => if changed.is_err() { return },
-                () = self.client.storage.changed.notified() => self.reload().await,
-                Some(Ok((host, finished))) = self.jobs.join_next() => self.finish(&host, finished).await,
-                () = tokio::time::sleep(TICK) => match self.storage_error {
-                    Some((_, retry_at)) if retry_at <= now() => self.retry_storage().await,
-                    _ => continue,
+                changed = self.requested.changed() => match changed {
+                    Ok(()) => self.follow_requests(),
+                    Err(_) => return,
                 },
-            }
-            self.publish();
-        }
-    }
-
-    /// The error ends only with a successful write, because a storage can be read-only.
-    async fn retry_storage(&mut self) {
-        match self.client.storage.update(|_| true).await {
-            Ok(_) => self.storage_error = None,
-            Err(error) => self.pause(&error),
-        }
-        self.reload().await;
-    }
-
-    fn pause(&mut self, error: &anyhow::Error) {
-        self.storage_error = Some((with_causes(error), now() + STORAGE_RETRY));
-    }
-
-    /// A certificate that disappears from the storage stays in use until it is replaced or expires.
-    async fn reload(&mut self) {
-        let state = match self.client.storage.load().await {
-            Ok(state) => state,
-            Err(error) => return self.pause(&error),
-        };
-        for (name, host) in &state.hosts {
-            let (Ok(name), Some(stored)) = (HostName::new(name), &host.certificate) else { continue };
-            let before = self.state.hosts.get(name.as_str()).and_then(|host| host.certificate.as_ref());
-            if before.is_none_or(|before| *before.pem != *stored.pem)
-                && let Ok(pair) = KeyPair::parse(stored.pem.as_bytes(), stored.pem.as_bytes())
-            {
-                let renewal = Renewal::of_new(&pair, now());
-                self.certificates.insert(name, (Arc::new(pair), renewal));
-            }
-        }
-        self.certificates
-            .retain(|name, (pair, _)| pair.not_after > now() || state.hosts.contains_key(name.as_str()));
-        self.state = state;
-    }
-
-    async fn finish(&mut self, host: &HostName, finished: Finished) {
-        self.busy.remove(host);
-        match finished {
-            Finished::Order(Ok(())) => self.reload().await,
-            Finished::Order(Err(error)) => self.pause(&error),
-            Finished::Check(checked, suggestion) => {
-                if let Some((pair, renewal)) = self.certificates.get_mut(host)
-                    && Arc::ptr_eq(pair, &checked)
-                {
-                    renewal.update(pair, suggestion, now());
+                _ = revoked.changed() => {
+                    let revoked = revoked.borrow_and_update();
+                    self.planner.reject(|fingerprint| revoked.contains(&fingerprint.0));
                 }
+                Some(Ok(finished)) = self.jobs.join_next() => report = Some(finished),
+                () = self.client.storage.changed.notified() => {}
+                () = tokio::time::sleep(sleep) => {}
+            }
+            self.observe();
+            if let Some(report) = report {
+                self.planner.report(report, now());
+            }
+            if self.waiting.iter().any(|host| !self.waits_for_client(host)) {
+                self.follow_requests();
             }
         }
     }
 
-    fn start_jobs(&mut self) {
-        let (Ok(accounts), None) = (&self.accounts, &self.storage_error) else { return };
-        let (now, unknown) = (now(), HostState::default());
-        let has_room = self.client.storage.has_room(&self.state);
-        for host in self.hosts.borrow().iter() {
-            if self.jobs.len() >= MAX_JOBS {
-                return;
-            }
-            let Some(account) = accounts.of(host).filter(|_| !self.busy.contains(host)).cloned() else {
-                continue;
-            };
-            let stored = self.state.hosts.get(host.as_str()).unwrap_or(&unknown);
-            // A change of the CA, as from staging to production, replaces the certificate.
-            let is_same_ca = stored.certificate.as_ref().is_some_and(|it| it.directory == account.directory);
-            let current = self.certificates.get(host).filter(|_| is_same_ca).cloned();
-            let may_order = !stored.is_leased(now)
-                && stored.failure.as_ref().is_none_or(|failure| failure.retry_at(self.started) <= now)
-                && (has_room || stored.certificate.is_some())
-                && (!self.waits_for_client(host) || self.challenges.is_demanded(host));
-            let (client, name) = (self.client.clone(), host.clone());
-            match current {
-                Some((pair, renewal)) if renewal.check_at <= now => self.jobs.spawn_local(async move {
-                    let suggestion = client.suggestion(&account, &pair).await;
-                    let suggestion =
-                        suggestion.inspect_err(|error| tracing::debug!(%error, "no renewal information"));
-                    (name, Finished::Check(pair, suggestion.ok()))
-                }),
-                Some((_, renewal)) if renewal.at > now => continue,
-                _ if !may_order => continue,
-                _ => {
-                    let HostState { sequence, challenge_turn, .. } = *stored;
-                    let replaces = current.map(|(pair, _)| pair);
-                    let request = OrderRequest { host: name, account, sequence, challenge_turn, replaces };
-                    self.jobs.spawn_local(async move {
-                        let outcome = client.order(&request).await;
-                        (request.host, Finished::Order(outcome))
-                    })
-                }
-            };
-            self.busy.insert(host.clone());
+    fn observe(&mut self) {
+        if let Some(seconds) = self.clock.jump() {
+            self.planner.shift(seconds);
         }
+        let (storage, now) = (&self.client.storage, now());
+        let (changes, stored) = (storage.take_changes(), storage.stored());
+        for (subject, arrival) in changes.records {
+            self.planner.observe(&subject, stored.get(&subject).cloned(), arrival, now);
+        }
+        if let Some(arrival) = changes.pauses {
+            self.planner.observe_pauses(&stored.at(Place::Main).pauses, arrival, now);
+        }
+        if changes.availability {
+            self.planner.retry_unstorable();
+        }
+    }
+
+    fn follow_requests(&mut self) {
+        let mut wanted = self.requested.borrow_and_update().clone();
+        let hosts = wanted.keys().filter_map(|subject| match subject {
+            Subject::Name(host) if self.on_demand && !self.wanted.contains_key(subject) => Some(host),
+            _ => None,
+        });
+        self.waiting = hosts.filter(|host| self.waits_for_client(host)).cloned().collect();
+        wanted.retain(|subject, _| !matches!(subject, Subject::Name(host) if self.waiting.contains(host)));
+        self.planner.want(&wanted);
+        self.wanted = Rc::new(wanted);
     }
 
     fn waits_for_client(&self, host: &HostName) -> bool {
-        self.on_demand
-            && !self.certificates.contains_key(host)
-            && !self.state.hosts.contains_key(host.as_str())
+        !self.challenges.is_demanded(host)
+            && self.client.storage.stored().get(&Subject::Name(host.clone())).is_none()
     }
 
-    fn publish(&self) {
-        let hosts = self.hosts.borrow();
-        let pending = self.state.hosts.iter().filter_map(|(name, host)| {
-            Some((HostName::new(name).ok()?, host.lease.as_ref()?.key_authorization.as_deref()?))
-        });
-        self.challenges.set(pending, hosts.iter().filter(|host| self.waits_for_client(host)));
-        let has_room = self.client.storage.has_room(&self.state);
-        self.issued.send_replace(Issued {
-            pairs: self.certificates.iter().map(|(host, (pair, _))| (host.clone(), pair.clone())).collect(),
-            failures: hosts
-                .iter()
-                .filter_map(|host| Some((host.clone(), self.failure(host, has_room)?)))
-                .collect(),
-            problem: self
-                .accounts
-                .as_ref()
-                .err()
-                .map(String::as_str)
-                .or(self.storage_error())
-                .map(str::to_owned),
-        });
+    /// Returns the time until the next plan.
+    fn start_jobs(&mut self) -> Duration {
+        let now = now();
+        let plan = self.planner.plan(now);
+        for (issuer, contact) in self.client.contacts.iter().enumerate() {
+            contact.gate.set_closed(self.planner.is_closed(issuer, now));
+        }
+        for job in plan.jobs {
+            let (client, wanted) = (self.client.clone(), self.wanted.clone());
+            self.jobs.spawn_local(async move { client.run(job, &wanted).await });
+        }
+        if plan.is_changed {
+            self.publish();
+        }
+        let wake_at = plan.wake_at.map(|at| Duration::from_secs(at.unsigned_abs()));
+        wake_at.map_or(TICK, |at| at.saturating_sub(since_epoch()).min(TICK))
     }
 
-    fn failure(&self, host: &HostName, has_room: bool) -> Option<String> {
-        if self.accounts.as_ref().ok()?.of(host).is_none() {
-            return Some(
-                "no ACME account covers it: set acme-email, or add its domain to acme-accounts".into(),
-            );
+    fn publish(&mut self) {
+        let pending = self.planner.key_authorizations();
+        let pending = pending.filter_map(|(subject, text)| Some((subject.host()?, text)));
+        self.challenges.set(pending, self.waiting.iter());
+
+        let (now, mut damaged) = (now(), BTreeSet::new());
+        let mut new = Issued::default();
+        for (subject, certificate) in self.planner.served(now) {
+            let known = self.issued.borrow().pairs.get(subject).cloned();
+            let known = known.filter(|pair| pair.fingerprint == certificate.fingerprint.0);
+            match known.or_else(|| certificate.pair_for(subject).ok().map(Arc::new)) {
+                Some(pair) => _ = new.pairs.insert(subject.clone(), pair),
+                None => _ = damaged.insert(certificate.fingerprint),
+            }
         }
-        if !has_room && !self.certificates.contains_key(host) {
-            return Some(format!("{} is full: use cert-manager for further hosts", self.client.storage));
+        if !damaged.is_empty() {
+            self.planner.reject(|fingerprint| damaged.contains(fingerprint));
         }
-        let failure = self.state.hosts.get(host.as_str())?.failure.as_ref()?;
-        let retry_at = OffsetDateTime::from_unix_timestamp(failure.retry_at(self.started)).ok()?;
-        Some(format!("{}; next attempt at {}", failure.message, retry_at.format(&Rfc3339).ok()?))
+        if self.invalid_accounts.is_none() {
+            new.failures =
+                self.planner.problems(now).map(|(subject, text)| (subject.clone(), text)).collect();
+        }
+        new.problem = self.invalid_accounts.clone().or_else(|| self.storage_error());
+        self.issued.send_if_modified(|old| !std::mem::replace(old, new).equals(old));
+    }
+
+    async fn release_leases(&self) -> anyhow::Result<()> {
+        let Client { storage, holder, .. } = &*self.client;
+        let held = |document: &Document| -> Vec<Subject> {
+            let held = document.records().iter().filter(|(_, record)| record.is_held_by(holder));
+            held.map(|(subject, _)| subject.clone()).collect()
+        };
+        let release = |document: &mut Document| {
+            let subjects = held(document);
+            subjects.iter().for_each(|it| _ = document.change(it, |record| record.release(holder, now())));
+            !subjects.is_empty()
+        };
+        for place in [Place::Main].into_iter().chain(Place::shards()) {
+            if !held(storage.stored().at(place)).is_empty() {
+                storage.update(place, release).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Issued {
+    fn equals(&self, other: &Self) -> bool {
+        let mut pairs = self.pairs.iter().zip(&other.pairs);
+        (self.pairs.len(), &self.failures, &self.problem)
+            == (other.pairs.len(), &other.failures, &other.problem)
+            && pairs.all(|((a, own), (b, other))| a == b && Arc::ptr_eq(own, other))
+    }
+}
+
+/// The system time and the monotonic time of one moment.
+struct Clock(Duration, Instant);
+
+impl Clock {
+    fn read() -> Self {
+        Self(since_epoch(), Instant::now())
+    }
+
+    /// The seconds by which the system time was set forward since the last call, or back.
+    fn jump(&mut self) -> Option<i64> {
+        let before = std::mem::replace(self, Self::read());
+        let jump = self.0.as_secs_f64() - before.0.as_secs_f64() - (self.1 - before.1).as_secs_f64();
+        (jump.abs() >= 2.0).then(|| jump.round() as i64)
     }
 }

@@ -1,71 +1,82 @@
-//! The state in a folder, which several gateways can share.
+//! The documents in a folder, which several gateways can share.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use portcullis_base::state_files;
-use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
-use super::{Document, Written};
+use super::{Json, Version};
+use crate::acme::document::Place;
 
 /// Polled, because network file systems send no events.
 const POLL: Duration = Duration::from_millis(500);
 
-#[derive(Clone)]
-pub struct StateFile {
+pub(super) struct Files {
     pub folder: PathBuf,
 }
 
-impl StateFile {
+impl Files {
     /// Without an extension, so that it is not read as a manifest if the state directory is among the manifests.
-    pub fn path(&self) -> PathBuf {
-        self.folder.join("state")
+    pub fn path(&self, place: Place) -> PathBuf {
+        self.folder.join(place.name("state"))
     }
 
-    pub(super) async fn read(&self) -> anyhow::Result<Document> {
-        let file = self.clone();
-        Ok(spawn_blocking(move || file.read_blocking()).await??)
+    pub async fn read(&self, place: Place) -> anyhow::Result<(Json, Version)> {
+        let path = self.path(place);
+        Ok(spawn_blocking(move || read(&path)).await??)
     }
 
-    pub(super) async fn write(&self, document: Document) -> anyhow::Result<Written> {
-        let file = self.clone();
-        Ok(spawn_blocking(move || file.write_blocking(&document)).await??)
+    /// Returns the new version, or `None` if the file no longer has `version`.
+    pub async fn write(
+        &self,
+        place: Place,
+        json: Json,
+        version: Option<&str>,
+    ) -> anyhow::Result<Option<String>> {
+        let (folder, path, version) = (self.folder.clone(), self.path(place), version.map(str::to_owned));
+        let write = move || {
+            let staged = state_files::stage(&folder, &json)?;
+            let lock = File::create(folder.join("lock"))?;
+            lock.lock()?;
+            if read(&path)?.1.stored() != version.as_deref() {
+                return Ok(None);
+            }
+            staged.persist(path)?;
+            io::Result::Ok(Some(version_of(&json)))
+        };
+        Ok(spawn_blocking(write).await??)
     }
 
-    pub async fn watch(&self, changed: &Notify) {
+    pub async fn watch(&self, place: Place, changed: impl AsyncFn(Option<&str>)) {
         let mut last = None;
         loop {
-            let metadata = tokio::fs::metadata(self.path()).await.ok();
+            let metadata = tokio::fs::metadata(self.path(place)).await.ok();
             let stamp = metadata.map(|file| (file.ino(), file.size(), file.ctime(), file.ctime_nsec()));
-            if std::mem::replace(&mut last, stamp) != stamp {
-                changed.notify_one();
+            if last.replace(stamp) != Some(stamp) {
+                changed(None).await;
             }
             tokio::time::sleep(POLL).await;
         }
     }
+}
 
-    fn read_blocking(&self) -> io::Result<Document> {
-        let json = match fs::read(self.path()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Document::default()),
-            json => json?,
-        };
-        Ok(Document { version: Some(HEXLOWER.encode(digest(&SHA256, &json).as_ref())), json: json.into() })
-    }
-
-    fn write_blocking(&self, document: &Document) -> io::Result<Written> {
-        let staged = state_files::stage(&self.folder, &document.json)?;
-        let lock = File::create(self.folder.join("lock"))?;
-        lock.lock()?;
-        if self.read_blocking()?.version != document.version {
-            return Ok(Written::Conflict);
+fn read(path: &Path) -> io::Result<(Json, Version)> {
+    let json: Json = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Ok((Json::default(), Version::Absent));
         }
-        staged.persist(self.path())?;
-        Ok(Written::Done)
-    }
+        json => json?.into(),
+    };
+    let version = Version::Stored(version_of(&json));
+    Ok((json, version))
+}
+
+fn version_of(json: &[u8]) -> String {
+    HEXLOWER.encode(digest(&SHA256, json).as_ref())
 }

@@ -1,0 +1,136 @@
+//! A certificate in the shared state: the text to serve it, and the facts to plan with.
+
+use std::ops::Deref;
+use std::rc::Rc;
+
+use data_encoding::HEXLOWER;
+use portcullis_base::names::HostPattern;
+use portcullis_base::text::SecretText;
+use portcullis_certs::keys::{KeyPair, KeyPairError};
+use serde::{Deserialize, Serialize};
+
+use super::subject::Subject;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Certificate {
+    pub fingerprint: Fingerprint,
+    pub not_before: i64,
+    pub not_after: i64,
+    /// Serialized apart, so that certificates share their intermediates.
+    #[serde(skip)]
+    pub pem: Pem,
+}
+
+impl Certificate {
+    pub fn of(pair: &KeyPair, pem: Pem) -> Self {
+        let KeyPair { fingerprint, not_before, not_after, .. } = *pair;
+        Self { fingerprint: Fingerprint(fingerprint), not_before, not_after, pem }
+    }
+
+    pub fn lifetime(&self) -> i64 {
+        self.not_after.saturating_sub(self.not_before)
+    }
+
+    /// Without names that the CA has added: the gateway serves a pair for all its names, and they may be another's.
+    pub fn pair_for(&self, subject: &Subject) -> Result<KeyPair, KeyPairError> {
+        let mut pair = self.pem.parse()?;
+        pair.names = match subject {
+            Subject::Name(name) => [HostPattern::Exact(name.clone())].into(),
+            Subject::Wildcard(parent) => [HostPattern::Wildcard(parent.clone())].into(),
+            Subject::Address(_) => {
+                pair.names.iter().filter(|it| Subject::of(it).as_ref() == Some(subject)).cloned().collect()
+            }
+        };
+        Ok(pair)
+    }
+
+    /// The time from which `1 / parts` of the lifetime is left.
+    pub fn last(&self, parts: i64) -> i64 {
+        self.not_after.saturating_sub(self.lifetime() / parts)
+    }
+}
+
+/// SHA-256 of the leaf.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct Fingerprint(pub [u8; 32]);
+
+impl From<Fingerprint> for String {
+    fn from(fingerprint: Fingerprint) -> Self {
+        HEXLOWER.encode(&fingerprint.0)
+    }
+}
+
+impl TryFrom<String> for Fingerprint {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let bytes = HEXLOWER.decode(text.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok());
+        bytes.map(Self).ok_or("invalid fingerprint")
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Pem {
+    pub leaf: Rc<str>,
+    pub intermediates: Rc<str>,
+    pub key: Confidential,
+}
+
+impl Pem {
+    /// `text` is in the order of [`KeyPair::to_pem`]. For any text, [`Self::join`] returns it again.
+    pub fn split(text: &str) -> Self {
+        let (chain, key) = text.split_at(text.rfind("-----BEGIN ").unwrap_or(0));
+        let (leaf, rest) = chain.split_at(chain.find("\n-----BEGIN ").map_or(chain.len(), |at| at + 1));
+        Self { leaf: leaf.into(), intermediates: rest.into(), key: key.to_owned().into() }
+    }
+
+    pub fn join(&self) -> SecretText {
+        [&*self.leaf, &self.intermediates, &self.key].concat().into()
+    }
+
+    pub fn parse(&self) -> Result<KeyPair, KeyPairError> {
+        let text = self.join();
+        KeyPair::parse(text.as_bytes(), text.as_bytes())
+    }
+}
+
+/// Text with a private key, shared instead of copied.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Confidential(Rc<SecretText>);
+
+impl From<String> for Confidential {
+    fn from(text: String) -> Self {
+        Self(Rc::new(text.into()))
+    }
+}
+
+impl Deref for Confidential {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl PartialEq for Confidential {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_certs::testing::certificates::Authority;
+
+    use super::*;
+    use crate::acme::testing::subject;
+
+    #[test]
+    fn a_certificate_is_served_only_for_the_name_that_was_ordered() {
+        let pair = Authority::new("ca").pair(&["a.example", "www.a.example"]);
+        let stored = Certificate::of(&pair, Pem::split(&pair.to_pem()));
+        assert_eq!(*stored.pair_for(&subject("a.example")).unwrap().names, pair.names[..1]);
+    }
+}

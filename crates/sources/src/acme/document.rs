@@ -1,0 +1,249 @@
+//! The shared state as a main document and a fixed set of shards, each small enough for a Secret.
+//!
+//! Names go into the main document, which earlier releases can read, until it is full. From then on new names go into
+//! the shard of their hash. That switch is a change of the main document, so no two writers place a name differently.
+
+mod room;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use serde::{Deserialize, Serialize};
+
+use super::certificate::Confidential;
+use super::record::{Delay, Record, WEEK};
+use super::setback::{Cause, Scope, Setback};
+use super::subject::{Subject, Wanted};
+use room::Usage;
+
+/// Part of the stored format, and of the Role that names the Secrets.
+pub const SHARDS: u8 = 64;
+const MAX_PAUSES: usize = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Place {
+    Main,
+    Shard(u8),
+}
+
+impl Place {
+    pub fn shards() -> impl Iterator<Item = Self> {
+        (0..SHARDS).map(Self::Shard)
+    }
+
+    /// FNV-1a, folded.
+    pub fn shard_of(subject: &Subject) -> Self {
+        let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        let [a, b, c, d] = subject.to_string().bytes().fold(0x811c_9dc5, step).to_be_bytes();
+        Self::Shard((a ^ b ^ c ^ d) % SHARDS)
+    }
+
+    pub fn index(self) -> usize {
+        match self {
+            Self::Main => 0,
+            Self::Shard(number) => usize::from(number) + 1,
+        }
+    }
+
+    /// The name of the file or Secret, given that of the main document.
+    pub fn name(self, main: &str) -> String {
+        match self {
+            Self::Main => main.to_owned(),
+            Self::Shard(number) => format!("{main}-{number:02}"),
+        }
+    }
+}
+
+/// A `Retry-After` for more than one name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Pause {
+    pub account: String,
+    /// `None` for all requests of the account.
+    pub domain: Option<String>,
+    pub is_outage: bool,
+    pub delay: Delay,
+    pub message: String,
+}
+
+impl Pause {
+    pub fn of(account: String, setback: &Setback, now: i64) -> Option<Self> {
+        let domain = match &setback.cause {
+            Cause::Limit(Scope::Domain(domain)) => Some(domain.clone()),
+            _ if setback.concerns_all_names() => None,
+            _ => return None,
+        };
+        let delay = Delay { from: now, seconds: setback.retry_after? };
+        let is_outage = setback.cause == Cause::Outage;
+        Some(Self { account, domain, is_outage, delay, message: setback.message.clone() })
+    }
+}
+
+/// The unit of compare-and-swap. Only the main document has accounts and pauses.
+#[derive(Clone)]
+pub struct Document {
+    pub place: Place,
+    /// Whether it is a Secret, which has a maximum size.
+    is_bounded: bool,
+    /// Serialized credentials by account ID.
+    pub accounts: BTreeMap<String, Confidential>,
+    pub pauses: Vec<Pause>,
+    pub is_sharded: bool,
+    records: BTreeMap<Subject, Rc<Record>>,
+    usage: Usage,
+}
+
+/// The request for the lease of a name.
+pub struct Claim<'a> {
+    pub subject: &'a Subject,
+    pub holder: &'a str,
+    /// The record that made the order necessary.
+    pub seen: Option<&'a Rc<Record>>,
+    /// See [`Record::acquire`].
+    pub skew: i64,
+    pub wanted: &'a Wanted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Claimed {
+    Granted,
+    /// The record changed, or running orders need the remaining room.
+    NotNow,
+    Full,
+}
+
+impl Document {
+    /// Like this one, without content.
+    pub fn blank(&self) -> Self {
+        Self::new(self.place, self.is_bounded)
+    }
+
+    fn new(place: Place, is_bounded: bool) -> Self {
+        let (accounts, pauses, records, usage) = Default::default();
+        Self { place, is_bounded, accounts, pauses, is_sharded: false, records, usage }
+    }
+
+    pub fn records(&self) -> &BTreeMap<Subject, Rc<Record>> {
+        &self.records
+    }
+
+    pub fn get(&self, subject: &Subject) -> Option<&Rc<Record>> {
+        self.records.get(subject)
+    }
+
+    /// An empty record is removed.
+    pub fn put(&mut self, subject: &Subject, record: Record) {
+        let old = if record.is_empty() {
+            self.records.remove(subject)
+        } else {
+            self.usage.add(self.place, subject, &record);
+            self.records.insert(subject.clone(), Rc::new(record))
+        };
+        if let Some(old) = old {
+            self.usage.remove(self.place, subject, &old);
+        }
+    }
+
+    /// Keeps the change if `change` returns `true`.
+    pub fn change(&mut self, subject: &Subject, change: impl FnOnce(&mut Record) -> bool) -> bool {
+        let mut record = self.get(subject).map(|record| Record::clone(record)).unwrap_or_default();
+        let is_changed = change(&mut record);
+        if is_changed {
+            self.put(subject, record);
+        }
+        is_changed
+    }
+
+    /// Removes a record, unless it changed.
+    pub fn evict(&mut self, subject: &Subject, seen: &Rc<Record>) -> bool {
+        let is_current = self.get(subject) == Some(seen);
+        if is_current {
+            self.put(subject, Record::default());
+        }
+        is_current
+    }
+
+    /// Grants the lease if the certificate will fit, and this document still has the record `expected`. That differs
+    /// from the record that the claimant saw if the name moves here from the main document.
+    pub fn claim(&mut self, claim: &Claim<'_>, expected: Option<&Rc<Record>>, now: i64) -> Claimed {
+        if self.get(claim.subject) != expected || (self.is_sharded && expected.is_none()) {
+            return Claimed::NotNow;
+        }
+        if !self.make_room(claim, now) {
+            return Claimed::Full;
+        }
+        if self.is_crowded(claim.subject, now) {
+            return Claimed::NotNow;
+        }
+        let mut record = claim.seen.map(|record| Record::clone(record)).unwrap_or_default();
+        record.acquire(claim.holder, claim.skew, now);
+        self.put(claim.subject, record);
+        Claimed::Granted
+    }
+
+    /// Returns `false` if a longer pause is stored already.
+    pub fn pause(&mut self, pause: &Pause) -> bool {
+        let (now, end) = (pause.delay.from, pause.delay.end());
+        let is_same = |it: &Pause| it.account == pause.account && it.domain == pause.domain;
+        if self.pauses.iter().any(|it| is_same(it) && it.delay.from <= now && it.delay.end() >= end) {
+            return false;
+        }
+        self.pauses.retain(|it| !is_same(it) && it.delay.end() > now - WEEK);
+        self.pauses.sort_by_key(|it| (it.domain.is_some(), std::cmp::Reverse(it.delay.end())));
+        self.pauses.truncate(MAX_PAUSES - 1);
+        self.pauses.push(pause.clone());
+        true
+    }
+}
+
+/// All documents.
+pub struct Stored(Vec<Document>);
+
+impl Stored {
+    pub fn new(is_bounded: bool) -> Self {
+        let places = [Place::Main].into_iter().chain(Place::shards());
+        Self(places.map(|place| Document::new(place, is_bounded)).collect())
+    }
+
+    pub fn at(&self, place: Place) -> &Document {
+        &self.0[place.index()]
+    }
+
+    pub fn at_mut(&mut self, place: Place) -> &mut Document {
+        &mut self.0[place.index()]
+    }
+
+    pub fn is_sharded(&self) -> bool {
+        self.at(Place::Main).is_sharded
+    }
+
+    pub fn get(&self, subject: &Subject) -> Option<&Rc<Record>> {
+        self.at(self.home(subject)).get(subject)
+    }
+
+    /// The document with the valid record of `subject`. A name is in two if it has moved to its shard, or if an
+    /// earlier release has ordered it again.
+    pub fn home(&self, subject: &Subject) -> Place {
+        if !self.is_sharded() {
+            return Place::Main;
+        }
+        let shard = Place::shard_of(subject);
+        let issued = |place| self.at(place).get(subject).map(|it| it.newest().map(|it| it.not_before));
+        if issued(Place::Main) > issued(shard) { Place::Main } else { shard }
+    }
+
+    /// The document in which the next order for `subject` is stored.
+    pub fn place_of_order(&self, subject: &Subject) -> Place {
+        match self.home(subject) {
+            Place::Main if self.is_sharded() && !self.at(Place::Main).has_room(subject) => {
+                Place::shard_of(subject)
+            }
+            home => home,
+        }
+    }
+
+    pub fn needs_shards(&self, subject: &Subject) -> bool {
+        !self.is_sharded() && !self.at(Place::Main).has_room(subject)
+    }
+}

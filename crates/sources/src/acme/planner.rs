@@ -1,0 +1,379 @@
+//! Decides what happens next, for all names. No I/O and no clock: the caller reports events and runs the jobs.
+//!
+//! A name is considered when its record changes or its time on the agenda has come, so the cost grows with what
+//! changes. What it needs then waits in a queue of its issuer, in which namespaces take turns.
+
+mod issuer;
+mod name;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use ahash::AHashMap;
+
+use super::accounts::{AccountConfig, Accounts};
+use super::certificate::{Certificate, Fingerprint};
+use super::document::Pause;
+use super::record::{Entry, Record};
+use super::renewal::Suggestion;
+use super::setback::Setback;
+use super::subject::{Request, Subject, Wanted};
+use issuer::{Issuer, Work};
+use name::{Name, Step};
+
+/// Seconds until a name for which the storage has no room is tried again.
+const STORAGE_RETRY: i64 = 60;
+/// Seconds until a refused claim is repeated, if the record does not change.
+const CLAIM_RETRY: i64 = 3;
+
+pub struct Planner {
+    accounts: Accounts,
+    /// In the order of `accounts`.
+    issuers: Vec<Issuer>,
+    names: AHashMap<Subject, Name>,
+    /// When names must be considered again.
+    agenda: BTreeSet<(i64, Subject)>,
+    /// Names that must be considered now.
+    pending: Vec<Subject>,
+    evictions: BTreeSet<Subject>,
+    is_evicting: bool,
+    pauses: Vec<Pause>,
+    is_changed: bool,
+}
+
+/// How a process learns of stored data.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Arrival {
+    /// By its first read. The data is of any age.
+    Restored,
+    /// By a change, so the data was written just now, whatever the clock of the writer says.
+    Live,
+}
+
+pub struct Plan {
+    pub jobs: Vec<Job>,
+    pub wake_at: Option<i64>,
+    /// Whether certificates, challenges or problems may differ from those at the last plan.
+    pub is_changed: bool,
+}
+
+pub enum Job {
+    Order(Order),
+    Check(Check),
+    Evict(Eviction),
+}
+
+/// Starts an order, or resumes the stored one.
+pub struct Order {
+    pub subject: Subject,
+    pub request: Request,
+    pub issuer: usize,
+    pub account: Rc<AccountConfig>,
+    pub seen: Option<Rc<Record>>,
+    /// See [`Record::acquire`].
+    pub skew: i64,
+    pub replaces: Option<Certificate>,
+    /// The number of outages of the issuer at the start.
+    outages: usize,
+}
+
+impl Order {
+    pub fn entry(&self) -> Option<&Entry> {
+        self.seen.as_ref()?.entry(&self.account.directory)
+    }
+}
+
+/// Requests renewal information.
+pub struct Check {
+    pub subject: Subject,
+    pub issuer: usize,
+    pub account: Rc<AccountConfig>,
+    pub certificate: Certificate,
+}
+
+/// Removes a record that is of no further use.
+pub struct Eviction {
+    pub subject: Subject,
+    pub seen: Rc<Record>,
+}
+
+pub enum Ordered {
+    /// The lease was not granted.
+    NotNow,
+    /// The storage is full or unavailable, for this reason.
+    NotStorable(String),
+    Issued,
+    Failed(Setback),
+}
+
+/// A job with its result.
+pub enum Report {
+    Order(Order, Ordered),
+    Check(Check, Result<Suggestion, Setback>),
+    Evict(Eviction),
+}
+
+impl Planner {
+    pub fn new(accounts: Accounts) -> Self {
+        let issuers = accounts.all().iter().cloned().map(Issuer::new).collect();
+        let (names, agenda, pending, evictions, pauses) = Default::default();
+        Self {
+            accounts,
+            issuers,
+            names,
+            agenda,
+            pending,
+            evictions,
+            is_evicting: false,
+            pauses,
+            is_changed: true,
+        }
+    }
+
+    pub fn want(&mut self, wanted: &Wanted) {
+        for (subject, name) in &mut self.names {
+            if name.request.take_if(|_| !wanted.contains_key(subject)).is_some() {
+                self.pending.push(subject.clone());
+            }
+        }
+        for (subject, request) in wanted {
+            let name = self.name(subject);
+            if name.request.as_ref() != Some(request) {
+                name.request = Some(request.clone());
+                self.pending.push(subject.clone());
+            }
+        }
+        self.retry_unstorable();
+    }
+
+    pub fn observe(&mut self, subject: &Subject, record: Option<Rc<Record>>, arrival: Arrival, now: i64) {
+        let name = self.names.entry(subject.clone()).or_insert_with(|| Name::new(self.accounts.of(subject)));
+        name.observe(record, arrival, &self.issuers, now);
+        self.pending.push(subject.clone());
+        self.is_changed = true;
+    }
+
+    pub fn observe_pauses(&mut self, pauses: &[Pause], arrival: Arrival, now: i64) {
+        if pauses == self.pauses {
+            return;
+        }
+        for pause in pauses.iter().filter(|pause| !self.pauses.contains(pause)) {
+            let from = if arrival == Arrival::Live { now } else { pause.delay.from.min(now) };
+            for issuer in self.issuers.iter_mut().filter(|issuer| issuer.account.id() == pause.account) {
+                issuer.pause(pause, from, now);
+                self.pending.extend(std::mem::take(&mut issuer.impatient));
+            }
+        }
+        (self.pauses, self.is_changed) = (pauses.to_vec(), true);
+    }
+
+    /// Has certificates replaced at once.
+    pub fn reject(&mut self, is_rejected: impl Fn(&Fingerprint) -> bool) {
+        for (subject, name) in &mut self.names {
+            if name.reject(&is_rejected) {
+                self.pending.push(subject.clone());
+                self.is_changed = true;
+            }
+        }
+    }
+
+    /// The storage may have room again.
+    pub fn retry_unstorable(&mut self) {
+        for (subject, name) in &mut self.names {
+            if let Some((until, Some(_))) = &mut name.deferred {
+                *until = i64::MIN;
+                self.pending.push(subject.clone());
+            }
+        }
+        self.is_changed = true;
+    }
+
+    /// The clock was set forward by `seconds`, or back. Delays keep their remaining time.
+    pub fn shift(&mut self, seconds: i64) {
+        self.issuers.iter_mut().for_each(|issuer| issuer.shift(seconds));
+        self.names.values_mut().for_each(|name| name.shift(seconds));
+        self.pending.extend(self.names.keys().cloned());
+        self.is_changed = true;
+    }
+
+    /// The changes that the job has stored must be observed first.
+    pub fn report(&mut self, report: Report, now: i64) {
+        let (Report::Order(Order { subject, .. }, _)
+        | Report::Check(Check { subject, .. }, _)
+        | Report::Evict(Eviction { subject, .. })) = &report;
+        let Some(name) = self.names.get_mut(subject) else { return };
+        name.is_busy = false;
+        self.pending.push(subject.clone());
+        match report {
+            Report::Order(order, outcome) => {
+                let issuer = &mut self.issuers[order.issuer];
+                issuer.orders.finish(&order.request.namespace);
+                name.deferred = None;
+                match outcome {
+                    Ordered::NotNow if name.record != order.seen => {}
+                    Ordered::NotNow => name.deferred = Some((now + CLAIM_RETRY, None)),
+                    Ordered::NotStorable(reason) => name.deferred = Some((now + STORAGE_RETRY, Some(reason))),
+                    Ordered::Issued => issuer.recover(),
+                    Ordered::Failed(setback) => {
+                        let longest = name.record.as_ref().map_or(i64::MAX, |it| it.longest_delay(now));
+                        issuer.order_failed(&setback, order.outages, longest, now);
+                    }
+                }
+                self.pending.extend(std::mem::take(&mut issuer.impatient));
+                self.is_changed = true;
+            }
+            Report::Check(check, outcome) => {
+                let issuer = &mut self.issuers[check.issuer];
+                issuer.checks.finish("");
+                if let Err(setback) = &outcome {
+                    issuer.check_failed(setback, now);
+                    self.pending.extend(std::mem::take(&mut issuer.impatient));
+                }
+                name.checked(&check.certificate, outcome, now);
+            }
+            Report::Evict(eviction) => {
+                self.is_evicting = false;
+                if name.record == Some(eviction.seen) {
+                    name.deferred = Some((now + STORAGE_RETRY, None));
+                }
+            }
+        }
+    }
+
+    pub fn plan(&mut self, now: i64) -> Plan {
+        while self.agenda.first().is_some_and(|(at, _)| *at <= now) {
+            self.pending.extend(self.agenda.pop_first().map(|(_, subject)| subject));
+        }
+        let mut jobs = Vec::new();
+        loop {
+            let mut pending = std::mem::take(&mut self.pending);
+            pending.sort_unstable();
+            pending.dedup();
+            pending.iter().for_each(|subject| self.schedule(subject, now));
+            for issuer in 0..self.issuers.len() {
+                for work in [Work::Order, Work::Check] {
+                    while let Some(subject) = self.issuers[issuer].next(work, now) {
+                        jobs.extend(self.start(subject, issuer, work, now));
+                    }
+                }
+            }
+            if self.pending.is_empty() {
+                break;
+            }
+        }
+        while !self.is_evicting
+            && let Some(subject) = self.evictions.pop_first()
+        {
+            jobs.extend(self.evict(subject, now));
+        }
+        let queues = self.issuers.iter().filter_map(|issuer| issuer.wake_at(now));
+        let wake_at = queues.chain(self.agenda.first().map(|(at, _)| *at)).min();
+        Plan { jobs, wake_at, is_changed: std::mem::take(&mut self.is_changed) }
+    }
+
+    /// The certificate to serve for each name that has one, also if it is not wanted.
+    pub fn served(&self, now: i64) -> impl Iterator<Item = (&Subject, &Certificate)> {
+        self.names.iter().filter_map(move |(subject, name)| Some((subject, name.served(&self.issuers, now)?)))
+    }
+
+    pub fn key_authorizations(&self) -> impl Iterator<Item = (&Subject, &str)> {
+        let records = self.names.iter().filter_map(|(subject, name)| Some((subject, name.record.as_ref()?)));
+        records.filter_map(|(subject, record)| Some((subject, record.key_authorization.as_deref()?)))
+    }
+
+    /// Why wanted names lack the certificate that is due.
+    pub fn problems(&self, now: i64) -> impl Iterator<Item = (&Subject, String)> {
+        let names = self.names.iter();
+        names.filter_map(move |(subject, name)| Some((subject, name.problem(subject, &self.issuers, now)?)))
+    }
+
+    /// Whether the CA has reported an outage with `Retry-After`, which also stops running orders.
+    pub fn is_closed(&self, issuer: usize, now: i64) -> bool {
+        self.issuers[issuer].is_closed(now)
+    }
+
+    fn name(&mut self, subject: &Subject) -> &mut Name {
+        self.names.entry(subject.clone()).or_insert_with(|| Name::new(self.accounts.of(subject)))
+    }
+
+    /// Puts a name on the agenda, and into the queue of its next step.
+    fn schedule(&mut self, subject: &Subject, now: i64) {
+        let Some(name) = self.names.get_mut(subject) else { return };
+        if let Some(at) = name.wake_at.take() {
+            self.agenda.remove(&(at, subject.clone()));
+        }
+        if name.is_busy {
+            return;
+        }
+        if name.request.is_none() && name.record.is_none() {
+            self.names.remove(subject);
+            return;
+        }
+        let decision = name.decide(subject, &self.issuers, now);
+        self.is_changed |= decision.is_due;
+        name.wake_at = decision.wake_at;
+        self.agenda.extend(decision.wake_at.map(|at| (at, subject.clone())));
+        if let Some(issuer) = decision.depends_on {
+            self.issuers[issuer].impatient.insert(subject.clone());
+        }
+        match (decision.step, &name.request) {
+            (Some(Step::Contact(ticket)), Some(request)) if name.ticket != Some(ticket) => {
+                self.issuers[ticket.issuer].enqueue(ticket, &request.namespace, subject.clone());
+                name.ticket = Some(ticket);
+            }
+            (Some(Step::Contact(_)), _) => {}
+            (Some(Step::Evict), _) => _ = self.evictions.insert(subject.clone()),
+            (None, _) => name.ticket = None,
+        }
+    }
+
+    /// Queues keep names that no longer need their turn, so the decision is made again.
+    fn start(&mut self, subject: Subject, issuer: usize, work: Work, now: i64) -> Option<Job> {
+        let name = self.names.get_mut(&subject).filter(|name| !name.is_busy)?;
+        name.ticket.take_if(|ticket| (ticket.issuer, ticket.work) == (issuer, work))?;
+        let step = name.decide(&subject, &self.issuers, now).step;
+        if !matches!(step, Some(Step::Contact(it)) if (it.issuer, it.work) == (issuer, work)) {
+            self.pending.push(subject);
+            return None;
+        }
+        let state = &mut self.issuers[issuer];
+        let (account, request) = (state.account.clone(), name.request.clone()?);
+        let certificate = name.valid_certificate(&account.directory, now).cloned();
+        let job = match work {
+            Work::Check => {
+                let check = Check { subject, issuer, account, certificate: certificate? };
+                state.checks.start(&"".into());
+                Job::Check(check)
+            }
+            Work::Order => {
+                state.orders.start(&request.namespace);
+                let (seen, skew, outages) = (name.record.clone(), name.skew, state.outages());
+                if outages > 0 {
+                    self.pending.extend(std::mem::take(&mut state.impatient));
+                }
+                Job::Order(Order {
+                    subject,
+                    request,
+                    issuer,
+                    account,
+                    seen,
+                    skew,
+                    replaces: certificate,
+                    outages,
+                })
+            }
+        };
+        name.is_busy = true;
+        Some(job)
+    }
+
+    fn evict(&mut self, subject: Subject, now: i64) -> Option<Job> {
+        let name = self.names.get_mut(&subject).filter(|name| !name.is_busy)?;
+        let is_useless = name.decide(&subject, &self.issuers, now).step == Some(Step::Evict);
+        let seen = name.record.clone().filter(|_| is_useless)?;
+        (name.is_busy, self.is_evicting) = (true, true);
+        Some(Job::Evict(Eviction { subject, seen }))
+    }
+}

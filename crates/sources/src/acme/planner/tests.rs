@@ -1,0 +1,229 @@
+use super::issuer::{MAX_ORDERS, MAX_ORDERS_OF_NAMESPACE};
+use super::*;
+use crate::acme::record::{DAY, HOUR, LEASE};
+use crate::acme::setback::{Cause, Scope};
+use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
+
+const NOW: i64 = 1_800_000_000;
+const SHOP: &str = "shop-0.shops.example";
+
+/// `CA` is the first for all names except those of `corp`. `OTHER_CA` is the fallback of `backed`.
+fn planner(namespaces: &[(&str, usize)]) -> Planner {
+    let mut planner = Planner::new(Accounts::from_yaml(&format!(
+        "- {{ domains: [example], email: a@example.com, directory: '{CA}' }}
+- {{ domains: [corp.example], email: a@example.com, directory: '{OTHER_CA}' }}
+- {{ domains: [backed.example], email: b@example.com, directory: '{OTHER_CA}', fallback: true }}"
+    )));
+    planner.want(&namespaces.iter().flat_map(|(namespace, count)| wanted(namespace, *count)).collect());
+    planner
+}
+
+/// Answers requests for renewal information as a CA without ARI does.
+fn orders(planner: &mut Planner, now: i64) -> Vec<Order> {
+    let (mut orders, mut is_done) = (Vec::new(), false);
+    while !std::mem::replace(&mut is_done, true) {
+        for job in planner.plan(now).jobs {
+            match job {
+                Job::Order(order) => orders.push(order),
+                Job::Check(check) => {
+                    planner.report(Report::Check(check, Ok(Suggestion::Unsupported)), now);
+                    is_done = false;
+                }
+                Job::Evict(_) => panic!("an eviction"),
+            }
+        }
+    }
+    orders
+}
+
+#[track_caller]
+fn sole(orders: Vec<Order>) -> Order {
+    assert_eq!(orders.len(), 1);
+    orders.into_iter().next().unwrap()
+}
+
+fn store(planner: &mut Planner, subject: &Subject, now: i64, change: impl FnOnce(&mut Record)) {
+    let stored = planner.names.get(subject).and_then(|name| name.record.as_deref());
+    let mut record = stored.cloned().unwrap_or_default();
+    change(&mut record);
+    planner.observe(subject, (!record.is_empty()).then(|| record.into()), Arrival::Live, now);
+}
+
+fn succeed(planner: &mut Planner, order: Order, now: i64) -> Certificate {
+    let issued = certificate(now, now + 90 * DAY);
+    store(planner, &order.subject, now, |it| it.succeed("a", &order.account.directory, issued.clone(), now));
+    planner.report(Report::Order(order, Ordered::Issued), now);
+    issued
+}
+
+fn fail(planner: &mut Planner, order: Order, cause: Cause, retry_after: Option<i64>, now: i64) {
+    let setback = Setback { retry_after, ..Setback::new(cause, "the words of the CA") };
+    store(planner, &order.subject, now, |record| {
+        record.acquire("a", order.skew, now);
+        record.fail("a", &order.account.directory, &setback, now);
+    });
+    planner.report(Report::Order(order, Ordered::Failed(setback)), now);
+}
+
+fn with_certificate(namespace: &str) -> (Planner, Certificate) {
+    let mut planner = planner(&[(namespace, 1)]);
+    let order = sole(orders(&mut planner, NOW));
+    let issued = succeed(&mut planner, order, NOW);
+    (planner, issued)
+}
+
+#[test]
+fn issuers_and_namespaces_do_not_wait_for_each_other() {
+    let mut planner = planner(&[("a", 820), ("corp", 99), ("shops", 1)]);
+    let started = orders(&mut planner, NOW);
+    let count = |namespace| started.iter().filter(|it| &*it.request.namespace == namespace).count();
+    assert_eq!(["a", "corp", "shops"].map(count), [MAX_ORDERS_OF_NAMESPACE, MAX_ORDERS_OF_NAMESPACE, 1]);
+    assert_eq!(orders(&mut self::planner(&[("a", 99), ("b", 99), ("c", 99)]), NOW).len(), MAX_ORDERS);
+}
+
+#[test]
+fn an_outage_is_probed_by_one_order_and_reported_for_all_names() {
+    let mut planner = planner(&[("shops", 20)]);
+    orders(&mut planner, NOW).into_iter().for_each(|it| fail(&mut planner, it, Cause::Outage, None, NOW));
+    assert!(orders(&mut planner, NOW + 4).is_empty());
+    assert_eq!(
+        planner.problems(NOW).filter(|(_, it)| it.starts_with("the words of the CA; next")).count(),
+        20
+    );
+    let probe = sole(orders(&mut planner, NOW + 5));
+    succeed(&mut planner, probe, NOW + 5);
+    assert_eq!(orders(&mut planner, NOW + 5).len(), MAX_ORDERS_OF_NAMESPACE);
+    assert_eq!(planner.problems(NOW + 5).count(), 0);
+}
+
+#[test]
+fn retry_after_holds_back_the_names_that_the_limit_concerns() {
+    let domain = Scope::Domain("shops.example".into());
+    for (scope, started) in [(Scope::Name, 2), (domain, 1), (Scope::Account, 0)] {
+        let mut planner = planner(&[("shops", 1)]);
+        let order = sole(orders(&mut planner, NOW));
+        fail(&mut planner, order, Cause::Limit(scope), Some(HOUR), NOW);
+        planner.want(&wanted("shops", 2).into_iter().chain(wanted("other", 1)).collect());
+        let early = orders(&mut planner, NOW + HOUR - 1);
+        assert_eq!(early.len(), started);
+        early.into_iter().for_each(|order| _ = succeed(&mut planner, order, NOW + HOUR - 1));
+        assert!(!orders(&mut planner, NOW + HOUR).is_empty());
+    }
+}
+
+#[test]
+fn a_restart_and_a_request_shorten_a_backoff_but_no_retry_after() {
+    for (retry_after, started) in [(None, 1), (Some(DAY), 0)] {
+        let mut record = Record::default();
+        for _ in 0..5 {
+            record.acquire("a", 0, NOW);
+            record.fail("a", CA, &Setback { retry_after, ..Setback::new(Cause::Refused, "") }, NOW);
+        }
+        let mut restarted = planner(&[("shops", 1)]);
+        restarted.observe(&subject(SHOP), Some(record.clone().into()), Arrival::Restored, NOW);
+        assert_eq!(orders(&mut restarted, NOW + 60).len(), started);
+
+        let mut running = planner(&[("shops", 1)]);
+        store(&mut running, &subject(SHOP), NOW, |stored| *stored = record);
+        assert!(orders(&mut running, NOW + 60).is_empty());
+        store(&mut running, &subject(SHOP), NOW + 60, |record| record.request_renewal(NOW + 60));
+        assert_eq!(orders(&mut running, NOW + 60).len(), started);
+    }
+}
+
+#[test]
+fn delays_last_their_duration_whatever_the_clocks_say() {
+    for (writer, jump) in [(DAY, 0), (-DAY, 0), (0, DAY), (0, -DAY)] {
+        let mut planner = planner(&[("shops", 1)]);
+        store(&mut planner, &subject(SHOP), NOW, |record| record.acquire("b", 0, NOW + writer));
+        assert!(orders(&mut planner, NOW).is_empty());
+        planner.shift(jump);
+        assert!(orders(&mut planner, NOW + jump + LEASE - 1).is_empty());
+        sole(orders(&mut planner, NOW + jump + LEASE));
+    }
+}
+
+#[test]
+fn a_stored_order_is_resumed_although_no_renewal_is_due() {
+    let (mut planner, _) = with_certificate("shops");
+    store(&mut planner, &subject(SHOP), NOW, |record| record.begin(CA, order()));
+    assert!(sole(orders(&mut planner, NOW)).entry().unwrap().order.is_some());
+}
+
+#[test]
+fn the_certificate_of_another_ca_is_served_until_the_own_one_exists_and_then_ignored() {
+    let (mut planner, staging) = (planner(&[("shops", 1)]), certificate(NOW, NOW + DAY));
+    store(&mut planner, &subject(SHOP), NOW, |it| it.succeed("b", OTHER_CA, staging.clone(), NOW));
+    assert_eq!(planner.served(NOW).next().unwrap().1, &staging);
+    let order = sole(orders(&mut planner, NOW));
+    assert_eq!(order.replaces, None);
+    let own = succeed(&mut planner, order, NOW);
+    store(&mut planner, &subject(SHOP), NOW, |it| {
+        it.succeed("b", OTHER_CA, certificate(NOW, NOW + DAY), NOW)
+    });
+    assert!(orders(&mut planner, NOW).is_empty());
+    assert_eq!(planner.served(NOW).next().unwrap().1, &own);
+}
+
+#[test]
+fn revoked_certificates_are_replaced_at_once_until_the_brake_holds() {
+    let (mut planner, mut current) = with_certificate("shops");
+    for _ in 0..3 {
+        planner.reject(|fingerprint| *fingerprint == current.fingerprint);
+        let order = sole(orders(&mut planner, NOW));
+        assert_eq!(order.replaces, Some(current));
+        current = succeed(&mut planner, order, NOW);
+        assert!(orders(&mut planner, NOW).is_empty());
+    }
+    planner.reject(|_| true);
+    assert!(orders(&mut planner, NOW + 7 * DAY - 1).is_empty());
+    assert!(planner.problems(NOW).next().unwrap().1.contains("replaced early 3 times"));
+    sole(orders(&mut planner, NOW + 7 * DAY));
+}
+
+#[test]
+fn the_fallback_issues_only_what_is_urgent_and_the_first_ca_renews_it() {
+    let (mut planner, first) = with_certificate("backed");
+    let order = sole(orders(&mut planner, first.last(3)));
+    fail(&mut planner, order, Cause::Outage, Some(20 * DAY), first.last(3));
+    assert!(orders(&mut planner, first.last(6) - 1).is_empty());
+    let order = sole(orders(&mut planner, first.last(6)));
+    assert_eq!((&*order.account.directory, &order.replaces), (OTHER_CA, &None));
+    let second = succeed(&mut planner, order, first.last(6));
+    assert_eq!(planner.served(first.last(6)).next().unwrap().1, &second);
+    assert!(orders(&mut planner, second.last(3) - 1).is_empty());
+    assert_eq!(sole(orders(&mut planner, second.last(3))).account.directory, CA);
+}
+
+#[test]
+fn a_first_certificate_comes_from_the_fallback_after_two_failures() {
+    for cause in [Cause::Outage, Cause::Validation] {
+        let mut planner = planner(&[("backed", 1)]);
+        for now in [NOW, NOW + 5] {
+            let order = sole(orders(&mut planner, now));
+            assert_eq!(order.account.directory, CA);
+            fail(&mut planner, order, cause.clone(), None, now);
+        }
+        assert_eq!(sole(orders(&mut planner, NOW + 5)).account.directory, OTHER_CA);
+    }
+}
+
+#[test]
+fn a_certificate_that_keeps_disappearing_is_served_and_not_ordered_each_time() {
+    let (mut planner, _) = with_certificate("shops");
+    planner.observe(&subject(SHOP), None, Arrival::Live, NOW);
+    let order = sole(orders(&mut planner, NOW));
+    let second = succeed(&mut planner, order, NOW);
+    planner.observe(&subject(SHOP), None, Arrival::Live, NOW);
+    assert!(orders(&mut planner, NOW).is_empty());
+    assert_eq!(planner.served(NOW).next().unwrap().1, &second);
+    sole(orders(&mut planner, second.last(3)));
+}
+
+#[test]
+fn the_certificate_of_a_deleted_name_is_evicted_when_it_expires() {
+    let (mut planner, issued) = with_certificate("shops");
+    planner.want(&Wanted::new());
+    assert_eq!(planner.plan(NOW).wake_at, Some(issued.not_after));
+    assert!(matches!(planner.plan(issued.not_after).jobs[..], [Job::Evict(_)]));
+}

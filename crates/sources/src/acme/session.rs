@@ -1,0 +1,227 @@
+//! Requests of one account to its CA, and the meaning of their errors.
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use http::StatusCode;
+use instant_acme::{
+    Account, CertificateIdentifier, Error, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
+};
+use portcullis_base::causes::with_causes;
+use tokio::time::{Instant, sleep};
+
+use super::accounts::AccountConfig;
+use super::certificate::{Certificate, Confidential};
+use super::http::{Line, Transport};
+use super::renewal::Suggestion;
+use super::setback::{Cause, Scope, Setback};
+use super::subject::Subject;
+
+/// How long an order is polled before its lease is released. It is resumed later.
+const POLLING: Duration = Duration::from_secs(120);
+const FIRST_POLL: Duration = Duration::from_millis(250);
+const LONGEST_POLL: Duration = Duration::from_secs(5);
+
+pub struct Session<'a> {
+    account: Account,
+    line: Line,
+    subject: &'a Subject,
+}
+
+/// A failed request.
+pub struct Refusal {
+    pub setback: Setback,
+    /// The error type without `urn:ietf:params:acme:error:`, or empty.
+    pub kind: String,
+}
+
+impl From<Setback> for Refusal {
+    fn from(setback: Setback) -> Self {
+        Self { setback, kind: String::new() }
+    }
+}
+
+impl Refusal {
+    pub fn because(mut self, cause: Cause) -> Self {
+        self.setback.cause = cause;
+        self
+    }
+}
+
+/// Returns the serialized credentials of a new account.
+pub async fn register(config: &AccountConfig, line: Line) -> Result<Confidential, Setback> {
+    let created = async {
+        let transport = Transport::new(config.roots.as_deref(), line.clone())?;
+        let contact = format!("mailto:{}", config.email);
+        let new =
+            NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
+        let builder = Account::builder_with_http(Box::new(transport));
+        let (_, credentials) =
+            builder.create(&new, config.directory.clone(), config.binding()?.as_ref()).await?;
+        Ok(serde_json::to_string(&credentials)?.into())
+    };
+    contained(created).await.map_err(|error| outage(&error.context("cannot register an account"), &line))
+}
+
+impl<'a> Session<'a> {
+    /// Reads the directory.
+    pub async fn open(
+        config: &AccountConfig,
+        credentials: &str,
+        line: Line,
+        subject: &'a Subject,
+    ) -> Result<Self, Setback> {
+        let opened = async {
+            let transport = Transport::new(config.roots.as_deref(), line.clone())?;
+            let credentials = serde_json::from_str(credentials);
+            let credentials = credentials.map_err(|_| anyhow::anyhow!("the stored account is damaged"))?;
+            Ok(Account::builder_with_http(Box::new(transport)).from_credentials(credentials).await?)
+        };
+        let account = contained(opened).await.map_err(|error| outage(&error, &line))?;
+        Ok(Self { account, line, subject })
+    }
+
+    /// Runs requests of `instant_acme` and classifies their error.
+    pub async fn call<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
+        contained(async { Ok(request.await?) }).await.map_err(|error| self.classify(&error))
+    }
+
+    fn classify(&self, error: &anyhow::Error) -> Refusal {
+        let problem = match error.downcast_ref() {
+            Some(Error::Api(problem)) => Some(problem),
+            _ => None,
+        };
+        let kind = problem.and_then(|it| it.r#type.as_deref()?.strip_prefix("urn:ietf:params:acme:error:"));
+        let last = self.line.last();
+        let cause = match last.status {
+            None => Cause::Outage,
+            Some(status) if matches!(status.as_u16(), 502..=504) => Cause::Outage,
+            Some(status) if status == StatusCode::TOO_MANY_REQUESTS || kind == Some("rateLimited") => {
+                let detail = problem.and_then(|problem| problem.detail.as_deref());
+                Cause::Limit(Scope::of(detail.unwrap_or_default(), self.subject))
+            }
+            Some(_) if last.is_for_nonce => Cause::Outage,
+            Some(status) if problem.is_none() || status.is_server_error() => Cause::Interrupted,
+            Some(_) if matches!(kind, Some("badNonce" | "orderNotReady")) => Cause::Interrupted,
+            // The problem is that of a challenge or an order.
+            Some(status) if status.is_success() => Cause::Validation,
+            Some(_) => Cause::Refused,
+        };
+        let setback = Setback { retry_after: last.retry_after, ..Setback::new(cause, &with_causes(error)) };
+        Refusal { setback, kind: kind.unwrap_or_default().to_owned() }
+    }
+
+    /// Gives up `replaces`, which exempts the order from rate limits, only if the CA refuses that field.
+    pub async fn new_order(
+        &self,
+        profile: Option<&str>,
+        replaces: Option<&Certificate>,
+    ) -> Result<Order, Refusal> {
+        let identifiers = [match self.subject {
+            Subject::Address(address) => Identifier::Ip(*address),
+            name => Identifier::Dns(name.to_string()),
+        }];
+        let mut order = NewOrder::new(&identifiers);
+        let mut renewal = NewOrder::new(&identifiers);
+        if let Some(profile) = profile {
+            self.check_profile(profile)?;
+            (order, renewal) = (order.profile(profile), renewal.profile(profile));
+        }
+        if let Some(old) = replaces.and_then(identifier) {
+            let renewal = renewal.replaces(old);
+            match self.call(self.account.new_order(&renewal)).await {
+                Err(refusal) if self.refuses_replaces(&refusal) => {}
+                outcome => return outcome,
+            }
+        }
+        self.call(self.account.new_order(&order)).await
+    }
+
+    fn check_profile(&self, profile: &str) -> Result<(), Setback> {
+        let mut offered: Vec<_> = self.account.profiles().map(|it| it.name).collect();
+        if offered.contains(&profile) {
+            return Ok(());
+        }
+        offered.sort_unstable();
+        let offered = if offered.is_empty() { "none".to_owned() } else { offered.join(", ") };
+        let message =
+            format!("the CA has no profile {profile}: set acme-profile to one of its own ({offered})");
+        Err(Setback::new(Cause::Refused, &message))
+    }
+
+    /// The CA has no ARI or ignores the field, or another account ordered or replaced the certificate.
+    fn refuses_replaces(&self, Refusal { setback, kind }: &Refusal) -> bool {
+        let mentions_it = ["replace", "given certificate"].iter().any(|word| setback.message.contains(word));
+        match setback.cause {
+            Cause::Refused => {
+                mentions_it || ["alreadyReplaced", "conflict", "malformed", "unauthorized"].contains(&&**kind)
+            }
+            Cause::Interrupted => mentions_it || self.line.last().status.is_some_and(|it| it.is_success()),
+            _ => false,
+        }
+    }
+
+    pub async fn order(&self, url: &str) -> Result<Order, Refusal> {
+        self.call(self.account.order(url.to_owned())).await
+    }
+
+    /// Polls for as long as the order has `status`, and not before a `Retry-After`.
+    pub async fn wait_while(&self, order: &mut Order, status: OrderStatus) -> Result<(), Refusal> {
+        let (deadline, mut backoff) = (Instant::now() + POLLING, FIRST_POLL);
+        while order.state().status == status {
+            let retry_after = self.line.last().retry_after;
+            let delay = backoff.max(Duration::from_secs(retry_after.unwrap_or(0).unsigned_abs()));
+            if Instant::now() + delay > deadline {
+                let message = format!("the CA did not finish within {} s", POLLING.as_secs());
+                return Err(Setback { retry_after, ..Setback::new(Cause::Interrupted, &message) }.into());
+            }
+            sleep(delay).await;
+            backoff = backoff.mul_f32(1.5).min(LONGEST_POLL);
+            self.call(order.refresh()).await?;
+        }
+        Ok(())
+    }
+
+    /// Why an order is invalid. Most CAs report that only in the challenge.
+    pub async fn reason(&self, order: &mut Order) -> String {
+        let of_order = order.state().error.clone();
+        let of_challenge = async {
+            let mut authorizations = order.authorizations();
+            let Some(mut authorization) = authorizations.next().await.transpose()? else { return Ok(None) };
+            Ok(authorization.refresh().await?.challenges.iter().find_map(|it| it.error.clone()))
+        };
+        let problem = self.call(of_challenge).await.ok().flatten().or(of_order);
+        problem.as_ref().map_or_else(|| "the order is invalid".to_owned(), Problem::to_string)
+    }
+
+    pub async fn suggestion(&self, certificate: &Certificate) -> Result<Suggestion, Setback> {
+        let Some(id) = identifier(certificate) else { return Ok(Suggestion::Unsupported) };
+        let window = async {
+            match self.account.renewal_info(&id).await {
+                Err(Error::Unsupported(_)) => Ok(None),
+                outcome => outcome.map(|(info, _)| Some(info.suggested_window)),
+            }
+        };
+        Ok(self.call(window).await.map_err(|it| it.setback)?.map_or(Suggestion::Unsupported, |window| {
+            let window = window.start.unix_timestamp()..window.end.unix_timestamp();
+            Suggestion::Window { window, retry_after: self.line.last().retry_after }
+        }))
+    }
+}
+
+/// Without directory or account no name can be ordered, whatever the reason.
+fn outage(error: &anyhow::Error, line: &Line) -> Setback {
+    Setback { retry_after: line.last().retry_after, ..Setback::new(Cause::Outage, &with_causes(error)) }
+}
+
+/// `instant_acme` panics on some malformed responses, which must count as failures too.
+async fn contained<T>(exchange: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let outcome = AssertUnwindSafe(exchange).catch_unwind().await;
+    outcome.map_err(|_| anyhow::anyhow!("the CA sent a malformed response"))?
+}
+
+fn identifier(certificate: &Certificate) -> Option<CertificateIdentifier<'static>> {
+    let chain = portcullis_base::pem::certificates(certificate.pem.leaf.as_bytes()).ok()?;
+    CertificateIdentifier::try_from(chain.first()?).ok()
+}

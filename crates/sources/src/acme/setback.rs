@@ -1,0 +1,109 @@
+//! Why an exchange with a CA ended without a result, and whom that concerns.
+
+use portcullis_base::names::HostName;
+use portcullis_base::names::domains::is_within;
+use portcullis_base::names::parent_of;
+
+use super::subject::Subject;
+
+/// In bytes. Messages contain text of the CA.
+const MAX_MESSAGE: usize = 600;
+
+#[derive(Clone, Debug)]
+pub struct Setback {
+    pub cause: Cause,
+    pub message: String,
+    /// In seconds.
+    pub retry_after: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Cause {
+    /// The CA serves no name. The order stays as it is.
+    Outage,
+    /// A rate limit. The order stays as it is.
+    Limit(Scope),
+    /// An error that may pass, for this name only. The order is resumed.
+    Interrupted,
+    /// The CA refused the order, or no longer has it.
+    Refused,
+    /// The CA could not validate the challenge. The next order uses another type.
+    Validation,
+    /// The CA issued a certificate that cannot be served.
+    Unusable,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Scope {
+    Account,
+    /// First orders for names in this domain.
+    Domain(String),
+    Name,
+}
+
+impl Setback {
+    pub fn new(cause: Cause, message: &str) -> Self {
+        let mut message = message.replace(char::is_control, " ");
+        shorten(&mut message, MAX_MESSAGE);
+        Self { cause, message, retry_after: None }
+    }
+
+    pub fn concerns_all_names(&self) -> bool {
+        matches!(self.cause, Cause::Outage | Cause::Limit(Scope::Account))
+    }
+}
+
+pub fn shorten(text: &mut String, bytes: usize) {
+    let end = (0..=bytes).rfind(|end| text.is_char_boundary(*end));
+    text.truncate(end.unwrap_or(0));
+}
+
+impl Scope {
+    /// RFC 8555 has no field for the scope of a limit, so it is read from the `detail` of the problem. A limit that
+    /// mentions no name holds back the whole account.
+    pub fn of(detail: &str, subject: &Subject) -> Self {
+        let detail = detail.to_lowercase();
+        let name = subject.domain().map_or("", HostName::as_str);
+        let mentions = |words: &[&str]| words.iter().any(|word| detail.contains(word));
+        let mut quoted = detail.split('"').skip(1).step_by(2);
+        if mentions(&["exact set", "authorization", "validation"]) {
+            Self::Name
+        } else if let Some(domain) = quoted.find(|it| it.contains('.') && is_within(name, it)) {
+            Self::Domain(domain.to_owned())
+        } else if mentions(&["registered domain"]) && !name.is_empty() {
+            Self::Domain(parent_of(name).filter(|parent| parent.contains('.')).unwrap_or(name).to_owned())
+        } else if mentions(&["identifier", "domain", "certificates", &subject.to_string()]) {
+            Self::Name
+        } else {
+            Self::Account
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scope_of_a_limit_is_read_from_its_text() {
+        let domain = || Scope::Domain("example.com".into());
+        for (detail, scope) in [
+            ("too many new orders (300) from this account in the last 3h0m0s", Scope::Account),
+            ("", Scope::Account),
+            (r#"too many certificates (50) already issued for "example.com" in the last 168h"#, domain()),
+            ("too many certificates for this registered domain", domain()),
+            ("too many certificates (5) already issued for this exact set of identifiers", Scope::Name),
+            (r#"too many failed authorizations (5) for "shop.example.com" in the last 1h"#, Scope::Name),
+            (r#"too many certificates already issued for "other.example""#, Scope::Name),
+            ("your account may not request shop.example.com for now", Scope::Name),
+        ] {
+            assert_eq!(Scope::of(detail, &Subject::parse("shop.example.com").unwrap()), scope, "{detail}");
+        }
+    }
+
+    #[test]
+    fn messages_are_single_short_lines() {
+        let message = Setback::new(Cause::Refused, &format!("a\nb{}", "ü".repeat(999))).message;
+        assert!(message.starts_with("a bü") && message.len() == MAX_MESSAGE - 1);
+    }
+}

@@ -1,0 +1,287 @@
+//! A year of three replicas and 1,000 names, with the real planner and the real transitions of the shared state.
+//!
+//! The CAs check what they receive (`ca`), and this module checks the results. `ACME_SEEDS=100` runs more years.
+
+mod ca;
+mod replica;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fastrand::Rng;
+
+use super::accounts::Accounts;
+use super::certificate::{Certificate, Fingerprint};
+use super::document::{Place, Stored};
+use super::record::{DAY, HOUR};
+use super::subject::{Subject, Wanted};
+use super::testing::{subject, wanted};
+use ca::Ca;
+use replica::{Process, Step};
+
+const START: i64 = 1_800_000_000;
+const END: i64 = START + 365 * DAY;
+const REPLICAS: usize = 3;
+
+/// Name, lifetime, and whether the CA has ARI.
+const CAS: [(&str, i64, bool); 6] = [
+    ("classic", 90 * DAY, true),
+    ("fallback", 45 * DAY, false),
+    ("plain", 90 * DAY, false),
+    ("shortlived", 160 * HOUR, true),
+    ("daily", DAY, true),
+    ("staging", 90 * DAY, false),
+];
+
+/// Namespace and domain, number of names, and the position of the CA. Each large domain has several registered ones.
+const TENANTS: [(&str, usize, usize); 6] = [
+    ("backed", 55, 0),
+    ("many", 900, 2),
+    ("short", 8, 3),
+    ("daily", 2, 4),
+    ("moving", 15, 5),
+    ("broken", 20, 2),
+];
+
+enum Event {
+    /// The replica reads changes and plans.
+    Wake(usize),
+    Step(Step),
+    Crash(usize),
+    Start(usize),
+    /// The replica restarts with the CA `classic` for the domain `moving`.
+    Reconfigure(usize),
+    SetClock(usize, i64),
+    Revoke,
+    RequestRenewal,
+    DeleteBroken,
+}
+
+struct World {
+    rng: Rng,
+    now: i64,
+    events: BTreeMap<(i64, u64), Event>,
+    sequence: u64,
+    wanted: Wanted,
+    stored: Stored,
+    cas: Vec<Ca>,
+    processes: [Option<Process>; REPLICAS],
+    is_reconfigured: [bool; REPLICAS],
+    /// The stored certificate of each name that expires last.
+    longest: BTreeMap<Subject, Certificate>,
+    /// When each certificate was stored, and when its successor was.
+    history: BTreeMap<Fingerprint, (i64, Option<i64>)>,
+    revoked: Vec<(i64, Certificate)>,
+    /// Rare situations that have occurred.
+    seen: BTreeSet<&'static str>,
+}
+
+fn accounts(is_reconfigured: bool) -> Accounts {
+    let account = |domain: &str, ca: usize, is_fallback| {
+        let directory = Ca::directory(CAS[ca].0);
+        format!(
+            "- {{ domains: [{domain}.example], email: a@b, directory: '{directory}', fallback: {is_fallback} }}\n"
+        )
+    };
+    let first =
+        TENANTS.map(|(name, _, ca)| account(name, if is_reconfigured && ca == 5 { 0 } else { ca }, false));
+    Accounts::from_yaml(&(first.concat() + &account("backed", 1, true) + &account("daily", 3, true)))
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        let names = TENANTS.iter().flat_map(|(namespace, count, _)| wanted(namespace, *count));
+        let spread = |(number, (name, request)): (usize, (Subject, _))| match name.to_string() {
+            name if name.contains("many") => {
+                (subject(&name.replace(".many", &format!(".{}.many", number % 30))), request)
+            }
+            _ => (name, request),
+        };
+        let mut world = Self {
+            cas: CAS
+                .iter()
+                .map(|(name, lifetime, has_ari)| Ca::new(name, *lifetime, *has_ari, rng.fork()))
+                .collect(),
+            rng,
+            now: START,
+            events: BTreeMap::new(),
+            sequence: 0,
+            wanted: names.enumerate().map(spread).collect(),
+            stored: Stored::new(true),
+            processes: Default::default(),
+            is_reconfigured: [false; REPLICAS],
+            longest: BTreeMap::new(),
+            history: BTreeMap::new(),
+            revoked: Vec::new(),
+            seen: BTreeSet::new(),
+        };
+        world.plan_the_year();
+        world
+    }
+
+    fn plan_the_year(&mut self) {
+        let rollout = self.some_time();
+        for replica in 0..REPLICAS {
+            self.at(START, Event::Start(replica));
+            self.at(rollout + HOUR * replica as i64, Event::Reconfigure(replica));
+        }
+        self.at(START + 2 * DAY, Event::DeleteBroken);
+        for offset in [HOUR, -HOUR, 2 * DAY, -2 * DAY, -400 * DAY, 35 * DAY, 100 * DAY] {
+            let (replica, from, duration) =
+                (self.rng.usize(..REPLICAS), self.some_time(), self.rng.i64(60..6 * HOUR));
+            self.at(from, Event::SetClock(replica, offset));
+            self.at(from + duration, Event::SetClock(replica, 0));
+        }
+        for _ in 0..30 {
+            let (first, second) = (self.some_time(), self.some_time());
+            self.at(first, Event::Revoke);
+            // An impatient operator.
+            (0..6).for_each(|repeat| self.at(second + repeat * 60, Event::RequestRenewal));
+        }
+    }
+
+    /// The last two weeks are calm, so that everything can be completed.
+    fn some_time(&mut self) -> i64 {
+        self.rng.i64(START + DAY..END - 14 * DAY)
+    }
+
+    fn at(&mut self, time: i64, event: Event) {
+        self.sequence += 1;
+        self.events.insert((time, self.sequence), event);
+    }
+
+    fn run(&mut self) {
+        while let Some(((time, _), event)) = self.events.pop_first().filter(|((time, _), _)| *time < END) {
+            self.now = time;
+            match event {
+                Event::Wake(replica) => self.wake(replica),
+                Event::Step(step) => self.step(step),
+                Event::Crash(replica) => self.crash(replica),
+                Event::Start(replica) => self.start(replica),
+                Event::Reconfigure(replica) => {
+                    self.is_reconfigured[replica] = true;
+                    self.at(time, Event::Crash(replica));
+                }
+                Event::SetClock(replica, offset) => self.set_clock(replica, offset),
+                Event::Revoke => self.revoke(),
+                Event::RequestRenewal => self.request_renewal(),
+                Event::DeleteBroken => {
+                    self.wanted.retain(|_, request| &*request.namespace != "broken");
+                    self.tell_all(|planner, wanted| planner.want(wanted));
+                }
+            }
+        }
+        self.now = END;
+    }
+
+    /// The replicas learn of it by ARI, or else by OCSP or a CRL.
+    fn revoke(&mut self) {
+        let name = subject(&format!("shop-{}.backed.example", self.rng.usize(..55)));
+        let Some(record) = self.stored.get(&name) else { return };
+        let Some((entry, certificate)) = record.certificates().next_back() else { return };
+        let (ca, certificate) = (self.ca_of(&entry.directory), certificate.clone());
+        if self.cas[ca].revoke(&certificate) && self.rng.bool() {
+            self.seen.insert("a revocation that only ARI announces");
+        } else {
+            self.tell_all(|planner, _| planner.reject(|it| *it == certificate.fingerprint));
+        }
+        self.revoked.push((self.now, certificate));
+    }
+
+    fn request_renewal(&mut self) {
+        let (name, now) = (subject(&format!("shop-{}.moving.example", self.now / DAY % 15)), self.now);
+        self.write(self.stored.home(&name), &name, |record| {
+            record.request_renewal(now);
+            true
+        });
+    }
+
+    fn ca_of(&self, directory: &str) -> usize {
+        self.cas.iter().position(|ca| ca.directory == directory).unwrap()
+    }
+
+    /// Called before a certificate is stored.
+    fn receive(&mut self, name: &Subject, new: &Certificate) {
+        self.assert_valid(name);
+        if self.longest.get(name).is_none_or(|longest| longest.not_after < new.not_after) {
+            self.longest.insert(name.clone(), new.clone());
+        }
+        for (_, old) in self.stored.get(name).iter().flat_map(|record| record.certificates()) {
+            self.history
+                .entry(old.fingerprint)
+                .and_modify(|(_, replaced)| _ = replaced.get_or_insert(self.now));
+        }
+        self.history.entry(new.fingerprint).or_insert((self.now, None));
+    }
+
+    /// No certificate expires if one of its CAs was reachable for the last tenth of its life.
+    fn assert_valid(&mut self, name: &Subject) {
+        let Some(expired) = self.longest.get(name).filter(|it| it.not_after < self.now) else { return };
+        let accounts = accounts(true);
+        for issuer in accounts.of(name) {
+            let ca = &self.cas[self.ca_of(&accounts.all()[issuer].directory)];
+            assert!(
+                ca.was_down(expired.last(10)..expired.not_after),
+                "{name} expired at {}",
+                expired.not_after
+            );
+        }
+        self.seen.insert("an outage that outlasts a certificate");
+    }
+
+    fn assert_the_end(&mut self) {
+        for name in self.wanted.keys().cloned().collect::<Vec<_>>() {
+            assert!(
+                self.longest.get(&name).is_some_and(|it| it.not_after > END),
+                "{name} has no certificate"
+            );
+        }
+        for process in self.processes.iter().flatten() {
+            assert_eq!(
+                process.planner.served(END).filter(|(_, it)| it.not_after > END).count(),
+                self.wanted.len()
+            );
+            assert_eq!(process.planner.problems(END).next(), None);
+        }
+        let places = || [Place::Main].into_iter().chain(Place::shards()).map(|place| self.stored.at(place));
+        assert!(places().flat_map(|it| it.records().keys()).all(|name| self.wanted.contains_key(name)));
+        assert!(places().all(|document| document.size() < 1024 * 1024));
+
+        // Only the last replica with the old settings can complete an order at `staging`.
+        for (name, certificate) in self.cas[..5].iter().flat_map(Ca::issued) {
+            let is_stored = self.history.contains_key(&certificate.fingerprint);
+            assert!(is_stored || certificate.not_before > END - 60, "a certificate of {name} is lost");
+        }
+        for (at, certificate) in &self.revoked {
+            let (_, replaced) = self.history[&certificate.fingerprint];
+            let was_down = self.cas[..2].iter().any(|ca| ca.was_down(at - DAY..at + 2 * DAY));
+            assert!(was_down || replaced.is_some_and(|it| it < at + 2 * DAY), "not replaced after {at}");
+        }
+    }
+}
+
+#[test]
+fn a_year_keeps_all_invariants() {
+    let seeds = std::env::var("ACME_SEEDS").map_or(1, |seeds| seeds.parse().unwrap());
+    let mut seen = BTreeSet::new();
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        let mut world = World::new(seed);
+        assert_eq!(world.wanted.len(), 1000);
+        world.run();
+        world.assert_the_end();
+        seen.extend(world.seen);
+    }
+    let expected = [
+        "a certificate from the fallback",
+        "a crash after finalizing",
+        "a limit of a domain",
+        "a limit of the account",
+        "a lost race for a lease",
+        "a resumed order",
+        "a revocation that only ARI announces",
+        "an outage with Retry-After",
+        "shards",
+    ];
+    assert_eq!(expected.iter().find(|situation| !seen.contains(*situation)), None, "did not occur");
+}

@@ -1,0 +1,261 @@
+//! A CA with the limits of Let's Encrypt, the orders of RFC 8555 and the renewal information of RFC 9773. It panics if
+//! a client breaks a rule.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use fastrand::Rng;
+use portcullis_base::names::parent_of;
+
+use super::{END, START};
+use crate::acme::certificate::{Certificate, Fingerprint};
+use crate::acme::record::{DAY, HOUR, WEEK};
+use crate::acme::renewal::Suggestion;
+use crate::acme::setback::{Cause, Scope, Setback};
+use crate::acme::subject::Subject;
+use crate::acme::testing::certificate;
+
+/// Seconds in which the other replicas read a `Retry-After`, and their requests in flight arrive.
+const PROPAGATION: i64 = 3;
+
+/// A token bucket: so many uses within so many seconds.
+type Limit = (i64, i64);
+const ORDERS: Limit = (300, 3 * HOUR);
+const OF_DOMAIN: Limit = (50, WEEK);
+const FAILED: Limit = (5, HOUR);
+
+pub struct Ca {
+    pub directory: String,
+    lifetime: i64,
+    has_ari: bool,
+    rng: Rng,
+    /// With the `Retry-After` of their responses.
+    outages: Vec<(Range<i64>, Option<i64>)>,
+    orders: Vec<Order>,
+    /// The order of each certificate.
+    certificates: BTreeMap<Fingerprint, usize>,
+    replaced: BTreeSet<Fingerprint>,
+    revoked: BTreeSet<Fingerprint>,
+    /// When the bucket of each limit is full again.
+    buckets: BTreeMap<String, i64>,
+    /// Times of the certificates that are not ARI renewals.
+    issued: BTreeMap<Subject, Vec<i64>>,
+    promises: BTreeMap<String, Promise>,
+}
+
+struct Order {
+    name: Subject,
+    replaces: Option<Fingerprint>,
+    status: Status,
+}
+
+#[derive(Clone)]
+pub enum Status {
+    Pending,
+    Ready,
+    Valid(Certificate),
+    Invalid,
+}
+
+/// A `Retry-After`.
+struct Promise {
+    during: Range<i64>,
+    to_wrong_clock: bool,
+}
+
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    pub name: &'a Subject,
+    pub now: i64,
+    pub started: i64,
+    pub has_wrong_clock: bool,
+}
+
+impl Ca {
+    pub fn directory(name: &str) -> String {
+        format!("https://{name}.example/directory")
+    }
+
+    pub fn new(name: &str, lifetime: i64, has_ari: bool, mut rng: Rng) -> Self {
+        let longest = [600, 600, HOUR, HOUR, 6 * HOUR, 6 * HOUR, DAY, (lifetime / 4).min(3 * DAY) + DAY / 2];
+        let outages = longest.map(|longest| {
+            let from = rng.i64(START + DAY..END - 14 * DAY);
+            (from..from + rng.i64(longest / 2..longest), rng.bool().then(|| rng.i64(1..=900)))
+        });
+        Self {
+            directory: Self::directory(name),
+            lifetime,
+            has_ari,
+            rng,
+            outages: outages.into(),
+            orders: Vec::new(),
+            certificates: BTreeMap::new(),
+            replaced: BTreeSet::new(),
+            revoked: BTreeSet::new(),
+            buckets: BTreeMap::new(),
+            issued: BTreeMap::new(),
+            promises: BTreeMap::new(),
+        }
+    }
+
+    pub fn was_down(&self, during: Range<i64>) -> bool {
+        self.outages.iter().any(|(outage, _)| outage.start < during.end && during.start < outage.end)
+    }
+
+    pub fn issued(&self) -> impl Iterator<Item = (&Subject, &Certificate)> {
+        self.orders.iter().filter_map(|order| match &order.status {
+            Status::Valid(certificate) => Some((&order.name, certificate)),
+            _ => None,
+        })
+    }
+
+    /// Returns whether ARI announces it.
+    pub fn revoke(&mut self, certificate: &Certificate) -> bool {
+        self.revoked.insert(certificate.fingerprint) && self.has_ari
+    }
+
+    /// The start of each request.
+    fn answer(&mut self, caller: Caller<'_>) -> Result<(), Setback> {
+        let outage = self.outages.iter().find(|(outage, _)| outage.contains(&caller.now));
+        let retry_after = outage.map(|(_, retry_after)| *retry_after);
+        // A promise outlasts its outage by less than an hour.
+        if self.was_down(caller.now - HOUR..caller.now + 1) {
+            self.assert_waited("outage", caller);
+        }
+        let Some(retry_after) = retry_after else { return Ok(()) };
+        retry_after.iter().for_each(|seconds| self.promise("outage".into(), *seconds, caller));
+        Err(Setback { retry_after, ..Setback::new(Cause::Outage, "down for maintenance") })
+    }
+
+    /// The start of each request for an order. One in 500 fails.
+    fn answer_for_order(&mut self, caller: Caller<'_>) -> Result<(), Setback> {
+        self.answer(caller)?;
+        if self.rng.u32(..500) == 0 {
+            Err(Setback::new(Cause::Interrupted, "internal error"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn promise(&mut self, scope: String, seconds: i64, caller: Caller<'_>) {
+        let during = caller.now + PROPAGATION..caller.now + seconds;
+        self.promises.insert(scope, Promise { during, to_wrong_clock: caller.has_wrong_clock });
+    }
+
+    /// A process cannot know the age of a delay that a wrong clock dated before its start.
+    fn assert_waited(&self, scope: &str, caller: Caller<'_>) {
+        let Some(Promise { during, to_wrong_clock }) = self.promises.get(scope) else { return };
+        let is_unknowable = *to_wrong_clock && caller.started + PROPAGATION >= during.start;
+        let Caller { name, now, .. } = caller;
+        assert!(is_unknowable || !during.contains(&now), "{name} at {now} ignores {during:?} for {scope}");
+    }
+
+    fn limit(
+        &mut self,
+        scope: &str,
+        (count, period): Limit,
+        detail: &str,
+        caller: Caller<'_>,
+    ) -> Result<(), Setback> {
+        self.assert_waited(scope, caller);
+        let wait =
+            self.buckets.get(scope).map_or(0, |full_at| full_at + period / count - period - caller.now);
+        if wait <= 0 {
+            return Ok(());
+        }
+        self.promise(scope.to_owned(), wait, caller);
+        let cause = Cause::Limit(Scope::of(detail, caller.name));
+        Err(Setback { retry_after: Some(wait), ..Setback::new(cause, detail) })
+    }
+
+    fn spend(&mut self, scope: String, (count, period): Limit, now: i64) {
+        let full_at = self.buckets.entry(scope).or_default();
+        *full_at = now.max(*full_at) + period / count;
+    }
+
+    /// Like the client, it repeats the request without a `replaces` that it refuses.
+    pub fn new_order(
+        &mut self,
+        replaces: Option<&Certificate>,
+        caller: Caller<'_>,
+    ) -> Result<usize, Setback> {
+        self.answer_for_order(caller)?;
+        let Caller { name, now, .. } = caller;
+        let is_renewal = replaces.is_some();
+        let replaces = replaces.map(|certificate| certificate.fingerprint).filter(|old| {
+            let order = self.certificates.get(old).expect("`replaces` names a certificate of another CA");
+            assert_eq!(self.orders[*order].name, *name, "`replaces` names another identifier");
+            self.has_ari && self.replaced.insert(*old)
+        });
+        if replaces.is_none() {
+            let text = name.to_string();
+            let domain = parent_of(&text).unwrap();
+            let (orders, of_domain) = ("orders".to_owned(), format!("domain {domain}"));
+            self.limit(&format!("failed {name}"), FAILED, "too many failed authorizations", caller)?;
+            self.limit(&orders, ORDERS, "too many new orders from this account", caller)?;
+            if !is_renewal && !self.issued.contains_key(name) {
+                self.limit(
+                    &of_domain,
+                    OF_DOMAIN,
+                    &format!("too many certificates for \"{domain}\""),
+                    caller,
+                )?;
+                self.spend(of_domain, OF_DOMAIN, now);
+            }
+            self.spend(orders, ORDERS, now);
+        }
+        self.orders.push(Order { name: name.clone(), replaces, status: Status::Pending });
+        Ok(self.orders.len() - 1)
+    }
+
+    /// The next request of a client that continues from the status of the order. Returns the status before it.
+    pub fn advance(&mut self, order: usize, caller: Caller<'_>) -> Result<Status, Setback> {
+        self.answer_for_order(caller)?;
+        let (Caller { name, now, .. }, is_renewal) = (caller, self.orders[order].replaces.is_some());
+        assert_eq!(self.orders[order].name, *name);
+        let before = self.orders[order].status.clone();
+        self.orders[order].status = match before {
+            Status::Pending if name.to_string().contains("broken") => {
+                self.spend(format!("failed {name}"), FAILED, now);
+                Status::Invalid
+            }
+            Status::Pending => Status::Ready,
+            Status::Ready => {
+                let times = self.issued.entry(name.clone()).or_default();
+                times.extend((!is_renewal).then_some(now));
+                let within_week = times.iter().rev().take_while(|at| **at > now - WEEK).count();
+                assert!(within_week < 5, "{name} is issued five times in a week: {times:?}");
+                let certificate = certificate(now, now + self.lifetime);
+                self.certificates.insert(certificate.fingerprint, order);
+                Status::Valid(certificate)
+            }
+            Status::Valid(_) | Status::Invalid => return Ok(before),
+        };
+        Ok(before)
+    }
+
+    pub fn renewal_info(
+        &mut self,
+        certificate: &Certificate,
+        caller: Caller<'_>,
+    ) -> Result<Suggestion, Setback> {
+        self.answer(caller)?;
+        assert!(
+            self.certificates.contains_key(&certificate.fingerprint),
+            "ARI for a certificate of another CA"
+        );
+        assert!(
+            certificate.not_after >= caller.now || caller.has_wrong_clock,
+            "ARI for an expired certificate"
+        );
+        if !self.has_ari {
+            return Ok(Suggestion::Unsupported);
+        }
+        let start = match self.revoked.contains(&certificate.fingerprint) {
+            true => certificate.not_before - HOUR,
+            false => certificate.last(if self.lifetime < WEEK { 2 } else { 3 }),
+        };
+        let window = start..start + (self.lifetime / 50).min(HOUR);
+        Ok(Suggestion::Window { window, retry_after: Some((self.lifetime / 4).min(DAY)) })
+    }
+}

@@ -1,0 +1,104 @@
+//! The names for which certificates are ordered.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::names::{HostName, HostPattern};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Everything that is ordered and renewed. Other stored certificates may be evicted.
+pub type Wanted = BTreeMap<Subject, Request>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub namespace: Arc<str>,
+}
+
+/// The only name of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Subject {
+    Name(HostName),
+    /// Without `*.`.
+    Wildcard(HostName),
+    Address(IpAddr),
+}
+
+impl Subject {
+    pub fn of(host: &HostPattern) -> Option<Self> {
+        match host {
+            HostPattern::Exact(name) => {
+                let address = name.as_str().trim_matches(['[', ']']).parse();
+                Some(address.map_or_else(|_| Self::Name(name.clone()), Self::Address))
+            }
+            HostPattern::Wildcard(parent) => Some(Self::Wildcard(parent.clone())),
+            HostPattern::Any => None,
+        }
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        text.parse().ok().map(Self::Address).or_else(|| Self::of(&HostPattern::parse(text).ok()?))
+    }
+
+    /// The `Host` of an HTTP-01 validation.
+    pub fn host(&self) -> Option<HostName> {
+        match self {
+            Self::Name(name) => Some(name.clone()),
+            Self::Wildcard(_) => None,
+            Self::Address(IpAddr::V4(address)) => HostName::new(&address.to_string()).ok(),
+            Self::Address(IpAddr::V6(address)) => HostName::new(&format!("[{address}]")).ok(),
+        }
+    }
+
+    pub fn domain(&self) -> Option<&HostName> {
+        match self {
+            Self::Name(name) | Self::Wildcard(name) => Some(name),
+            Self::Address(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name(name) => name.fmt(f),
+            Self::Wildcard(parent) => write!(f, "*.{parent}"),
+            Self::Address(address) => address.fmt(f),
+        }
+    }
+}
+
+impl Serialize for Subject {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Subject {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&String::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("invalid name"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_has_a_text_and_a_host() {
+        for (text, host) in [
+            ("a.example", Some("a.example")),
+            ("*.example", None),
+            ("192.0.2.1", Some("192.0.2.1")),
+            ("2001:db8::1", Some("[2001:db8::1]")),
+        ] {
+            let subject = Subject::parse(text).unwrap();
+            assert_eq!(subject.to_string(), text);
+            assert_eq!(subject.host().as_ref().map(HostName::as_str), host);
+            assert_eq!(Subject::of(&HostPattern::parse(host.unwrap_or(text)).unwrap()), Some(subject));
+        }
+        assert_eq!(Subject::parse(""), None);
+    }
+}

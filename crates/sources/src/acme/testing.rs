@@ -1,0 +1,44 @@
+//! Values for the tests of the pure parts. Their certificates have realistic sizes, but cannot be parsed.
+
+use std::cell::Cell;
+
+use portcullis_base::pem::encode;
+
+use super::certificate::{Certificate, Fingerprint, Pem};
+use super::record::PendingOrder;
+use super::subject::{Request, Subject, Wanted};
+
+pub const CA: &str = "https://acme-v02.api.letsencrypt.org/directory";
+pub const OTHER_CA: &str = "https://acme.other.example/directory";
+
+thread_local! {
+    /// As from Let's Encrypt: 5,060 bytes.
+    static PEM: Pem = Pem {
+        leaf: encode("CERTIFICATE", &[1; 920]).into(),
+        intermediates: encode("CERTIFICATE", &[2; 2557]).into(),
+        key: encode("PRIVATE KEY", &[3; 138]).into(),
+    };
+    static SERIAL: Cell<u64> = const { Cell::new(0) };
+}
+
+pub fn certificate(not_before: i64, not_after: i64) -> Certificate {
+    SERIAL.set(SERIAL.get() + 1);
+    let mut fingerprint = [0; 32];
+    fingerprint[..8].copy_from_slice(&SERIAL.get().wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
+    Certificate { fingerprint: Fingerprint(fingerprint), not_before, not_after, pem: PEM.with(Pem::clone) }
+}
+
+pub fn order() -> PendingOrder {
+    let url = "https://acme-v02.api.letsencrypt.org/acme/order/1234567890/123456789012".into();
+    PendingOrder { url, account: format!("{CA} ops@example.com"), key: PEM.with(|pem| pem.key.clone()) }
+}
+
+pub fn subject(name: &str) -> Subject {
+    Subject::parse(name).unwrap()
+}
+
+/// `count` names in `namespace`.
+pub fn wanted(namespace: &str, count: usize) -> Wanted {
+    let name = |number| subject(&format!("shop-{number}.{namespace}.example"));
+    (0..count).map(|number| (name(number), Request { namespace: namespace.into() })).collect()
+}

@@ -1,0 +1,98 @@
+//! A CA that has authorized every name, and fails where a test says so. It checks no signatures.
+
+use std::sync::{Arc, Mutex};
+
+use data_encoding::BASE64URL_NOPAD;
+use portcullis::testing::backend::{After, Backend};
+use portcullis::testing::certificates::Authority;
+use rcgen::{CertificateParams, CertificateSigningRequestParams, Issuer, KeyPair};
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+pub struct ScriptedCa {
+    server: Backend,
+    roots: NamedTempFile,
+    pub state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+pub struct State {
+    /// Path, status and error type. Each is the response to one request.
+    pub errors: Vec<(&'static str, u16, &'static str)>,
+    /// For each request for an order, whether it had `replaces`.
+    pub replaces: Vec<bool>,
+    pub issued: Vec<rcgen::Certificate>,
+}
+
+impl ScriptedCa {
+    pub fn start() -> Self {
+        let (authority, roots) = (Authority::new("scripted"), NamedTempFile::new().unwrap());
+        std::fs::write(&roots, authority.pem()).unwrap();
+        let state = Arc::<Mutex<State>>::default();
+        let shared = state.clone();
+        let server = Backend::secured(&authority.leaf(&["localhost"]).issue(), move |request, wire| {
+            let base = format!("https://{}", request.fields.get("host").unwrap());
+            let (status, body) = shared.lock().unwrap().answer(&base, &request.target, &request.body);
+            let fields =
+                format!("Replay-Nonce: a\r\nLocation: {base}/order\r\nContent-Length: {}", body.len());
+            _ = wire.send(format!("HTTP/1.1 {status} Status\r\n{fields}\r\n\r\n{body}"));
+            After::Close
+        });
+        Self { server, roots, state }
+    }
+
+    pub fn settings(&self) -> String {
+        let (port, roots) = (self.server.address().port(), self.roots.path().display());
+        format!("acme-email: ops@example.com\nacme-directory: https://localhost:{port}/\nacme-roots: {roots}")
+    }
+}
+
+impl State {
+    fn answer(&mut self, base: &str, path: &str, body: &[u8]) -> (u16, String) {
+        let decoded =
+            |text: &Value| BASE64URL_NOPAD.decode(text.as_str().unwrap_or_default().as_bytes()).unwrap();
+        let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).unwrap_or_default();
+        let payload = parsed(&decoded(&parsed(body)["payload"]));
+        self.replaces.extend((path == "/new-order").then(|| payload["replaces"].is_string()));
+        if let Some(position) = self.errors.iter().position(|error| error.0 == path) {
+            let (_, status, kind) = self.errors.remove(position);
+            let problem =
+                json!({ "type": format!("urn:ietf:params:acme:error:{kind}"), "detail": "as scripted" });
+            return (status, problem.to_string());
+        }
+        let url = |name| format!("{base}/{name}");
+        let order = |status| {
+            json!({
+                "status": status, "authorizations": [], "finalize": url("finalize"),
+                "certificate": url("certificate"), "replaces": payload["replaces"],
+            })
+        };
+        let body = match path {
+            "/" => json!({
+                "newNonce": url("nonce"), "newAccount": url("account"), "newOrder": url("new-order"),
+                "renewalInfo": url("ari"),
+            }),
+            "/nonce" | "/account" => return (200, String::new()),
+            "/new-order" => order("ready"),
+            "/finalize" => {
+                self.issue(decoded(&payload["csr"]));
+                order("valid")
+            }
+            "/order" => order("valid"),
+            "/certificate" => return (200, self.issued.last().unwrap().pem()),
+            _ => {
+                json!({ "suggestedWindow": { "start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z" } })
+            }
+        };
+        (200, body.to_string())
+    }
+
+    fn issue(&mut self, der: Vec<u8>) {
+        let mut request = CertificateSigningRequestParams::from_der(&der.into()).unwrap();
+        let now = time::OffsetDateTime::now_utc();
+        (request.params.not_before, request.params.not_after) = (now, now + time::Duration::days(90));
+        request.params.use_authority_key_identifier_extension = true;
+        let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate().unwrap());
+        self.issued.push(request.signed_by(&issuer).unwrap());
+    }
+}
