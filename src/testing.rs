@@ -5,6 +5,7 @@ pub mod backend;
 pub mod client;
 pub mod fuzz;
 pub mod hbone;
+pub mod knot;
 pub mod openssl;
 pub mod pebble;
 pub mod process;

@@ -2,20 +2,23 @@
 //! store, where they act like certificate files.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::fair_queue::one_pass;
-use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::is_for_development;
+use portcullis_base::names::{HostName, HostPattern};
 use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::Binding;
 use portcullis_compile::Compiled;
-use portcullis_compile::issuance::issued_secret;
-use portcullis_sources::acme::{self, AcmeTask, Issued, Storage, Subject, Wanted};
+use portcullis_compile::issuance::{Requester, issued_secret};
+use portcullis_sources::acme::{self, AcmeTask, Issued, Solver, Storage, Subject, Wanted};
 use portcullis_sources::local_ca::{self, CurrentCa, LocalCa};
 use portcullis_store::objects::{Kind, Metadata, Object, Secret};
 use portcullis_store::{Changes, Event, Store};
@@ -24,10 +27,13 @@ use tokio::task::JoinHandle;
 
 use super::Control;
 
+const NOT_ISSUED: &str = "CertificateNotIssued";
 /// Time to release the leases of interrupted orders.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Certificates that the local CA issues for one namespace before the control loop handles other changes.
 const ISSUED_PER_PASS: usize = 128;
+/// Customer domains whose failures are reported. There can be thousands, and no object stands for them.
+const REPORTED_CUSTOMERS: usize = 20;
 
 #[derive(Default)]
 pub(super) struct Issuers {
@@ -45,6 +51,11 @@ pub(super) struct Issuers {
 struct Acme {
     hosts: watch::Sender<Wanted>,
     issued: watch::Receiver<Issued>,
+    /// `None` without the setting `acme-dns`.
+    dns: Option<Rc<Solver>>,
+    addresses: Vec<IpAddr>,
+    /// Those of `issued` for which the requests are current.
+    customers: BTreeSet<HostName>,
     /// Orders start when the workers can answer challenges.
     waiting: Option<AcmeTask>,
     running: Option<JoinHandle<()>>,
@@ -53,14 +64,52 @@ struct Acme {
 impl Acme {
     fn want(&self, request: &Request) {
         let Source::Acme(subject) = &request.source else { return };
-        let new = acme::Request { namespace: request.ingress.namespace.clone() };
+        let new = match &request.origin {
+            Origin::Customer => acme::Request::of_customer(),
+            origin => acme::Request { namespace: origin.namespace().into() },
+        };
         self.hosts.send_if_modified(|hosts| hosts.insert(subject.clone(), new.clone()) != Some(new));
+    }
+
+    fn permits_dns(&self, host: &HostPattern, requester: &Requester) -> bool {
+        let permits =
+            |(dns, subject): (&Rc<Solver>, Subject)| dns.permits_dns(&subject, &requester.object.namespace);
+        self.dns.as_ref().zip(Subject::of(host)).is_some_and(permits)
+    }
+
+    /// The certificate of an address is presented to all clients without a server name, so only the operator may
+    /// request one.
+    fn source_for(&self, host: &HostPattern) -> Source {
+        let reason = match Subject::of(host) {
+            Some(Subject::Wildcard(_)) if self.dns.is_none() => {
+                "a wildcard requires DNS-01: set acme-dns, or provide a certificate"
+            }
+            Some(Subject::Address(address)) if !self.addresses.contains(&address) => {
+                "add it to acme-addresses, or provide a certificate"
+            }
+            Some(subject) => return Source::Acme(subject),
+            None => "no certificate can cover all hosts: name them, or set acme-ask-url",
+        };
+        Source::Rejected(reason.into())
     }
 }
 
 struct Request {
-    ingress: ObjectRef,
+    origin: Origin,
     source: Source,
+}
+
+enum Origin {
+    Object(Requester),
+    /// The setting `acme-addresses`.
+    Address,
+    Customer,
+}
+
+impl Origin {
+    fn namespace(&self) -> &str {
+        if let Self::Object(requester) = self { &requester.object.namespace } else { "" }
+    }
 }
 
 enum Source {
@@ -89,11 +138,23 @@ impl Control {
         }
         self.compiled.snapshot.challenges = Some(task.challenges());
         let issued = task.issued();
-        issuers.acme = Some(Acme { hosts, issued: issued.clone(), waiting: Some(task), running: None });
+        issuers.acme = Some(Acme {
+            hosts,
+            issued: issued.clone(),
+            dns: settings.acme_dns.as_ref().map(|_| task.solver()),
+            addresses: settings.acme_addresses.clone(),
+            customers: BTreeSet::new(),
+            waiting: Some(task),
+            running: None,
+        });
+        let addresses = settings.acme_addresses.iter().map(|address| HostPattern::Exact((*address).into()));
+        issuers.update(addresses, &self.compiled, &self.store);
+        issuers.follow_customers(&self.compiled, &self.store);
         Ok(Some(issued))
     }
 
     pub(super) fn apply_issued(&mut self) {
+        self.issuers.follow_customers(&self.compiled, &self.store);
         self.issuers.dirty.extend(self.issuers.requests.keys().cloned());
         self.compile();
     }
@@ -125,34 +186,68 @@ impl Issuers {
         if self.local_ca.is_none() && self.acme.is_none() {
             return;
         }
-        let mut hosts: BTreeSet<_> =
-            changes.hosts.iter().chain(&changes.certificates).chain(&compiled.recertified).cloned().collect();
+        let changed = changes.hosts.iter().chain(&changes.certificates).chain(&compiled.recertified);
+        let mut hosts: BTreeSet<_> = changed.chain(&*compiled.hosts_of_listeners).cloned().collect();
         let covers_others = compiled.recertified.iter().any(|host| !matches!(host, HostPattern::Exact(_)));
         if changes.all_hosts
             || covers_others
             || !Arc::ptr_eq(&before.snapshot.settings, &compiled.snapshot.settings)
         {
-            hosts.extend(compiled.snapshot.hosts.patterns().chain(self.requests.keys().cloned()));
+            hosts.extend(compiled.requestable_hosts().chain(self.requests.keys().cloned()));
+            if let Some(Acme { addresses, customers, .. }) = &self.acme {
+                let addresses = addresses.iter().copied().map(HostName::from);
+                hosts.extend(addresses.chain(customers.iter().cloned()).map(HostPattern::Exact));
+            }
         }
+        self.update(hosts, compiled, store);
+    }
+
+    fn follow_customers(&mut self, compiled: &Compiled, store: &Store) {
+        let Some(acme) = &mut self.acme else { return };
+        let before = std::mem::replace(&mut acme.customers, acme.issued.borrow().customers.clone());
+        let changed: Vec<_> =
+            before.symmetric_difference(&acme.customers).cloned().map(HostPattern::Exact).collect();
+        self.update(changed, compiled, store);
+    }
+
+    fn update(&mut self, hosts: impl IntoIterator<Item = HostPattern>, compiled: &Compiled, store: &Store) {
         for host in hosts {
-            match (compiled.certificate_requester(store, &host), self.requests.get_mut(&host)) {
-                (Some(ingress), Some(request)) => {
-                    request.ingress = ingress;
+            match (self.origin_of(&host, compiled, store), self.requests.get_mut(&host)) {
+                (Some(origin), Some(request)) => {
+                    request.origin = origin;
                     self.acme.iter().for_each(|acme| acme.want(request));
                 }
-                (Some(ingress), None) => self.add(host, ingress),
+                (Some(origin), None) => self.add(host, origin),
                 (None, Some(_)) => self.remove(host),
                 (None, None) => {}
             }
         }
     }
 
-    fn add(&mut self, host: HostPattern, ingress: ObjectRef) {
+    /// Of several objects, one that may use DNS-01 takes precedence.
+    fn origin_of(&self, host: &HostPattern, compiled: &Compiled, store: &Store) -> Option<Origin> {
+        let (requesters, acme) = (compiled.certificate_requesters(store, host), self.acme.as_ref());
+        let permitted = requesters.iter().find(|it| acme.is_some_and(|acme| acme.permits_dns(host, it)));
+        if let Some(requester) = permitted.or(requesters.first()) {
+            return Some(Origin::Object(requester.clone()));
+        }
+        let (acme, HostPattern::Exact(name)) = (acme?, host) else { return None };
+        let origin = match name.address() {
+            Some(address) if acme.addresses.contains(&address) => Origin::Address,
+            None if acme.customers.contains(name) => Origin::Customer,
+            _ => return None,
+        };
+        let is_presented =
+            |binding: &Binding| binding.ingress.is_none() || matches!(origin, Origin::Customer);
+        (!compiled.has_certificate(store, host, is_presented)).then_some(origin)
+    }
+
+    fn add(&mut self, host: HostPattern, origin: Origin) {
         let source = self.source_for(&host);
         if matches!(source, Source::LocalCa(_)) {
             self.unissued.insert(host.clone());
         }
-        let request = Request { ingress, source };
+        let request = Request { origin, source };
         self.acme.iter().for_each(|acme| acme.want(&request));
         self.requests.insert(host.clone(), request);
         self.dirty.insert(host);
@@ -170,13 +265,10 @@ impl Issuers {
     fn source_for(&self, host: &HostPattern) -> Source {
         let is_local =
             if self.acme.is_some() { is_for_development(&host.to_string()) } else { local_ca::permits(host) };
-        match (&self.local_ca, &self.acme, Subject::of(host)) {
-            (Some(_), ..) if is_local => Source::LocalCa(None),
-            (_, Some(_), Some(subject @ Subject::Name(_))) => Source::Acme(subject),
-            (_, Some(_), _) => Source::Rejected(
-                "ACME is not used for wildcards and IP addresses: provide a certificate".into(),
-            ),
-            (_, None, _) => Source::Rejected(format!(
+        match (&self.local_ca, &self.acme) {
+            (Some(_), _) if is_local => Source::LocalCa(None),
+            (_, Some(acme)) => acme.source_for(host),
+            (_, None) => Source::Rejected(format!(
                 "the local CA only covers names in {}: set acme-email or provide a certificate",
                 local_ca::DOMAINS.join(", ")
             )),
@@ -202,7 +294,7 @@ impl Issuers {
     /// Issues certificates of the local CA: a share for each namespace, or `all`.
     pub fn issue_local(&mut self, all: bool) {
         let Some(ca) = self.local_ca.as_ref().and_then(CurrentCa::get) else { return self.unissued.clear() };
-        let namespace = |host: &&HostPattern| self.requests.get(*host).map(|it| &it.ingress.namespace);
+        let namespace = |host: &&HostPattern| self.requests.get(*host).map(|it| it.origin.namespace());
         let (hosts, _) = one_pass(&self.unissued, if all { usize::MAX } else { ISSUED_PER_PASS }, namespace);
         for host in hosts.into_iter().cloned().collect::<Vec<_>>() {
             if let Some(request) = self.requests.get_mut(&host) {
@@ -247,14 +339,22 @@ impl Issuers {
         let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
         let problems = self.problems.iter().chain(issued.as_ref().and_then(|issued| issued.problem.as_ref()));
         let problems = problems.chain(self.local_ca.as_ref().and_then(CurrentCa::problem));
-        let general = problems.map(|problem| Diagnostic {
-            severity: Severity::Error,
+        let without_object = |severity, reason, message| Diagnostic {
+            severity,
             file: None,
             object: None,
             field: String::new(),
-            reason: "IssuerUnavailable",
-            message: format!("cannot issue certificates: {problem}"),
+            reason,
+            message,
+        };
+        let general = problems.map(|problem| {
+            without_object(
+                Severity::Error,
+                "IssuerUnavailable",
+                format!("cannot issue certificates: {problem}"),
+            )
         });
+        let mut customers = 0..REPORTED_CUSTOMERS;
         let of_hosts = self.requests.iter().filter_map(|(host, request)| {
             let reason = match &request.source {
                 Source::LocalCa(_) => return None,
@@ -262,13 +362,15 @@ impl Issuers {
                 Source::Rejected(reason) => reason,
             };
             let message = format!("no new certificate for {host}: {reason}");
-            Some(Diagnostic::new(
-                Severity::Error,
-                request.ingress.clone(),
-                "spec.tls",
-                "CertificateNotIssued",
-                message,
-            ))
+            Some(match &request.origin {
+                Origin::Object(Requester { object, field }) => {
+                    Diagnostic::new(Severity::Error, object.clone(), field, NOT_ISSUED, message)
+                }
+                Origin::Address => without_object(Severity::Error, NOT_ISSUED, message),
+                Origin::Customer => {
+                    customers.next().map(|_| without_object(Severity::Warning, NOT_ISSUED, message))?
+                }
+            })
         });
         general.chain(of_hosts).collect()
     }
@@ -281,9 +383,15 @@ fn issue(ca: &LocalCa, host: &HostPattern) -> Source {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::diagnostics::ObjectRef;
     use portcullis_base::names::object::ObjectName;
 
     use super::*;
+
+    fn ingress(namespace: &str) -> Origin {
+        let object = ObjectRef::new(Kind::Ingress, &ObjectName::new(namespace, "web"));
+        Origin::Object(Requester { object, field: "spec.tls".into() })
+    }
 
     #[test]
     fn local_certificates_are_renewed_and_deleted_with_their_host() {
@@ -292,7 +400,7 @@ mod tests {
         let mut issuers =
             Issuers { local_ca: Some(CurrentCa::open(Some(folder.path().into()))), ..Issuers::default() };
         let host = HostPattern::parse("a.test").unwrap();
-        issuers.add(host.clone(), ObjectRef::new(Kind::Ingress, &ObjectName::new("default", "a")));
+        issuers.add(host.clone(), ingress("default"));
         issuers.issue_local(false);
         assert!(issuers.update_store(&mut store));
         assert!(!issuers.renew_local(now() + 59 * DAY));
@@ -309,7 +417,6 @@ mod tests {
         let mut issuers =
             Issuers { local_ca: Some(CurrentCa::open(Some(folder.path().into()))), ..Issuers::default() };
         let host = |name: &str| HostPattern::parse(&format!("{name}.test")).unwrap();
-        let ingress = |namespace| ObjectRef::new(Kind::Ingress, &ObjectName::new(namespace, "web"));
         (0..1000).for_each(|number| issuers.add(host(&format!("a{number}")), ingress("many")));
         issuers.add(host("z"), ingress("few"));
         issuers.issue_local(false);

@@ -1,8 +1,10 @@
 //! `portcullis certs`: lists the certificates of a running gateway.
 
+mod renew;
+
 use std::process::ExitCode;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use portcullis_base::clock;
 use serde::Deserialize;
 use serde_json::Value;
@@ -14,12 +16,20 @@ use super::table::{Cell, Table, Tone, colors};
 
 /// List the certificates of a running gateway
 #[derive(Args, Clone, Debug)]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub struct CertsArgs {
+    #[command(subcommand)]
+    command: Option<Command>,
     #[command(flatten)]
     pub admin: AdminArgs,
     /// Show the state of the OCSP staple of each certificate
     #[arg(long)]
     pub ocsp: bool,
+}
+
+#[derive(Subcommand, Clone, Debug)]
+enum Command {
+    Renew(renew::RenewArgs),
 }
 
 /// The used fields of `/api/v1/certificates`. Missing fields are empty, because the gateway may have another version.
@@ -52,6 +62,9 @@ impl CertsArgs {
     /// # Errors
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
+        if let Some(Command::Renew(args)) = self.command {
+            return args.run();
+        }
         let answer = self.admin.get("/api/v1/certificates")?;
         self.admin.print(&answer, |answer| {
             if self.ocsp { staples(answer, colors()) } else { table(answer, now(), colors()) }

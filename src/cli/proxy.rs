@@ -156,12 +156,14 @@ impl ProxyArgs {
         }
         let defaults = Settings::default();
         let unless_default = |port: u16, default| (port != default).then(|| port.to_string());
+        let public: Vec<_> = sites.iter().filter_map(|site| Some(site.host.address()?.to_string())).collect();
         let values = [
             ("http-port", unless_default(ports.http, defaults.http_port)),
             ("https-port", unless_default(ports.https, defaults.https_port)),
             ("admin-port", unless_default(ports.admin, defaults.admin_port)),
             ("acme-email", self.acme_email.clone()),
             ("acme-directory", self.acme_directory.clone()),
+            ("acme-addresses", Some(public.join(",")).filter(|list| !list.is_empty())),
             ("state-dir", self.state_dir.as_ref().map(|folder| folder.display().to_string())),
         ];
         let addresses = addresses.iter().map(|address| ("bind-address", Some(address.to_string())));

@@ -206,7 +206,7 @@ fn rotated(
     Ok(secret)
 }
 
-fn secret_name(text: &str) -> Result<ObjectName, String> {
+pub(super) fn secret_name(text: &str) -> Result<ObjectName, String> {
     match text.split_once('/') {
         Some((namespace, name)) if is_label(namespace) && is_subdomain(name) => {
             Ok(ObjectName::new(namespace, name))

@@ -10,7 +10,7 @@ pub use portcullis_proxy::fuzz::{
     chunked_body, http2_frames, http3_frames, passwords, qpack_block, request_head,
 };
 pub use portcullis_snapshot::fuzz::path;
-pub use portcullis_sources::fuzz::manifests;
+pub use portcullis_sources::fuzz::{dns_response, manifests};
 pub use portcullis_store::fuzz::annotation;
 pub use portcullis_telemetry::fuzz::traceparent;
 pub use portcullis_tls::fuzz::{client_hello, spiffe_id};
@@ -57,6 +57,7 @@ mod tests {
                 traceparent,
                 pem_pair,
                 manifests,
+                dns_response,
                 proxy_header,
                 client_hello,
                 ocsp_response,

@@ -11,6 +11,7 @@ use portcullis_net::testing::{eventually, ports};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::backend::refusing_address;
 use super::client::Client;
 
 pub struct Pebble {
@@ -48,7 +49,23 @@ impl Pebble {
     }
 
     /// Validates challenges at the ports of `http` and `https`. `config` is added to the configuration of Pebble.
-    pub fn start(&mut self, http: SocketAddr, https: SocketAddr, mut config: Value) {
+    pub fn start(&mut self, http: SocketAddr, https: SocketAddr, config: Value) {
+        let [dns, control] = ports::free_addresses();
+        let disabled = "-http01= -https01= -doh= -tlsalpn01= -defaultIPv6=";
+        self.spawn(
+            "pebble-challtestsrv",
+            &format!("-dnsserver={dns} -management={control} {disabled}"),
+            &[dns],
+        );
+        self.start_ca(http, https, dns, config);
+    }
+
+    /// Validates only DNS-01, at this server.
+    pub fn start_with_dns(&mut self, dns: SocketAddr) {
+        self.start_ca(refusing_address(), refusing_address(), dns, json!({}));
+    }
+
+    fn start_ca(&mut self, http: SocketAddr, https: SocketAddr, dns: SocketAddr, mut config: Value) {
         for (key, value) in [
             ("listenAddress", json!(self.address)),
             ("managementListenAddress", json!(self.management)),
@@ -62,13 +79,6 @@ impl Pebble {
         }
         fs::write(self.folder.path().join("config"), json!({ "pebble": config }).to_string())
             .expect("a file");
-        let [dns, control] = ports::free_addresses();
-        let disabled = "-http01= -https01= -doh= -tlsalpn01= -defaultIPv6=";
-        self.spawn(
-            "pebble-challtestsrv",
-            &format!("-dnsserver={dns} -management={control} {disabled}"),
-            &[dns],
-        );
         self.spawn(
             "pebble",
             &format!("-strict -config=config -dnsserver={dns}"),

@@ -2,6 +2,8 @@
 
 mod scripted_ca;
 
+mod names;
+
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -39,16 +41,23 @@ fn add(gateway: &Gateway, host: &str) {
     gateway.write(&format!("{host}.yaml"), &ingress(host).yaml());
 }
 
-/// Waits for a certificate other than `old`, long enough for two retries.
-fn replacement(gateway: &Gateway, host: &str, old: &[u8]) -> Vec<u8> {
+/// Waits long enough for two retries.
+fn patiently(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
-        match served(gateway.https, host) {
-            Some(new) if new != old => return new,
-            _ => assert!(Instant::now() < deadline, "no certificate for {host}"),
-        }
+    while !condition() {
+        assert!(Instant::now() < deadline, "timeout: {what}");
         thread::sleep(Duration::from_millis(100));
     }
+}
+
+/// Waits for a certificate other than `old`.
+fn replacement(gateway: &Gateway, host: &str, old: &[u8]) -> Vec<u8> {
+    let mut new = None;
+    patiently(host, || {
+        new = served(gateway.https, host).filter(|new| new != old);
+        new.is_some()
+    });
+    new.unwrap()
 }
 
 fn certificate(gateway: &Gateway, host: &str) -> Vec<u8> {
@@ -111,7 +120,7 @@ fn failures_are_explained_and_affect_no_other_host() {
     }
     certificate(&gateway, "z.example");
     reported(&gateway, "rejectedIdentifier); next attempt at ");
-    reported(&gateway, "no new certificate for *.wild.example: ACME is not used for wildcards");
+    reported(&gateway, "no new certificate for *.wild.example: a wildcard requires DNS-01");
     let state = fs::read_to_string(gateway.path("state/acme/state")).unwrap();
     assert!(!state.contains("own.example") && !state.contains("secret.example"));
 

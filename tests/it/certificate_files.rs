@@ -5,6 +5,7 @@ use std::process::Command;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::client::Client;
 use portcullis::testing::eventually;
 
 use crate::gateway::{Gateway, Setup};
@@ -28,6 +29,27 @@ pub fn check(files: &[(&str, &str)], paths: &[&str]) -> String {
     files.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
     let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
     String::from_utf8(command.arg("check").args(paths).current_dir(&folder).output().unwrap().stdout).unwrap()
+}
+
+#[test]
+fn clients_without_a_server_name_get_the_file_for_the_local_address() {
+    let backend = Backend::echo();
+    let [own, other, of_ingress] = ["127.0.0.1", "10.0.0.1", "10.0.0.0"].map(pair);
+    let pem = |pair: &PemPair| pair.certificates_pem() + &pair.key_pem;
+    let gateway = Setup::new()
+        .named("other.pem", &pem(&other))
+        .secret("tenant", &of_ingress)
+        .ingress(&Ingress::new("tenant", "10.0.0.0").path("Prefix", "/", "web").tls("tenant"))
+        .ingress(&Ingress::hostless("all").path("Prefix", "/", "web"))
+        .service("web", &[backend.address()])
+        .start();
+    let presents =
+        |pair: &PemPair| *Client::tls(gateway.https, None).wire.certificate() == *pair.parse().leaf();
+    assert!(presents(&other), "as behind NAT");
+    assert!(!serves(&gateway, "unknown.example", &other));
+    gateway.write("own.pem", &pem(&own));
+    eventually("the file", || presents(&own));
+    assert_eq!(Client::tls(gateway.https, None).get("127.0.0.1", "/").status, 200);
 }
 
 #[test]

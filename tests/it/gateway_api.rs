@@ -3,6 +3,7 @@
 mod annotations;
 mod filters;
 mod incremental;
+mod issued;
 mod listeners;
 mod migration;
 mod protocols;

@@ -25,6 +25,7 @@ pub const GO: System = System::Other("go", "install Go 1.26 (Debian package gola
 pub const IP: System = System::Debian("ip", "iproute2");
 pub const JAVA: System = System::Debian("javac", "default-jdk-headless");
 pub const JQ: System = System::Debian("jq", "jq");
+pub const KNOT: System = System::Debian("knotd", "knot");
 pub const NODE: System = System::Debian("node", "nodejs");
 pub const NPM: System = System::Debian("npm", "npm");
 pub const OPENSSL: System = System::Debian("openssl", "openssl");

@@ -43,13 +43,16 @@ pub fn served(snapshot: &Snapshot) -> Vec<Served> {
         of_host.iter().for_each(|binding| entry(&binding.certificate, Some(host.clone()), false));
     }
     map.default.iter().for_each(|binding| entry(&binding.certificate, None, true));
+    let is_default =
+        |other: &Arc<Certificate>| map.default.iter().any(|it| Arc::ptr_eq(&it.certificate, other));
     for listener in snapshot.gateways.0.values().flat_map(|site| site.listeners.values()) {
         let own = listener.certificates.iter().flat_map(|certificates| certificates.iter());
         own.for_each(|binding| entry(&binding.certificate, None, false));
         let relayed = listener.backends.values().map(|backend| &backend.route.host);
         for host in listener.hosts.values().map(|host| &host.pattern).chain(relayed) {
             let name = host.to_string();
-            listener.certificates_for(Some(&name)).for_each(|it| entry(it, Some(host.clone()), false));
+            let presented = snapshot.certificates_of(listener, &name).filter(|it| !is_default(it));
+            presented.for_each(|it| entry(it, Some(host.clone()), false));
         }
     }
 

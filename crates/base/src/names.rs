@@ -10,6 +10,7 @@ pub mod responder;
 
 use std::borrow::{Borrow, Cow};
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
@@ -28,12 +29,23 @@ impl HostName {
         &self.0
     }
 
+    /// The address, if this is one.
+    pub fn address(&self) -> Option<IpAddr> {
+        domains::address_of(&self.0)
+    }
+
     /// Removes a leading `www.` or adds one.
     pub fn with_or_without_www(&self) -> Option<Self> {
         match self.0.strip_prefix("www.") {
             Some(rest) => Self::new(rest).ok(),
             None => Self::new(&format!("www.{}", self.0)).ok(),
         }
+    }
+}
+
+impl From<IpAddr> for HostName {
+    fn from(address: IpAddr) -> Self {
+        Self(if address.is_ipv6() { format!("[{address}]") } else { address.to_string() }.into())
     }
 }
 
@@ -78,6 +90,10 @@ impl HostPattern {
     pub fn wildcard(&self) -> Option<Self> {
         let Self::Exact(name) = self else { return None };
         parent_of(name.as_str()).map(|parent| Self::Wildcard(HostName(parent.into())))
+    }
+
+    pub fn address(&self) -> Option<IpAddr> {
+        if let Self::Exact(name) = self { name.address() } else { None }
     }
 
     /// `host` must be canonical.

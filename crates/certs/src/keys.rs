@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest;
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::domains::address_of;
 use rustls::sign::CertifiedKey;
 use serde::Serialize;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -164,10 +165,22 @@ impl KeyPair {
     /// host are never covered.
     pub fn covers(&self, host: &HostPattern) -> bool {
         match host {
-            HostPattern::Exact(name) => self.names.iter().any(|own| own.matches(name.as_str())),
+            HostPattern::Exact(name) => self.matches(name.as_str()),
             HostPattern::Wildcard(_) => self.names.contains(host),
             HostPattern::Any => false,
         }
+    }
+
+    /// `host` is a canonical name or address.
+    pub fn matches(&self, host: &str) -> bool {
+        self.names.iter().any(|name| name.matches(host))
+            || self.addresses.iter().any(|address| address_of(host) == Some(*address))
+    }
+
+    /// The hosts that get this certificate without a reference to it: its DNS names, or its addresses if it has none.
+    pub fn hosts(&self) -> impl Iterator<Item = HostPattern> {
+        let addresses = self.addresses.iter().filter(|_| self.names.is_empty());
+        self.names.iter().cloned().chain(addresses.map(|address| HostPattern::Exact((*address).into())))
     }
 
     /// Chain and private key in PEM for the next generation. The caller must wipe it.

@@ -25,6 +25,7 @@ mod listeners;
 mod parents;
 mod protocol;
 mod redirects;
+mod requesters;
 mod rules;
 pub mod services;
 mod sharing;
@@ -78,6 +79,7 @@ impl Compiled {
         self.compile_gateway_hosts(store, classes, added, &mut dirty, now);
         self.update_sites(store, &before, staples, &mut dirty);
         self.update_status(store, &before, &dirty);
+        self.hosts_of_listeners = self.gateways.changed_requests(&before, &dirty);
         dirty.hosts
     }
 
@@ -92,6 +94,9 @@ impl Compiled {
                 _ => _ = dirty.routes.insert(key.clone()),
             }
         }
+        let requesting =
+            changes.certificates.iter().flat_map(|host| self.gateways.requesting_listeners(host));
+        dirty.parents.extend(requesting.map(|(_, listener)| listener.id.parent.clone()));
         let charged = changes.routes_of_files.iter().filter(|key| self.gateways.fan_out.is_charged(key));
         dirty.routes.extend(charged.cloned());
         let due = self.rechecks.due(now).filter_map(|subject| match subject {

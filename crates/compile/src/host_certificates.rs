@@ -89,6 +89,9 @@ impl Compiled {
 
         if !same(&before, &outcome.certificates) {
             self.replace_leaves(staples, before.as_deref(), outcome.certificates.as_deref());
+            if let Some(address) = pattern.address() {
+                self.snapshot.address_certificates.set(address, outcome.certificates.as_ref());
+            }
             self.snapshot.certificates.set(pattern, outcome.certificates);
             self.recertified.push(pattern.clone());
         }

@@ -12,30 +12,68 @@ use super::classes::Classes;
 use super::host_certificates::Providers;
 use super::residents::Residents;
 
+/// An object that names a host, but no certificate for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Requester {
+    pub object: ObjectRef,
+    pub field: String,
+}
+
 /// Name of the Secret that represents an issued certificate. It has no namespace, so no object can refer to it.
 pub fn issued_secret(host: &HostPattern) -> ObjectName {
     ObjectName::new("", format!("issued:{host}"))
 }
 
 impl Compiled {
-    /// The Ingress that lists `host` in a `tls` entry without `secretName`, if no other certificate covers the host.
-    pub fn certificate_requester(&self, store: &Store, host: &HostPattern) -> Option<ObjectRef> {
-        let (snapshot, own) = (&self.snapshot, issued_secret(host));
-        let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default;
-        let classes = Classes::new(store, &snapshot.settings);
-        let sets = Providers::of(&Residents::of(store, &classes, &snapshot.settings, host)).all();
-        let requester = sets.into_iter().find(|set| set.tls.naming(host).any(requests))?;
+    /// The objects that have no certificate for `host`, except an issued one. Ingresses come first, and among them
+    /// those of the owner.
+    pub fn certificate_requesters(&self, store: &Store, host: &HostPattern) -> Vec<Requester> {
+        let mut requesters = self.requesting_ingresses(store, host);
+        if !requesters.is_empty() && self.has_certificate(store, host, |_| true) {
+            requesters.clear();
+        }
+        let of_gateways = self.gateways.certificate_requesters(host);
+        if !of_gateways.is_empty() && !self.has_certificate(store, host, |binding| binding.ingress.is_none())
+        {
+            requesters.extend(of_gateways.into_iter().map(|(object, field)| Requester { object, field }));
+        }
+        requesters
+    }
 
-        let certificates = &snapshot.certificates;
+    /// All hosts that can have requesters; some more than once.
+    pub fn requestable_hosts(&self) -> impl Iterator<Item = HostPattern> {
+        self.snapshot.hosts.patterns().chain(self.gateways.requestable_hosts().cloned())
+    }
+
+    /// Those that list `host` in a `tls` entry without `secretName`.
+    fn requesting_ingresses(&self, store: &Store, host: &HostPattern) -> Vec<Requester> {
+        let (snapshot, settings) = (&self.snapshot, &self.snapshot.settings);
+        if snapshot.hosts.get(host).is_none_or(|rules| rules.passthrough.is_some()) {
+            return Vec::new();
+        }
+        let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default;
+        let sets = Providers::of(&Residents::of(store, &Classes::new(store, settings), settings, host)).all();
+        let sets = sets.into_iter().filter(|set| set.tls.naming(host).any(requests));
+        sets.map(|set| Requester { object: set.object(), field: "spec.tls".into() }).collect()
+    }
+
+    /// Whether a certificate that `is_usable` covers `host`, other than the one that was issued for it.
+    pub fn has_certificate(
+        &self,
+        store: &Store,
+        host: &HostPattern,
+        is_usable: impl Fn(&Binding) -> bool,
+    ) -> bool {
+        let (certificates, own) = (&self.snapshot.certificates, issued_secret(host));
         let wildcard = host.wildcard().and_then(|wildcard| certificates.get(&wildcard));
         let served = [certificates.get(host), wildcard, Some(&certificates.default)].into_iter().flatten();
         let covers = |binding: &Binding| {
-            binding.missing_since.is_none()
+            is_usable(binding)
+                && binding.missing_since.is_none()
                 && binding.certificate.secret.as_ref().is_some_and(|secret| *secret != own)
                 && binding.certificate.pair.covers(host)
         };
-        let is_covered = served.flat_map(|served| served.iter()).any(covers)
-            || store.pem_pairs_of(host).any(|secret| secret.metadata.name != own);
-        (!is_covered && snapshot.hosts.get(host)?.passthrough.is_none()).then(|| requester.object())
+        served.flat_map(|served| served.iter()).any(covers)
+            || store.pem_pairs_of(host).any(|secret| secret.metadata.name != own)
     }
 }

@@ -81,6 +81,8 @@ pub struct Compiled {
     pub report: Report,
     /// Hosts whose certificates changed since this list was last taken. `Any` is the default certificate.
     pub recertified: Vec<HostPattern>,
+    /// Hosts for which the last compile may have changed the listeners and routes that request a certificate.
+    pub hosts_of_listeners: Arc<[HostPattern]>,
     /// Changes to the set of certificates that need OCSP staples.
     pub staple_demand: StapleDemand,
     /// Session ticket keys shared between replicas.
@@ -128,6 +130,7 @@ impl Compiled {
             snapshot,
             report: Report::default(),
             recertified: Vec::new(),
+            hosts_of_listeners: Arc::default(),
             staple_demand: StapleDemand::default(),
             ticket_keys: None,
             inherited_certificates: InheritedCertificates::default(),
@@ -191,6 +194,7 @@ pub fn compile(
     let mut staples = StapleChanges::new(previous, changes.staples.iter().copied());
     let mut next = previous.clone();
     next.snapshot.revision += 1;
+    next.hosts_of_listeners = Arc::default();
     next.set_settings(settings);
 
     for name in &scope.ingresses {

@@ -76,7 +76,9 @@ fn accept(
     let Some(name) = server_name else { return Ok(DryRun::Routed(None, route(None))) };
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),
-        None => snapshot.answer(TlsPort::Https, site, hello, clock::seconds()).map(HelloAction::Handshake),
+        None => {
+            snapshot.answer(TlsPort::Https, site, hello, None, clock::seconds()).map(HelloAction::Handshake)
+        }
     });
     Ok(match answer.ok_or_else(|| io::Error::other("the host is not a valid TLS server name"))? {
         Err(error) => DryRun::HandshakeRejected(error),

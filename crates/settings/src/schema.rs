@@ -377,7 +377,7 @@ settings! {
     /// of the CA.
     acme_profile: Option<String> = None,
         Restart("issuers are started with the process"), None, "shortlived";
-    /// YAML file with ACME accounts for particular domains, see [certificates.md](certificates.md#several-accounts).
+    /// YAML file with ACME accounts for particular domains, see [acme.md](acme.md#several-accounts).
     acme_accounts: Option<PathBuf> = None,
         Restart("issuers are started with the process"), None, "/etc/portcullis/acme-accounts.yaml";
     /// ACME challenge types: `http-01`, `tls-alpn-01`. After a failure, the next one is used.
@@ -386,6 +386,23 @@ settings! {
     /// Orders the first certificate of a host at its first TLS handshake instead of in advance.
     acme_on_demand: bool = false,
         Restart("issuers are started with the process"), None, "true";
+    /// YAML file with DNS providers, and the domains and namespaces that use them for DNS-01, see
+    /// [wildcards](acme.md#dns-01-and-wildcards).
+    acme_dns: Option<PathBuf> = None,
+        Restart("issuers are started with the process"), None, "/etc/portcullis/acme-dns.yaml";
+    /// Public IP addresses of the gateway that get a certificate, for clients that send no server name.
+    acme_addresses: Vec<IpAddr> = Vec::new(),
+        Restart("issuers are started with the process"), None, "203.0.113.7, 2001:db8::7";
+    /// Service that approves certificates for server names that are not configured, see
+    /// [customer domains](acme.md#customer-domains).
+    acme_ask_url: Option<ResponderUrl> = None,
+        Restart("issuers are started with the process"), None, "http://accounts.shop.svc/tls/ask";
+    /// Maximum number of domains that `acme-ask-url` can approve.
+    acme_ask_limit: usize = 5000,
+        Restart("issuers are started with the process"), None, "200";
+    /// Maximum number of domains that `acme-ask-url` can approve in an hour.
+    acme_ask_rate: usize = 50,
+        Restart("issuers are started with the process"), None, "500";
     /// Secret (namespace/name) in which replicas share ACME accounts and certificates. Required for ACME with the
     /// Kubernetes source.
     acme_secret: Option<ObjectName> = None,

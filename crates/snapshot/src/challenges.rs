@@ -2,18 +2,25 @@
 //!
 //! Like the health of endpoints, they change without a new snapshot. Workers read them without a lock.
 
-use std::sync::Arc;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ahash::AHashMap;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use portcullis_base::names::HostName;
-use portcullis_tls::accept::Hello;
-use portcullis_tls::acme::ChallengeTls;
+use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello};
+use portcullis_tls::acme::{ChallengeTls, reverse_name};
+
+use super::unknown_names::UnknownNames;
 
 #[derive(Default)]
-pub struct Challenges(ArcSwap<Tables>);
+pub struct Challenges {
+    tables: ArcSwap<Tables>,
+    /// Set with `acme-ask-url`.
+    unknown_names: OnceLock<UnknownNames>,
+}
 
 #[derive(Default)]
 struct Tables {
@@ -36,38 +43,62 @@ impl Challenges {
         pending: impl Iterator<Item = (HostName, &'a str)>,
         on_demand: impl Iterator<Item = &'a HostName>,
     ) {
-        let old = self.0.load();
-        let pending = pending.map(|(host, text)| {
+        let old = self.tables.load();
+        let pending = pending.flat_map(|(host, text)| {
             let known = old.pending.get(&host).filter(|known| known.key_authorization == text).cloned();
             let challenge = known.unwrap_or_else(|| Challenge {
                 key_authorization: text.to_owned().into(),
                 tls: ChallengeTls::new(&host, text).ok(),
             });
-            (host, challenge)
+            let reversed = reverse_name(&host).map(|name| (name, challenge.clone()));
+            reversed.into_iter().chain([(host, challenge)])
         });
         let on_demand =
             on_demand.map(|host| (host.clone(), old.on_demand.get(host).cloned().unwrap_or_default()));
-        self.0.store(Arc::new(Tables { pending: pending.collect(), on_demand: on_demand.collect() }));
+        self.tables.store(Arc::new(Tables { pending: pending.collect(), on_demand: on_demand.collect() }));
     }
 
     pub fn is_demanded(&self, host: &HostName) -> bool {
-        self.0.load().on_demand.get(host).is_some_and(|demanded| demanded.load(Ordering::Relaxed))
+        self.tables.load().on_demand.get(host).is_some_and(|demanded| demanded.load(Ordering::Relaxed))
     }
 
     /// The response body for HTTP-01. Other tokens are routed as usual, so backends can run their own ACME clients.
     pub fn http_response(&self, host: &str, path: &str) -> Option<Bytes> {
         let token = path.strip_prefix("/.well-known/acme-challenge/")?;
-        let body = self.0.load().pending.get(host)?.key_authorization.clone();
+        let body = self.tables.load().pending.get(host)?.key_authorization.clone();
         body.strip_prefix(token.as_bytes())?.starts_with(b".").then_some(body)
     }
 
     /// Records the demand for the server name, and returns the answer if the client validates TLS-ALPN-01.
     pub fn on_hello(&self, hello: &Hello<'_>) -> Option<ChallengeTls> {
-        let (tables, name) = (self.0.load(), hello.server_name()?);
+        let (tables, name) = (self.tables.load(), hello.server_name()?);
         if let Some(demanded) = tables.on_demand.get(&*name) {
             demanded.store(true, Ordering::Relaxed);
         }
         tables.pending.get(&*name).filter(|_| hello.is_acme_validation())?.tls.clone()
+    }
+
+    /// Handshakes record unknown names after the first call.
+    pub fn unknown_names(&self) -> &UnknownNames {
+        self.unknown_names.get_or_init(UnknownNames::default)
+    }
+
+    /// Records the server name if it gets no certificate that covers it.
+    pub fn on_answer(
+        &self,
+        hello: &Hello<'_>,
+        answer: &Result<HandshakeParameters, HandshakeError>,
+        client: IpAddr,
+    ) {
+        let Some(unknown) = self.unknown_names.get() else { return };
+        let Some(name) = hello.server_name() else { return };
+        let is_unknown = match answer.as_ref().map(|it| &it.identity) {
+            Ok(identity) => identity.default && !identity.certificate.pair.matches(&name),
+            Err(error) => matches!(error, HandshakeError::UnrecognizedName),
+        };
+        if is_unknown {
+            unknown.offer(&name, client);
+        }
     }
 }
 

@@ -68,7 +68,7 @@ pub struct Listener {
     pub hosts: HostTree<Arc<Host>>,
     /// Without any, TLS handshakes fail.
     pub certificates: Box<[Arc<HostCertificates>]>,
-    /// Presents the default certificate of the snapshot, and has none of its own.
+    /// Refers to no Secret. Without `certificates`, it presents a file, an issued certificate or the default one.
     pub uses_default_certificate: bool,
     /// Set if the listener validates client certificates.
     pub tls: Option<Arc<TlsPolicy>>,
@@ -137,6 +137,10 @@ impl Site {
 }
 
 impl Listener {
+    pub fn inherits_certificates(&self) -> bool {
+        self.uses_default_certificate && self.certificates.is_empty()
+    }
+
     /// The hosts whose routes may serve a name, the most specific first.
     pub fn serving(&self, name: Option<&str>) -> impl Iterator<Item = &Arc<Host>> {
         let mut owner = None::<&Tenure>;
@@ -201,7 +205,7 @@ impl Listener {
     }
 
     /// The certificates that clients can get for a server name, one for each key algorithm.
-    pub fn certificates_for(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<Certificate>> {
+    fn certificates_for(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<Certificate>> {
         let mut seen = BTreeSet::new();
         self.candidates(sni).filter(move |certificate| seen.insert(certificate.pair.algorithm))
     }
@@ -226,6 +230,26 @@ impl Listener {
 }
 
 impl Snapshot {
+    /// The file or issued certificate that covers a server name. Unlike the Secret of an Ingress, it belongs to no
+    /// namespace.
+    pub fn common_certificates(&self, sni: &str) -> Option<&Arc<HostCertificates>> {
+        map::find(&self.certificates.exact, &self.certificates.wildcard, sni)
+            .find(|found| found.iter().all(|binding| binding.ingress.is_none()))
+    }
+
+    /// The certificates that clients of a listener can get for a server name, one for each key algorithm.
+    pub fn certificates_of<'a>(
+        &'a self,
+        listener: &'a Listener,
+        sni: &'a str,
+    ) -> impl Iterator<Item = &'a Arc<Certificate>> {
+        let inherited = listener.inherits_certificates();
+        let inherited =
+            inherited.then(|| self.common_certificates(sni).unwrap_or(&self.certificates.default));
+        let inherited = inherited.into_iter().flat_map(|it| it.iter()).map(|binding| &binding.certificate);
+        listener.certificates_for(Some(sni)).chain(inherited)
+    }
+
     /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses, there is none if an
     /// Ingress has a more specific host.
     pub fn listener(&self, site: SiteKey, host: Option<&str>) -> Option<&Arc<Listener>> {

@@ -1,9 +1,10 @@
 //! Selection of certificate, staple and TLS policy: a pure function of the snapshot and the ClientHello.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use portcullis_base::names::HostName;
-use portcullis_certs::map::{self, Certificate};
+use portcullis_certs::map::{self, Certificate, HostCertificates};
 use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
 use portcullis_tls::policy::TlsPolicy;
 
@@ -42,7 +43,8 @@ impl Snapshot {
         Some(PassedHost { name: Some(HostName::new(&sni).ok()?), passthrough })
     }
 
-    /// Answers a ClientHello at `now`, in seconds since the Unix epoch.
+    /// Answers a ClientHello at `now`, in seconds since the Unix epoch. `local` is the address that the client
+    /// connected to; it matters only with several certificates for addresses.
     ///
     /// # Errors
     /// The settings reject unknown names, or the mesh has no root certificates yet.
@@ -51,13 +53,14 @@ impl Snapshot {
         port: TlsPort,
         site: SiteKey,
         hello: &Hello<'_>,
+        local: Option<IpAddr>,
         now: u64,
     ) -> Result<HandshakeParameters, HandshakeError> {
         let sni = hello.server_name();
         if port == TlsPort::Https && !self.gateways.0.is_empty() {
             let listener = self.listener(site, sni.as_deref());
             if listener.is_some() || matches!(site, SiteKey::Own(_)) {
-                return self.answer_for(listener, hello, now);
+                return self.answer_for(listener, hello, local, now);
             }
         }
         let bound = sni.as_deref().and_then(|name| self.certificates.find(name));
@@ -66,7 +69,7 @@ impl Snapshot {
         if self.settings.ssl_reject_handshake && !known {
             return Err(HandshakeError::UnrecognizedName);
         }
-        let certificates = bound.unwrap_or(&self.certificates.default);
+        let certificates = bound.unwrap_or_else(|| self.default_for(port, sni.as_deref(), local));
         let host = self.hosts.for_handshake(sni.as_deref());
         let policy = self.tls_policy(port, host).ok_or(HandshakeError::NoTrust)?.clone();
         let certificate = self.certificates.select(certificates, sni.as_deref(), hello.keys(&policy)).clone();
@@ -79,6 +82,7 @@ impl Snapshot {
         &self,
         listener: Option<&Arc<Listener>>,
         hello: &Hello<'_>,
+        local: Option<IpAddr>,
         now: u64,
     ) -> Result<HandshakeParameters, HandshakeError> {
         let listener = listener.ok_or(HandshakeError::UnrecognizedName)?;
@@ -90,20 +94,31 @@ impl Snapshot {
         let host = listener.for_handshake(hello.server_name().as_deref());
         let policy = listener.tls.as_ref().or(self.tls_policy(TlsPort::Https, host));
         let policy = policy.ok_or(HandshakeError::NoTrust)?.clone();
-        let certificate = if listener.uses_default_certificate {
-            Some(self.certificates.default.select(hello.keys(&policy)))
+        let (certificate, default) = if listener.inherits_certificates() {
+            let sni = hello.server_name();
+            let common = sni.as_deref().and_then(|name| self.common_certificates(name));
+            let certificates =
+                common.unwrap_or_else(|| self.default_for(TlsPort::Https, sni.as_deref(), local));
+            (Some(certificates.select(hello.keys(&policy))), common.is_none())
         } else {
-            listener.certificate_for(hello.server_name().as_deref(), hello.keys(&policy))
+            (listener.certificate_for(hello.server_name().as_deref(), hello.keys(&policy)), false)
         };
         let choice = Choice {
             certificate: certificate.ok_or(HandshakeError::UnrecognizedName)?.clone(),
-            default: listener.uses_default_certificate,
+            default,
             known: true,
             policy,
             port: TlsPort::Https,
             listener: Some(listener.id.clone()),
         };
         Ok(self.decision(hello, choice, now))
+    }
+
+    /// Clients send no server name when they connect to an address.
+    fn default_for(&self, port: TlsPort, sni: Option<&str>, local: Option<IpAddr>) -> &Arc<HostCertificates> {
+        let of_address =
+            (sni.is_none() && port == TlsPort::Https).then(|| self.address_certificates.find(local));
+        of_address.flatten().unwrap_or(&self.certificates.default)
     }
 
     fn decision(&self, hello: &Hello<'_>, choice: Choice, now: u64) -> HandshakeParameters {

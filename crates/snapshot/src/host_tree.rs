@@ -72,6 +72,14 @@ impl<T: Clone> HostTree<T> {
         }
     }
 
+    pub fn get(&self, pattern: &HostPattern) -> Option<&T> {
+        match pattern {
+            HostPattern::Exact(name) => self.exact.get(name.as_str()),
+            HostPattern::Wildcard(parent) => self.wildcard.get(parent.as_str()),
+            HostPattern::Any => self.any.as_ref(),
+        }
+    }
+
     pub fn remove(&mut self, pattern: &HostPattern) -> Option<T> {
         match pattern {
             HostPattern::Exact(name) => self.exact.remove(name),

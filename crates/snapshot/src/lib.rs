@@ -7,6 +7,7 @@
 //! Its configuration never changes. The health and load of endpoints, counters and ACME challenges do, without locks.
 
 pub mod access;
+pub mod address_certificates;
 pub mod address_rule;
 pub mod affinity;
 pub mod canary;
@@ -47,6 +48,7 @@ pub mod subrequests;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod traces;
+pub mod unknown_names;
 pub mod workloads;
 
 use std::net::IpAddr;
@@ -61,6 +63,7 @@ use portcullis_tls::hbone_client::HboneClient;
 use portcullis_tls::mesh::MeshTrust;
 use portcullis_tls::policy::TlsPolicy;
 
+use address_certificates::AddressCertificates;
 use challenges::Challenges;
 use clusters::ClusterMap;
 use gateways::{Gateways, UdpListeners};
@@ -77,6 +80,7 @@ pub struct Snapshot {
     pub revision: u64,
     pub settings: Arc<Settings>,
     pub certificates: CertificateMap,
+    pub address_certificates: AddressCertificates,
     /// `None` without ACME.
     pub challenges: Option<Arc<Challenges>>,
     pub hosts: HostMap,
@@ -115,6 +119,7 @@ impl Snapshot {
                 default,
                 staples: Default::default(),
             },
+            address_certificates: AddressCertificates::default(),
             challenges: None,
             hosts: HostMap::default(),
             gateways: Arc::default(),

@@ -15,9 +15,13 @@
 //! Times are in seconds since the Unix epoch.
 
 mod accounts;
+mod ask;
 mod certificate;
 mod challenge;
+pub(crate) mod dns;
 mod document;
+mod endpoint;
+mod forced;
 mod format;
 mod http;
 mod order;
@@ -35,6 +39,8 @@ mod task;
 mod testing;
 
 pub use accounts::is_enabled;
+pub use challenge::Solver;
+pub use forced::renew;
 pub use renewal::default_renewal;
 pub use storage::Storage;
 pub use subject::{Request, Subject, Wanted};

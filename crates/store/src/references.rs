@@ -34,7 +34,7 @@ pub(super) fn staplable_leaf(secret: &Secret) -> Option<[u8; 32]> {
 /// Hosts that a PEM file serves without an Ingress: its DNS names.
 pub(super) fn pem_hosts(secret: &Secret) -> BTreeSet<HostPattern> {
     match (&secret.origin, &secret.pair) {
-        (SecretOrigin::PemPair, Some(Ok(pair))) => pair.names.iter().cloned().collect(),
+        (SecretOrigin::PemPair, Some(Ok(pair))) => pair.hosts().collect(),
         _ => BTreeSet::new(),
     }
 }

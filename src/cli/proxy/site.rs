@@ -42,10 +42,10 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
 
 fn parse_host(text: &str) -> Result<HostPattern, String> {
     let text = text.strip_prefix("https://").map_or(text, |rest| rest.trim_end_matches('/'));
-    if text.bytes().all(|byte| byte.is_ascii_digit()) || is_address(text) {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("expected a name such as app.localhost, followed by its target".into());
     }
-    if text.contains([':', '/']) {
+    if text.contains([':', '/']) && !is_address(text) {
         return Err("write only the name, without http://, a path or a port (see --https-port)".into());
     }
     HostPattern::parse(text).map_err(|error| error.to_string())

@@ -6,7 +6,7 @@
 use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
-    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GO, HELM, IP, JAVA, NGINX, NODE, NPM, OAUTH2_PROXY,
+    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GO, HELM, IP, JAVA, KNOT, NGINX, NODE, NPM, OAUTH2_PROXY,
     OPENSSL, PEBBLE, PYTHON, ROOT,
 };
 
@@ -48,7 +48,7 @@ fn suites() -> [Suite; 6] {
         (
             "it",
             "the program with folders of manifests",
-            Plan::requiring(&[OPENSSL, CURL, PYTHON, CERTUTIL, IP, ROOT])
+            Plan::requiring(&[OPENSSL, CURL, PYTHON, CERTUTIL, IP, KNOT, ROOT])
                 .tools(&[PEBBLE, OAUTH2_PROXY])
                 .then(cargo_test("--test it")),
         ),

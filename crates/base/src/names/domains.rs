@@ -1,6 +1,6 @@
 //! Classification of canonical host names.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Whether `host` is `domain` or a name below it.
 #[inline]
@@ -15,6 +15,10 @@ pub fn is_address(host: &str) -> bool {
         Some(b'0'..=b'9') => host.parse::<Ipv4Addr>().is_ok(),
         _ => false,
     }
+}
+
+pub fn address_of(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
 }
 
 /// Whether `host` is reserved for the local machine or for tests (RFC 6761).

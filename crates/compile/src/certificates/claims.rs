@@ -404,7 +404,7 @@ impl<'a> Resolver<'a> {
 /// The DNS names of a PEM file are compared literally: a wildcard certificate is used for the wildcard host only.
 fn is_for(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
     match claim.claimant {
-        Claimant::PemPair => pair.names.contains(host),
+        Claimant::PemPair => pair.names.contains(host) || pair.names.is_empty() && pair.covers(host),
         Claimant::Routes { .. } | Claimant::Default => pair.covers(host),
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
@@ -49,6 +50,16 @@ impl<'a> LastServed<'a> {
         }
         Self(by_secret)
     }
+
+    /// Keeps the `Arc` if the pair is unchanged, and otherwise the count of handshakes.
+    fn continued(&self, secret: &ObjectName, pair: Arc<KeyPair>) -> Arc<HostCertificates> {
+        let handshakes = match self.0.get(secret) {
+            Some((served, last)) if pair.digest == last.pair.digest => return Arc::clone(served),
+            last => last.map(|(_, last)| last.handshakes.clone()).unwrap_or_default(),
+        };
+        let certificate = Arc::new(Certificate { pair, secret: Some(secret.clone()), handshakes });
+        HostCertificates::new(Binding { certificate, ingress: None, missing_since: None }, []).into()
+    }
 }
 
 impl Certificates {
@@ -66,16 +77,7 @@ impl Certificates {
         for secret in secrets {
             let last_good = previous.0.get(&secret.name).copied();
             match (key_pair(store, owner, secret, reason), last_good) {
-                (Ok(pair), Some((served, last))) if pair.digest == last.pair.digest => {
-                    result.served.push(served.clone())
-                }
-                (Ok(pair), _) => {
-                    let handshakes = last_good.map(|(_, last)| last.handshakes.clone()).unwrap_or_default();
-                    let certificate =
-                        Arc::new(Certificate { pair, secret: Some(secret.name.clone()), handshakes });
-                    let binding = Binding { certificate, ingress: None, missing_since: None };
-                    result.served.push(HostCertificates::new(binding, []).into());
-                }
+                (Ok(pair), _) => result.served.push(previous.continued(&secret.name, pair)),
                 // Deleting a ReferenceGrant takes effect immediately.
                 (Err(mut problem), Some((served, _))) if problem.reason != REF_NOT_PERMITTED => {
                     problem.message += " The last good certificate stays in use.";
@@ -86,6 +88,14 @@ impl Certificates {
             }
         }
         result
+    }
+
+    /// The files and issued certificates that have exactly the name `host`.
+    pub fn named(store: &Store, host: &HostPattern, previous: &LastServed<'_>) -> Self {
+        let served = store.pem_pairs_of(host).filter_map(|secret| {
+            Some(previous.continued(&secret.metadata.name, secret.pair.as_ref()?.as_ref().ok()?.clone()))
+        });
+        Self { served: served.collect(), ..Self::NONE }
     }
 
     pub fn first(&self) -> Option<&KeyPair> {

@@ -95,7 +95,12 @@ impl CheckedListener {
 
     pub fn check_certificates(&mut self, store: &Store, previous: &LastServed<'_>) {
         const REASON: &str = "InvalidCertificateRef";
-        if !self.terminates_tls() || self.spec.uses_default_certificate() {
+        if !self.terminates_tls() {
+            return;
+        }
+        if self.spec.uses_default_certificate() {
+            // In the map of the snapshot, the Secret of an Ingress for the same host would hide these.
+            self.certificates = Certificates::named(store, &self.spec.host, previous);
             return;
         }
         let secrets = self.spec.certificates();
@@ -126,6 +131,14 @@ impl CheckedListener {
 
     pub fn terminates_tls(&self) -> bool {
         matches!(self.protocol, Some(Protocol::Https | Protocol::TlsTerminate))
+    }
+
+    /// Whether it is served, and leaves the choice of its certificates to the gateway.
+    pub fn requests_certificates(&self) -> bool {
+        self.terminates_tls()
+            && self.spec.uses_default_certificate()
+            && self.accepted.is_ok()
+            && !self.sites.is_empty()
     }
 
     /// Whether Ingresses are served on the same port.

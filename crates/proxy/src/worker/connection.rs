@@ -182,7 +182,7 @@ pub async fn serve(
     };
     // The future reserves space for each variable that is in scope, even after a move.
     let (stream, mesh_client, client, is_http2) = match pin_in_place(|| {
-        worker.handshake(stream, tls, site, &settings, connection)
+        worker.handshake(stream, (peer.ip(), destination), tls, site, &settings, connection)
     })
     .await
     {
@@ -275,9 +275,11 @@ impl Worker {
         }
     }
 
+    /// `destination` is that of the PROXY protocol header.
     async fn handshake(
         &self,
         stream: TcpStream,
+        (client, destination): (IpAddr, Option<SocketAddr>),
         port: TlsPort,
         site: SiteKey,
         settings: &Settings,
@@ -288,6 +290,9 @@ impl Worker {
                 || snapshot.gateways.site(site).is_some_and(|site| site.has_passthrough())
         };
         let may_pass = port == TlsPort::Https && self.state.with_snapshot(passes);
+        let needs_local = self.state.with_snapshot(|snapshot| snapshot.address_certificates.has_several());
+        let local =
+            needs_local.then(|| Some(destination.or_else(|| stream.local_addr().ok())?.ip())).flatten();
         let host = Cell::new(None);
         let decide = |hello: &Hello<'_>| {
             let snapshot = self.state.snapshot();
@@ -296,10 +301,14 @@ impl Worker {
             }
             host.set(snapshot.host_pattern(site, hello.server_name().as_deref()).cloned());
             let passed = if may_pass { snapshot.passthrough(site, hello)? } else { None };
-            match passed {
-                Some(passed) => Ok(HelloAction::Passthrough(passed)),
-                None => snapshot.answer(port, site, hello, clock::seconds()).map(HelloAction::Handshake),
+            if let Some(passed) = passed {
+                return Ok(HelloAction::Passthrough(passed));
             }
+            let answer = snapshot.answer(port, site, hello, local, clock::seconds());
+            if let (Some(acme), TlsPort::Https) = (&snapshot.challenges, port) {
+                acme.on_answer(hello, &answer, client);
+            }
+            answer.map(HelloAction::Handshake)
         };
         let handshake = pin!(accept(Incoming::new(stream, may_pass), decide));
         let outcome = self.limit_handshake(handshake, settings, connection).await;

@@ -63,7 +63,7 @@ fn decide(snapshot: &Snapshot, hello: &Hello<'_>) -> Result<HandshakeParameters,
     {
         return Err(HandshakeError::NoRoute);
     }
-    snapshot.answer(TlsPort::Https, SiteKey::Https, hello, clock::seconds())
+    snapshot.answer(TlsPort::Https, SiteKey::Https, hello, None, clock::seconds())
 }
 
 async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_accepting: Rc<Cell<bool>>) {

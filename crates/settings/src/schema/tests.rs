@@ -45,8 +45,13 @@ fn lists_settings_that_require_a_restart() {
         FIELDS.iter().filter(|field| field.class != Class::Dynamic).map(|field| field.key).collect();
     let expected = [
         "acme-accounts",
+        "acme-addresses",
+        "acme-ask-limit",
+        "acme-ask-rate",
+        "acme-ask-url",
         "acme-challenges",
         "acme-directory",
+        "acme-dns",
         "acme-eab-key-file",
         "acme-eab-key-id",
         "acme-email",

@@ -2,63 +2,151 @@
 
 use std::time::Duration;
 
+use anyhow::{Context, bail};
+use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::BASE64URL_NOPAD;
 use instant_acme::ChallengeType;
+use portcullis_base::causes::with_causes;
+use portcullis_base::names::HostName;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::AcmeChallenge;
 
-use super::subject::Subject;
+use super::dns::{DnsProvider, DnsProviders};
+use super::subject::{Request, Subject};
 
 /// Time for all replicas to read a challenge before the CA validates it.
 const PROPAGATION: Duration = Duration::from_secs(2);
 
 pub struct Solver {
-    types: Vec<AcmeChallenge>,
+    inbound: Vec<AcmeChallenge>,
+    dns: Result<DnsProviders, String>,
 }
 
-pub struct Proof<'a> {
-    pub kind: AcmeChallenge,
-    pub subject: &'a Subject,
+#[derive(Clone, Copy)]
+pub enum Proof<'a> {
+    /// The CA connects to the gateway.
+    Inbound(AcmeChallenge),
+    Dns(&'a DnsProvider, &'a HostName),
 }
 
 impl Solver {
-    pub fn new(settings: &Settings) -> Self {
-        Self { types: settings.acme_challenges.clone() }
+    pub(super) fn new(settings: &Settings) -> Self {
+        let dns = DnsProviders::load(settings.acme_dns.as_deref()).map_err(|error| with_causes(&error));
+        Self { inbound: settings.acme_challenges.clone(), dns }
     }
 
-    /// The types that can prove `subject`, in the order in which they are tried.
-    pub fn types(&self, subject: &Subject) -> anyhow::Result<Vec<AcmeChallenge>> {
-        let mut types = self.types.clone();
-        types.retain(|kind| match subject {
-            Subject::Name(_) => true,
-            Subject::Wildcard(_) => false,
-            Subject::Address(_) => *kind == AcmeChallenge::Http01,
-        });
-        anyhow::ensure!(!types.is_empty(), "no type in acme-challenges can validate {subject}");
-        Ok(types)
+    pub(super) fn problem(&self) -> Option<String> {
+        self.dns.as_ref().err().cloned()
     }
 
-    /// Returns when the CA may validate. The key authorization is in the shared state already, and the lease is
-    /// extended for as long as this takes. A resumed order publishes the same proof again.
-    pub async fn publish(&self, proof: &Proof<'_>) -> anyhow::Result<()> {
-        match proof.kind {
-            AcmeChallenge::Http01 | AcmeChallenge::TlsAlpn01 => tokio::time::sleep(PROPAGATION).await,
+    /// Whether the operator allows `namespace` to use DNS-01 for `subject`.
+    pub fn permits_dns(&self, subject: &Subject, namespace: &str) -> bool {
+        self.provider(subject).is_some_and(|(provider, _)| provider.permits(namespace))
+    }
+
+    fn provider<'a>(&'a self, subject: &'a Subject) -> Option<(&'a DnsProvider, &'a HostName)> {
+        let domain = subject.domain()?;
+        Some((self.dns.as_ref().ok()?.of(domain)?, domain))
+    }
+
+    /// The proofs for `subject`, in the order in which they are tried. A name that may use DNS-01 uses nothing else,
+    /// because the CA may not be able to reach it.
+    pub(super) fn proofs<'a>(
+        &'a self,
+        subject: &'a Subject,
+        request: &Request,
+    ) -> anyhow::Result<Vec<Proof<'a>>> {
+        let namespace = &request.namespace;
+        match (self.provider(subject).filter(|_| !request.is_customer()), subject, &self.dns) {
+            (Some((provider, domain)), ..) if provider.permits(namespace) => {
+                Ok(vec![Proof::Dns(provider, domain)])
+            }
+            (_, Subject::Name(_) | Subject::Address(_), _) => {
+                Ok(self.inbound.iter().copied().map(Proof::Inbound).collect())
+            }
+            (Some(_), ..) => {
+                bail!("a wildcard requires DNS-01: add namespace {namespace} to its domain in acme-dns")
+            }
+            (None, _, Ok(_)) => bail!("a wildcard requires DNS-01: add its domain to acme-dns"),
+            (None, _, Err(_)) => bail!("a wildcard requires DNS-01: correct the file acme-dns"),
         }
-        Ok(())
+    }
+
+    /// For an order that has ended, whichever process published its proof.
+    pub(super) async fn withdraw(&self, subject: &Subject, request: &Request, key_authorization: &str) {
+        if let Ok([Proof::Dns(provider, domain)]) = self.proofs(subject, request).as_deref()
+            && let Err(error) = provider.withdraw(domain, &record_value(key_authorization)).await
+        {
+            tracing::warn!(host = %subject, error = with_causes(&error), "a TXT record for DNS-01 may be left over");
+        }
     }
 }
 
 impl Proof<'_> {
+    pub fn challenge_type(self) -> ChallengeType {
+        match self {
+            Self::Inbound(AcmeChallenge::Http01) => ChallengeType::Http01,
+            Self::Inbound(AcmeChallenge::TlsAlpn01) => ChallengeType::TlsAlpn01,
+            Self::Dns(..) => ChallengeType::Dns01,
+        }
+    }
+
+    /// Returns when the CA may validate. The key authorization is in the shared state already, and the lease is
+    /// extended for as long as this takes. A resumed order publishes the same proof again.
+    pub async fn publish(self, key_authorization: &str) -> anyhow::Result<()> {
+        match self {
+            Self::Inbound(_) => tokio::time::sleep(PROPAGATION).await,
+            Self::Dns(provider, domain) => {
+                provider.publish(domain, &record_value(key_authorization)).await.context("dns-01")?;
+            }
+        }
+        Ok(())
+    }
+
     /// The start of the message if the validation fails.
-    pub fn failure(&self) -> String {
-        let Self { kind, subject } = self;
-        let port = if *kind == AcmeChallenge::Http01 { 80 } else { 443 };
-        format!("{kind} failed (the CA must reach this gateway at {subject}:{port})")
+    pub fn failure(self, subject: &Subject) -> String {
+        let Self::Inbound(kind) = self else {
+            return "dns-01 failed (if the CA misses the record, set delay or resolvers in acme-dns)".into();
+        };
+        let port = if kind == AcmeChallenge::Http01 { 80 } else { 443 };
+        let host = subject.host().map_or_else(|| subject.to_string(), |host| host.to_string());
+        format!("{kind} failed (the CA must reach this gateway at {host}:{port})")
     }
 }
 
-pub fn challenge_type(challenge: AcmeChallenge) -> ChallengeType {
-    match challenge {
-        AcmeChallenge::Http01 => ChallengeType::Http01,
-        AcmeChallenge::TlsAlpn01 => ChallengeType::TlsAlpn01,
+/// Section 8.4.
+fn record_value(key_authorization: &str) -> String {
+    BASE64URL_NOPAD.encode(digest(&SHA256, key_authorization.as_bytes()).as_ref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listed_namespaces_use_dns_and_customers_never_do() {
+        let dns = DnsProviders::parse(
+            "[{domains: [example], namespaces: ['*'], hook: {url: 'http://localhost'}},
+              {domains: [pay.example], namespaces: [pay], hook: {url: 'http://localhost'}}]",
+        );
+        let solver = Solver { inbound: vec![AcmeChallenge::Http01], dns: Ok(dns.unwrap()) };
+        for (subject, namespace, is_customer, expected) in [
+            ("*.example", "shop", false, "[Dns01]"),
+            ("a.pay.example", "pay", false, "[Dns01]"),
+            ("a.pay.example", "shop", false, "[Http01]"),
+            ("*.pay.example", "shop", false, "add namespace shop"),
+            ("*.other", "pay", false, "add its domain"),
+            ("notexample", "pay", false, "[Http01]"),
+            ("a.example", "", true, "[Http01]"),
+        ] {
+            let subject = Subject::parse(subject).unwrap();
+            let request =
+                if is_customer { Request::of_customer() } else { Request { namespace: namespace.into() } };
+            let outcome = match solver.proofs(&subject, &request) {
+                Ok(proofs) => format!("{:?}", Vec::from_iter(proofs.into_iter().map(Proof::challenge_type))),
+                Err(error) => error.to_string(),
+            };
+            assert!(outcome.contains(expected), "{subject} in {namespace}: {outcome}");
+        }
     }
 }

@@ -92,7 +92,7 @@ pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
         if document.place == Place::Main {
             envelope.hosts.insert(subject.to_string(), mirror(&mut record));
         }
-        if !record.is_empty() || record.is_renewal_requested {
+        if !record.is_empty() || record.is_renewal_requested || record.approved.is_some() {
             content.add(subject, record);
         }
     }

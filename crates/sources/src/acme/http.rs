@@ -6,17 +6,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{anyhow, ensure};
 use bytes::Bytes;
 use http::header::{DATE, HOST, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
+use portcullis_base::http_exchange;
 use portcullis_base::names::responder::ResponderUrl;
 use portcullis_base::outgoing::{self, Rules};
-use portcullis_base::{http_exchange, text};
-use portcullis_tls::client::{Alpn, ClientTls, Roots};
+use portcullis_tls::client::{Alpn, ClientTls};
 use tokio::time::timeout;
+
+use super::endpoint::client_tls;
 
 /// In bytes. The largest responses are certificate chains.
 const MAX_BODY: usize = 256 * 1024;
@@ -67,12 +69,8 @@ impl Line {
 pub struct Transport(ClientTls, Line);
 
 impl Transport {
-    /// Without `roots`, the server must have a certificate of a public CA.
     pub fn new(roots: Option<&Path>, line: Line) -> anyhow::Result<Self> {
-        let Some(file) = roots else { return Ok(Self(ClientTls::verified(Roots::WebPki)?, line)) };
-        let context = || format!("root certificates in {}", file.display());
-        let pem = text::read(file).with_context(context)?;
-        Ok(Self(ClientTls::verified(Roots::Pem(&pem)).with_context(context)?, line))
+        Ok(Self(client_tls(roots)?, line))
     }
 }
 

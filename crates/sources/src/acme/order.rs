@@ -13,8 +13,9 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::accounts::AccountConfig;
+use super::ask::Ask;
 use super::certificate::{Certificate, Confidential, Pem};
-use super::challenge::{Proof, Solver, challenge_type};
+use super::challenge::Solver;
 use super::document::{Claim, Document, Pause, Place};
 use super::http::Gate;
 use super::planner::{Check, Job, Order, Ordered, Report};
@@ -29,6 +30,9 @@ const HEARTBEAT: Duration = Duration::from_secs(LEASE.unsigned_abs() / 3);
 const SAVE_RETRY: Duration = Duration::from_secs(5);
 /// Interruptions after which `replaces` is left out, in case the CA fails on it without saying so.
 const MAX_ATTEMPTS_WITH_REPLACES: usize = 4;
+/// Failed renewals of a customer domain after which a refusal ends it. They take hours, so that a short fault of the
+/// service costs no customer the certificate.
+const MAX_REFUSALS: usize = 6;
 /// In bytes: URLs and tokens of the CA that are stored.
 const MAX_STORED_TEXT: usize = 512;
 
@@ -36,7 +40,8 @@ pub struct Client {
     pub storage: Rc<Storage>,
     /// Name of this process in leases.
     pub holder: String,
-    pub solver: Solver,
+    pub solver: Rc<Solver>,
+    pub ask: Option<Ask>,
     /// By issuer.
     pub contacts: Vec<Contact>,
 }
@@ -93,6 +98,8 @@ impl Client {
         if let Err(setback) = &outcome {
             self.share_pause(&job.account, setback).await;
         }
+        let proof = || self.storage.stored().get(subject).and_then(|record| record.key_authorization.clone());
+        let published = proof();
         let finish = |record: &mut Record| match &outcome {
             Ok(pair) => {
                 let pem = Pem::split(&Zeroizing::new(pair.to_pem()));
@@ -106,6 +113,9 @@ impl Client {
             let error = with_causes(&error);
             tracing::warn!(host = %subject, error, "cannot store the result of an ACME order");
             sleep(SAVE_RETRY).await;
+        }
+        if let (Some(published), None) = (published, proof()) {
+            self.solver.withdraw(subject, &job.request, &published).await;
         }
         outcome.map_or_else(Ordered::Failed, |pair| {
             tracing::info!(host = %subject, serial = &*pair.serial, "certificate issued");
@@ -183,6 +193,11 @@ impl Attempt<'_> {
     async fn obtain(&self) -> Result<KeyPair, Setback> {
         let Self { client, job, .. } = *self;
         let pending = job.entry().and_then(|entry| entry.order.as_ref());
+        if pending.is_none() {
+            // The CA may still have a valid authorization, and would then request no proof.
+            client.solver.proofs(&job.subject, &job.request).map_err(refused)?;
+            self.confirm_customer().await?;
+        }
         let owner = pending.and_then(|it| Some((it.account.clone(), client.stored_account(&it.account)?)));
         let (id, credentials) = match owner {
             Some(owner) => owner,
@@ -207,6 +222,27 @@ impl Attempt<'_> {
             }
             outcome => outcome.map_err(|refusal| refusal.setback),
         }
+    }
+
+    /// The first certificate follows an approval anyway.
+    async fn confirm_customer(&self) -> Result<(), Setback> {
+        let Self { client, job, .. } = *self;
+        let is_renewal =
+            job.request.is_customer() && job.seen.as_ref().is_some_and(|it| it.newest().is_some());
+        let (Some(ask), Subject::Name(name), true) = (&client.ask, &job.subject, is_renewal) else {
+            return Ok(());
+        };
+        if ask.approves(name).await.map_err(|error| refused(error.context("acme-ask-url")))? {
+            return Ok(());
+        }
+        if job.entry().and_then(|entry| entry.failure.as_ref()).map_or(0, |it| it.count) < MAX_REFUSALS {
+            return Err(Setback::new(Cause::Refused, "acme-ask-url does not approve it"));
+        }
+        self.advance(|record| record.approved = None).await?;
+        Err(Setback::new(
+            Cause::Refused,
+            "acme-ask-url does not approve it: it is no longer a customer domain",
+        ))
     }
 
     async fn begin(&self, session: &Session<'_>, account: &str) -> Result<KeyPair, Refusal> {
@@ -260,7 +296,7 @@ impl Attempt<'_> {
         let covers = match &self.job.subject {
             Subject::Name(name) => pair.covers(&HostPattern::Exact(name.clone())),
             Subject::Wildcard(parent) => pair.covers(&HostPattern::Wildcard(parent.clone())),
-            Subject::Address(_) => true,
+            Subject::Address(address) => *pair.addresses == [*address],
         };
         covers
             .then_some(pair)
@@ -276,21 +312,23 @@ impl Attempt<'_> {
         else {
             return session.wait_while(order, OrderStatus::Pending).await;
         };
-        let mut types = client.solver.types(&job.subject).map_err(unsolvable)?;
-        types.retain(|kind| authorization.challenges.iter().any(|it| it.r#type == challenge_type(*kind)));
+        let mut proofs = client.solver.proofs(&job.subject, &job.request).map_err(unsolvable)?;
+        proofs.retain(|proof| authorization.challenges.iter().any(|it| it.r#type == proof.challenge_type()));
         let turn = job.seen.as_ref().map_or(0, |record| record.challenge_turn);
-        let kind = turn.checked_rem(types.len()).and_then(|turn| types.get(turn).copied());
-        let offered = kind.and_then(|kind| Some((kind, authorization.challenge(challenge_type(kind))?)));
-        let (kind, mut challenge) = offered.ok_or_else(|| {
-            unsolvable(anyhow::anyhow!("the CA offers none of the types in acme-challenges"))
+        let proof = turn.checked_rem(proofs.len()).and_then(|turn| proofs.get(turn).copied());
+        let offered = proof.and_then(|proof| Some((proof, authorization.challenge(proof.challenge_type())?)));
+        let (proof, mut challenge) = offered.ok_or_else(|| {
+            unsolvable(anyhow::anyhow!(
+                "the CA offers none of the challenges that acme-challenges or acme-dns select"
+            ))
         })?;
 
         let response = storable(challenge.key_authorization().as_str())?;
         self.advance(|record| record.key_authorization = Some(response.clone())).await?;
-        let proof = Proof { kind, subject: &job.subject };
-        let failed =
-            |reason: &str| Setback::new(Cause::Validation, &format!("{}: {reason}", proof.failure()));
-        client.solver.publish(&proof).await.map_err(unsolvable)?;
+        let failed = |reason: &str| {
+            Setback::new(Cause::Validation, &format!("{}: {reason}", proof.failure(&job.subject)))
+        };
+        proof.publish(&response).await.map_err(unsolvable)?;
         if challenge.status == ChallengeStatus::Pending {
             match session.call(challenge.set_ready()).await {
                 Err(it) if it.setback.cause == Cause::Validation => {

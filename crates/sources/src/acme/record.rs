@@ -37,6 +37,9 @@ pub struct Record {
     pub challenge_turn: usize,
     #[serde(skip_serializing_if = "is_default")]
     pub is_renewal_requested: bool,
+    /// When `acme-ask-url` first approved the name as a customer domain.
+    #[serde(skip_serializing_if = "is_default")]
+    pub approved: Option<i64>,
     /// One for each CA. That of the newest certificate comes last.
     pub entries: Vec<Entry>,
 }

@@ -20,6 +20,8 @@ use super::subject::Subject;
 
 /// How long an order is polled before its lease is released. It is resumed later.
 const POLLING: Duration = Duration::from_secs(120);
+/// The only profile with which Let's Encrypt issues for addresses.
+const ADDRESS_PROFILE: &str = "shortlived";
 const FIRST_POLL: Duration = Duration::from_millis(250);
 const LONGEST_POLL: Duration = Duration::from_secs(5);
 
@@ -124,7 +126,9 @@ impl<'a> Session<'a> {
         }];
         let mut order = NewOrder::new(&identifiers);
         let mut renewal = NewOrder::new(&identifiers);
-        if let Some(profile) = profile {
+        let is_address = matches!(self.subject, Subject::Address(_));
+        let is_short = is_address && self.account.profiles().any(|it| it.name == ADDRESS_PROFILE);
+        if let Some(profile) = is_short.then_some(ADDRESS_PROFILE).or(profile) {
             self.check_profile(profile)?;
             (order, renewal) = (order.profile(profile), renewal.profile(profile));
         }

@@ -107,11 +107,8 @@ impl Storage {
 
     /// Has the next replica that can order a new certificate, without the delay of earlier failures. Returns `false`
     /// if nothing is stored for `subject`.
-    pub async fn request_renewal(&self, subject: &Subject) -> anyhow::Result<bool> {
-        self.refresh(Place::Main).await?;
-        if self.stored().is_sharded() {
-            self.refresh(Place::shard_of(subject)).await?;
-        }
+    pub(super) async fn request_renewal(&self, subject: &Subject) -> anyhow::Result<bool> {
+        self.refresh_record(subject).await?;
         let place = self.stored().home(subject);
         let request = |document: &mut Document| {
             document.change(subject, |record| {
@@ -200,7 +197,7 @@ impl Storage {
         match (claimed, no_shards) {
             (Claimed::Granted, _) => Ok(Some(place)),
             (Claimed::Full, Some(reason)) => bail!(
-                "{} is full: allow the gateway to use its shards (docs/certificates.md#replicas): {reason}",
+                "{} is full: allow the gateway to use its shards (docs/acme.md#replicas): {reason}",
                 self.name(place)
             ),
             (Claimed::Full, None) if place != Place::Main => {
@@ -227,6 +224,14 @@ impl Storage {
         };
         let Err(error) = enabled.await else { return Ok(()) };
         Err(failed.insert((Instant::now(), with_causes(&error))).1.clone())
+    }
+
+    pub(super) async fn refresh_record(&self, subject: &Subject) -> anyhow::Result<()> {
+        self.refresh(Place::Main).await?;
+        if self.stored().is_sharded() {
+            self.refresh(Place::shard_of(subject)).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn refresh(&self, place: Place) -> anyhow::Result<()> {

@@ -17,6 +17,19 @@ pub struct Request {
     pub namespace: Arc<str>,
 }
 
+impl Request {
+    /// Customer domains take their turns like one namespace, whose name no real one can have.
+    const CUSTOMERS: &str = "(customer domains)";
+
+    pub fn of_customer() -> Self {
+        Self { namespace: Self::CUSTOMERS.into() }
+    }
+
+    pub fn is_customer(&self) -> bool {
+        *self.namespace == *Self::CUSTOMERS
+    }
+}
+
 /// The only name of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Subject {
@@ -30,8 +43,7 @@ impl Subject {
     pub fn of(host: &HostPattern) -> Option<Self> {
         match host {
             HostPattern::Exact(name) => {
-                let address = name.as_str().trim_matches(['[', ']']).parse();
-                Some(address.map_or_else(|_| Self::Name(name.clone()), Self::Address))
+                Some(name.address().map_or_else(|| Self::Name(name.clone()), Self::Address))
             }
             HostPattern::Wildcard(parent) => Some(Self::Wildcard(parent.clone())),
             HostPattern::Any => None,
@@ -47,8 +59,7 @@ impl Subject {
         match self {
             Self::Name(name) => Some(name.clone()),
             Self::Wildcard(_) => None,
-            Self::Address(IpAddr::V4(address)) => HostName::new(&address.to_string()).ok(),
-            Self::Address(IpAddr::V6(address)) => HostName::new(&format!("[{address}]")).ok(),
+            Self::Address(address) => Some((*address).into()),
         }
     }
 

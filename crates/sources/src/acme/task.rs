@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::accounts::Accounts;
+use super::ask::Ask;
 use super::challenge::Solver;
 use super::document::{Document, Place};
 use super::order::{Client, Contact};
@@ -34,6 +35,8 @@ pub struct Issued {
     /// All stored certificates, also of names that are not wanted.
     pub pairs: BTreeMap<Subject, Arc<KeyPair>>,
     pub failures: BTreeMap<Subject, String>,
+    /// The names that `acme-ask-url` has approved. The caller must request them.
+    pub customers: BTreeSet<HostName>,
     /// Why no certificate can be ordered.
     pub problem: Option<String>,
 }
@@ -73,7 +76,8 @@ impl AcmeTask {
             client: Rc::new(Client {
                 storage: storage.into(),
                 holder,
-                solver: Solver::new(settings),
+                solver: Solver::new(settings).into(),
+                ask: Ask::new(settings),
                 contacts,
             }),
             planner: Planner::new(accounts),
@@ -93,8 +97,8 @@ impl AcmeTask {
         task
     }
 
-    pub fn storage(&self) -> Rc<Storage> {
-        self.client.storage.clone()
+    pub fn solver(&self) -> Rc<Solver> {
+        self.client.solver.clone()
     }
 
     pub fn storage_error(&self) -> Option<String> {
@@ -116,8 +120,16 @@ impl AcmeTask {
     /// Runs until the sender of the wanted names is dropped, then releases its leases.
     pub async fn run(mut self) {
         let client = self.client.clone();
+        let (challenges, requested) = (self.challenges.clone(), self.requested.clone());
+        let approve = async {
+            match &client.ask {
+                Some(ask) => ask.run(challenges.unknown_names(), requested, &client.storage).await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             () = client.storage.follow() => {}
+            () = approve => {}
             () = self.reconcile() => {}
         }
         if self.jobs.is_empty() {
@@ -169,6 +181,9 @@ impl AcmeTask {
         let (storage, now) = (&self.client.storage, now());
         let (changes, stored) = (storage.take_changes(), storage.stored());
         for (subject, arrival) in changes.records {
+            if let (Some(ask), Subject::Name(name)) = (&self.client.ask, &subject) {
+                ask.approvals.borrow_mut().observe(name, stored.get(&subject).map(Rc::as_ref), now);
+            }
             self.planner.observe(&subject, stored.get(&subject).cloned(), arrival, now);
         }
         if let Some(arrival) = changes.pauses {
@@ -207,7 +222,8 @@ impl AcmeTask {
             let (client, wanted) = (self.client.clone(), self.wanted.clone());
             self.jobs.spawn_local(async move { client.run(job, &wanted).await });
         }
-        if plan.is_changed {
+        let has_news = self.client.ask.as_ref().is_some_and(|ask| ask.approvals.borrow_mut().advance(now));
+        if plan.is_changed || has_news {
             self.publish();
         }
         let wake_at = plan.wake_at.map(|at| Duration::from_secs(at.unsigned_abs()));
@@ -237,6 +253,10 @@ impl AcmeTask {
                 self.planner.problems(now).map(|(subject, text)| (subject.clone(), text)).collect();
         }
         new.problem = self.invalid_accounts.clone().or_else(|| self.storage_error());
+        new.problem = new.problem.or_else(|| self.client.solver.problem());
+        if let Some(approvals) = self.client.ask.as_ref().map(|ask| ask.approvals.borrow()) {
+            (new.customers, new.problem) = (approvals.domains(), new.problem.or_else(|| approvals.problem()));
+        }
         self.issued.send_if_modified(|old| !std::mem::replace(old, new).equals(old));
     }
 
@@ -263,8 +283,8 @@ impl AcmeTask {
 impl Issued {
     fn equals(&self, other: &Self) -> bool {
         let mut pairs = self.pairs.iter().zip(&other.pairs);
-        (self.pairs.len(), &self.failures, &self.problem)
-            == (other.pairs.len(), &other.failures, &other.problem)
+        (self.pairs.len(), &self.failures, &self.customers, &self.problem)
+            == (other.pairs.len(), &other.failures, &other.customers, &other.problem)
             && pairs.all(|((a, own), (b, other))| a == b && Arc::ptr_eq(own, other))
     }
 }

@@ -209,7 +209,7 @@ impl ListenerSpec {
         self.tls.as_ref().map_or(&[], |tls| &tls.certificates)
     }
 
-    /// Whether it has the default certificate of the gateway instead of its own.
+    /// Whether the gateway provides its certificates, as for a `tls` entry of an Ingress without `secretName`.
     pub fn uses_default_certificate(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.allows_default && tls.certificates.is_empty())
     }

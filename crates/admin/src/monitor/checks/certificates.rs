@@ -96,10 +96,11 @@ impl Checks<'_> {
                 return without(TlsState::Passthrough);
             }
             let judge = |certificate| self.certificate(pattern, certificate, Some(&**listener));
-            let default = map.default.iter().filter(|_| listener.uses_default_certificate);
-            let certificates =
-                listener.certificates_for(Some(&name)).chain(default.map(|it| &it.certificate));
-            worst(certificates.map(|it| judge(Some(it)))).unwrap_or_else(|| judge(None))
+            let certificates = self.configuration.snapshot.certificates_of(listener, &name);
+            let tls = worst(certificates.map(|it| judge(Some(it)))).unwrap_or_else(|| judge(None));
+            let not_issued =
+                listener.uses_default_certificate.then(|| self.not_issued(host, Some(listener), tls.state));
+            Tls { problem: not_issued.flatten().or(tls.problem), ..tls }
         });
         let of_ingress = || {
             let rules = host.ingress.as_ref()?;
@@ -112,7 +113,7 @@ impl Checks<'_> {
             let certificates = map.find(&name).or(uses_default.then_some(&map.default))?;
             let tls =
                 worst(certificates.iter().map(|it| self.certificate(pattern, Some(&it.certificate), None)))?;
-            Some(Tls { problem: self.not_issued(host, tls.state).or(tls.problem), ..tls })
+            Some(Tls { problem: self.not_issued(host, None, tls.state).or(tls.problem), ..tls })
         };
         worst(of_listeners).or_else(of_ingress).unwrap_or_else(|| without(TlsState::Plain))
     }
@@ -132,20 +133,32 @@ impl Checks<'_> {
     }
 
     /// ACME or the local CA cannot issue or renew the certificate.
-    fn not_issued(&self, host: &ServedHost, tls: TlsState) -> Option<Problem> {
-        let mut all = host.routes.iter().flat_map(|route| self.configuration.about(&route.owner()));
-        let diagnostic = all.find(|it| {
-            it.reason == "CertificateNotIssued" && it.message.contains(&format!(" {}:", host.pattern))
+    fn not_issued(&self, host: &ServedHost, listener: Option<&Listener>, tls: TlsState) -> Option<Problem> {
+        let parent =
+            listener.and_then(|it| self.configuration.inventory.listener(&it.id)).map(|it| &it.owner);
+        let owners = host.routes.iter().map(|route| route.owner()).chain(parent.cloned());
+        let patterns = [Some(host.pattern.clone()), host.pattern.wildcard().filter(|_| parent.is_some())];
+        let diagnostic = owners.flat_map(|owner| self.configuration.about(&owner)).find(|it| {
+            it.reason == "CertificateNotIssued"
+                && patterns.iter().flatten().any(|pattern| it.message.contains(&format!(" {pattern}:")))
         })?;
-        let text =
-            "Remove the cause of this error, or name a Secret with a certificate in the Ingress".into();
+        let repair = match parent {
+            Some(parent) => {
+                self.repairs.edit(parent, "Remove the cause of this error, or add certificateRefs")
+            }
+            None => Repair {
+                text: "Remove the cause of this error, or name a Secret with a certificate in the Ingress"
+                    .into(),
+                ..self.repairs.tls_entry(&host.pattern)
+            },
+        };
         Some(Problem {
             state: if tls == TlsState::Valid { State::Degraded } else { State::Fails },
             reason: diagnostic.reason,
             symptom: if tls == TlsState::Valid { "Certificate not renewed" } else { tls.symptom() },
             object: diagnostic.object.clone(),
             message: sentence(&diagnostic.message),
-            repair: Repair { text, ..self.repairs.tls_entry(&host.pattern) },
+            repair,
             since: self.now,
         })
     }

@@ -26,8 +26,7 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
         Some(host) => {
             let any =
                 sni.is_none() && identity.default && view.snapshot.settings.default_certificate_any_host;
-            any || identity.certificate.pair.names.iter().any(|name| name.matches(host))
-                || is_interchangeable(view, identity)
+            any || identity.certificate.pair.matches(host) || is_interchangeable(view, identity)
         }
         None => true,
     };

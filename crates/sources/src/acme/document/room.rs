@@ -78,7 +78,7 @@ fn size(place: Place, subject: &Subject, record: &Record) -> usize {
     let lease = record.lease.as_ref().map_or(0, |lease| 90 + lease.holder.len());
     let challenge = record.key_authorization.as_ref().map_or(0, |it| 30 + text(it));
     let flags = 32 * usize::from(record.is_renewal_requested) + 24 * usize::from(record.challenge_turn > 0);
-    let head = name + lease + challenge + flags + 24;
+    let head = name + lease + challenge + flags + record.approved.map_or(0, |_| 28) + 24;
     let is_tabled = !is_only_mirrored(place, record);
     let entry = |entry: &Entry| {
         let certificate = entry.certificate.as_ref().filter(|_| is_tabled);

@@ -1,0 +1,96 @@
+//! Customer domains: server names that are not configured get a certificate if the service at `acme-ask-url` approves
+//! them (`docs/adr/0053-names-beyond-ingress-hosts.md`).
+
+mod approvals;
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use anyhow::bail;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use http::{HeaderMap, Method, StatusCode};
+use portcullis_base::causes::with_causes;
+use portcullis_base::clock::now;
+use portcullis_base::names::HostName;
+use portcullis_settings::Settings;
+use portcullis_snapshot::unknown_names::UnknownNames;
+use tokio::sync::watch;
+
+use super::endpoint::Endpoint;
+use super::record::Record;
+use super::storage::Storage;
+use super::subject::{Subject, Wanted};
+use approvals::Approvals;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(250);
+/// Concurrent requests between two pauses.
+const BATCH: usize = 16;
+
+pub struct Ask {
+    endpoint: Endpoint,
+    pub approvals: RefCell<Approvals>,
+}
+
+impl Ask {
+    pub fn new(settings: &Settings) -> Option<Self> {
+        let endpoint = Endpoint { url: settings.acme_ask_url.clone()?, roots: None, timeout: TIMEOUT };
+        let approvals = Approvals::new(settings.acme_ask_limit, settings.acme_ask_rate).into();
+        Some(Self { endpoint, approvals })
+    }
+
+    /// An error is neither an approval nor a refusal.
+    pub async fn approves(&self, name: &HostName) -> anyhow::Result<bool> {
+        let url = &self.endpoint.url;
+        let separator = if url.path.contains('?') { '&' } else { '?' };
+        // A host name needs no escaping.
+        let path = format!("{}{separator}domain={name}", url.path);
+        let status = self.endpoint.status(Method::GET, &path, HeaderMap::new(), Bytes::new()).await?;
+        let is_temporary = matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
+        if is_temporary || !(status.is_success() || status.is_client_error()) {
+            bail!("{}: HTTP status {status}", url.origin());
+        }
+        Ok(status.is_success())
+    }
+
+    /// Has unknown names approved, and stores the approvals. Never returns.
+    pub async fn run(&self, unknown: &UnknownNames, wanted: watch::Receiver<Wanted>, storage: &Storage) {
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            let mut names: Vec<_> = {
+                let (approvals, wanted) = (self.approvals.borrow(), wanted.borrow());
+                let is_wanted = |name: &HostName| wanted.contains_key(&Subject::Name(name.clone()));
+                unknown
+                    .take()
+                    .filter(|name| !is_wanted(name) && !approvals.is_decided(name))
+                    .take(BATCH)
+                    .collect()
+            };
+            names.sort_unstable();
+            names.dedup();
+            join_all(names.into_iter().map(async |name| {
+                let answer = self.approves(&name).await.map_err(|error| with_causes(&error));
+                tracing::debug!(host = %name, ?answer, "acme-ask-url answered");
+                self.approvals.borrow_mut().decide(name, answer, now());
+            }))
+            .await;
+            self.store_approvals(storage).await;
+        }
+    }
+
+    /// A record exists only from the first order on. Its mark is what other replicas and generations go by.
+    async fn store_approvals(&self, storage: &Storage) {
+        let unstored: Vec<_> = self.approvals.borrow().unstored().cloned().map(Subject::Name).collect();
+        for subject in unstored {
+            let is_unmarked = storage.stored().get(&subject).is_some_and(|record| record.approved.is_none());
+            if is_unmarked && storage.fault().is_none() {
+                let mark =
+                    |record: &mut Record| !record.is_empty() && record.approved.replace(now()).is_none();
+                let place = storage.stored().home(&subject);
+                // The storage reports its errors.
+                _ = storage.update(place, |document| document.change(&subject, mark)).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Which names are customer domains, and the limits for new ones. No I/O and no clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portcullis_base::names::HostName;
+
+use crate::acme::record::{HOUR, Record};
+
+/// Seconds for which an approved name is ordered, and a problem is reported. After that it takes another handshake.
+const PATIENCE: i64 = 600;
+/// Seconds without another request for a name that was not admitted.
+const REFUSAL: i64 = 10;
+
+#[derive(Default)]
+pub struct Approvals {
+    limit: usize,
+    per_hour: usize,
+    /// The marked records of all replicas.
+    stored: BTreeMap<HostName, Marked>,
+    /// By the time of the answer, as are the next two.
+    recent: BTreeMap<HostName, i64>,
+    refused: BTreeMap<HostName, i64>,
+    problem: Option<(String, i64)>,
+    is_changed: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+struct Marked {
+    approved: i64,
+    /// `None` without a certificate, and after it has expired.
+    not_after: Option<i64>,
+}
+
+impl Approvals {
+    pub fn new(limit: usize, per_hour: usize) -> Self {
+        Self { limit, per_hour, ..Self::default() }
+    }
+
+    pub fn domains(&self) -> BTreeSet<HostName> {
+        let certified = self.stored.iter().filter(|(_, marked)| marked.not_after.is_some());
+        certified.map(|(name, _)| name).chain(self.recent.keys()).cloned().collect()
+    }
+
+    pub fn problem(&self) -> Option<String> {
+        self.problem.as_ref().map(|(problem, _)| format!("customer domains: {problem}"))
+    }
+
+    pub fn is_decided(&self, name: &HostName) -> bool {
+        self.refused.contains_key(name) || self.recent.contains_key(name)
+    }
+
+    pub fn unstored(&self) -> impl Iterator<Item = &HostName> {
+        self.recent.keys().filter(|name| !self.stored.contains_key(*name))
+    }
+
+    pub fn observe(&mut self, name: &HostName, record: Option<&Record>, now: i64) {
+        let marked = record.and_then(|record| {
+            let not_after = record.certificates().map(|(_, it)| it.not_after).max().filter(|end| *end > now);
+            Some(Marked { approved: record.approved?, not_after })
+        });
+        let before = match marked {
+            Some(marked) => self.stored.insert(name.clone(), marked),
+            None => self.stored.remove(name),
+        };
+        if before.is_some() && marked.is_none() {
+            self.recent.remove(name);
+        }
+        self.is_changed |= before != marked;
+    }
+
+    /// `answer` is whether the service approves the name.
+    pub fn decide(&mut self, name: HostName, answer: Result<bool, String>, now: i64) {
+        let is_admitted = match answer.map_err(|error| format!("acme-ask-url: {error}")) {
+            Ok(true) => self.check_room(&name, now).map(|()| true),
+            other => other,
+        };
+        // Refusals are ordinary, so they must not end the report of a limit.
+        match &is_admitted {
+            Ok(false) => {}
+            outcome => {
+                let problem = outcome.clone().err();
+                self.is_changed |=
+                    problem.is_none() || problem.as_ref() != self.problem.as_ref().map(|it| &it.0);
+                self.problem = problem.map(|problem| (problem, now));
+            }
+        }
+        if is_admitted == Ok(true) { &mut self.recent } else { &mut self.refused }.insert(name, now);
+    }
+
+    /// A name that was approved before does not count for the rate: its failures delay its own orders.
+    fn check_room(&self, name: &HostName, now: i64) -> Result<(), String> {
+        let Self { limit, per_hour, .. } = *self;
+        let is_certified =
+            |name: &HostName| self.stored.get(name).is_some_and(|marked| marked.not_after.is_some());
+        let all = self.stored.values().filter(|marked| marked.not_after.is_some()).count()
+            + self.recent.keys().filter(|name| !is_certified(name)).count();
+        if all >= limit && !is_certified(name) {
+            return Err(format!("acme-ask-limit ({limit}) is reached: raise it"));
+        }
+        let new = self.stored.values().filter(|marked| (now - HOUR..=now + HOUR).contains(&marked.approved));
+        if new.count() + self.unstored().count() >= per_hour && !self.stored.contains_key(name) {
+            return Err(format!("acme-ask-rate ({per_hour} in an hour) is reached: wait, or raise it"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the domains or the problem may have changed since the last call.
+    pub fn advance(&mut self, now: i64) -> bool {
+        let (recent, lasts) =
+            (self.recent.len(), |since: i64, seconds| now.abs_diff(since) < i64::unsigned_abs(seconds));
+        self.refused.retain(|_, since| lasts(*since, REFUSAL));
+        self.recent.retain(|_, since| lasts(*since, PATIENCE));
+        let expired =
+            self.stored.values_mut().filter_map(|it| it.not_after.take_if(|end| *end <= now)).count();
+        let is_over = self.problem.take_if(|(_, since)| !lasts(*since, PATIENCE)).is_some();
+        std::mem::take(&mut self.is_changed) || self.recent.len() < recent || expired > 0 || is_over
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acme::record::DAY;
+    use crate::acme::testing::{CA, certificate};
+
+    fn name(number: i64) -> HostName {
+        HostName::new(&format!("{number}.example")).unwrap()
+    }
+
+    fn certified(now: i64) -> Record {
+        let mut record = Record { approved: Some(now), ..Record::default() };
+        record.succeed("a", CA, certificate(now, 90 * DAY), now);
+        record
+    }
+
+    fn admits(approvals: &mut Approvals, number: i64, now: i64) -> bool {
+        approvals.advance(now);
+        approvals.decide(name(number), Ok(true), now);
+        approvals.recent.contains_key(&name(number))
+    }
+
+    #[test]
+    fn a_domain_lasts_as_long_as_its_certificate() {
+        let mut approvals = Approvals::new(10, 10);
+        assert!(admits(&mut approvals, 1, 0) && admits(&mut approvals, 2, 0));
+        approvals.observe(&name(1), Some(&certified(0)), 0);
+        approvals.observe(&name(3), Some(&Record { approved: None, ..certified(0) }), 0);
+        assert_eq!(approvals.domains(), [name(1), name(2)].into());
+        assert!(approvals.advance(PATIENCE) && !approvals.advance(PATIENCE));
+        assert_eq!(approvals.domains(), [name(1)].into());
+        assert!(approvals.advance(90 * DAY) && approvals.domains().is_empty());
+    }
+
+    #[test]
+    fn the_limits_count_the_domains_of_all_replicas() {
+        let mut approvals = Approvals::new(3, 2);
+        approvals.observe(&name(1), Some(&certified(0)), 0);
+        assert!(admits(&mut approvals, 2, 0) && !admits(&mut approvals, 3, 0));
+        assert!(approvals.problem().unwrap().contains("acme-ask-rate (2 in an hour)"));
+        approvals.observe(&name(2), Some(&certified(0)), 0);
+        assert!(admits(&mut approvals, 3, HOUR + 1) && approvals.problem().is_none());
+        assert!(!admits(&mut approvals, 4, HOUR + 1));
+        assert!(approvals.problem().unwrap().contains("acme-ask-limit (3)"));
+    }
+
+    #[test]
+    fn a_new_customer_every_two_minutes_for_a_day_meets_no_limit() {
+        let settings = portcullis_settings::Settings::default();
+        let mut approvals = Approvals::new(settings.acme_ask_limit, settings.acme_ask_rate);
+        for now in (0..DAY).step_by(120) {
+            assert!(admits(&mut approvals, now, now));
+            approvals.observe(&name(now), Some(&certified(now)), now);
+        }
+    }
+
+    #[test]
+    fn refusals_and_errors_are_forgotten() {
+        let mut approvals = Approvals::new(1, 1);
+        approvals.decide(name(1), Ok(false), 0);
+        assert!(!approvals.advance(REFUSAL - 1) && approvals.is_decided(&name(1)));
+        approvals.decide(name(2), Err("HTTP status 503".into()), REFUSAL);
+        assert!(
+            approvals.advance(REFUSAL) && approvals.problem().is_some() && !approvals.is_decided(&name(1))
+        );
+        approvals.advance(REFUSAL + PATIENCE);
+        assert!(
+            approvals.problem().is_none() && approvals.refused.is_empty() && approvals.domains().is_empty()
+        );
+    }
+}

@@ -1,0 +1,148 @@
+//! DNS-01 (RFC 8555, section 8.4) with the providers in the file `acme-dns` (`docs/adr/0053-names-beyond-ingress-hosts.md`).
+
+mod hook;
+pub(crate) mod message;
+mod propagation;
+mod resolver;
+mod rfc2136;
+mod server;
+#[cfg(test)]
+mod tests;
+mod tsig;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use portcullis_base::names::HostName;
+use portcullis_base::names::domains::is_within;
+use portcullis_base::text;
+use serde::Deserialize;
+
+use hook::Hook;
+use message::{Change, Name};
+use resolver::Resolver;
+use rfc2136::Rfc2136;
+use server::Server;
+
+const ALL_NAMESPACES: &str = "*";
+/// In seconds, for `timeout` and `delay`.
+const MAX_WAIT: u64 = 3600;
+
+#[derive(Default)]
+pub struct DnsProviders(Vec<DnsProvider>);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct DnsProvider {
+    domains: Vec<String>,
+    namespaces: Vec<String>,
+    rfc2136: Option<Rfc2136>,
+    hook: Option<Hook>,
+    /// Empty for those of the system.
+    #[serde(default)]
+    resolvers: Vec<Server>,
+    /// Replaces the NS records of the zone.
+    name_servers: Option<Vec<Server>>,
+    /// Seconds until the name servers must have a value.
+    #[serde(default = "default_timeout")]
+    timeout: u64,
+    /// Seconds to wait after that.
+    #[serde(default)]
+    delay: u64,
+}
+
+fn default_timeout() -> u64 {
+    300
+}
+
+impl DnsProviders {
+    pub fn load(file: Option<&Path>) -> anyhow::Result<Self> {
+        let Some(file) = file else { return Ok(Self::default()) };
+        let read = || Self::parse(&text::read_to_string(file)?);
+        read().with_context(|| format!("acme-dns: {}", file.display()))
+    }
+
+    pub fn parse(yaml: &str) -> anyhow::Result<Self> {
+        let mut options = serde_saphyr::Options::default();
+        options.with_snippet = false;
+        let mut providers: Vec<DnsProvider> = serde_saphyr::from_str_with_options(yaml, options)?;
+        let mut domains = BTreeSet::new();
+        for (provider, number) in providers.iter_mut().zip(1..) {
+            provider.validate(&mut domains).with_context(|| format!("provider {number}"))?;
+        }
+        Ok(Self(providers))
+    }
+
+    /// The provider with the longest domain that contains `name`.
+    pub fn of(&self, name: &HostName) -> Option<&DnsProvider> {
+        let domains =
+            self.0.iter().flat_map(|provider| provider.domains.iter().map(move |it| (it, provider)));
+        let matching = domains.filter(|(domain, _)| is_within(name.as_str(), domain));
+        matching.max_by_key(|(domain, _)| domain.len()).map(|(_, provider)| provider)
+    }
+}
+
+impl DnsProvider {
+    /// Errors start with the name of the field. `listed` has the domains of earlier providers.
+    fn validate(&mut self, listed: &mut BTreeSet<String>) -> anyhow::Result<()> {
+        ensure!(!self.domains.is_empty(), "domains: list at least one");
+        let mut own = BTreeSet::new();
+        for domain in &self.domains {
+            let domain = HostName::new(domain.trim_start_matches("*.")).context("domains")?.to_string();
+            ensure!(!listed.contains(&domain), "domains: {domain} already has a provider");
+            own.insert(domain);
+        }
+        self.domains = own.iter().cloned().collect();
+        listed.extend(own);
+        ensure!(
+            !self.namespaces.is_empty(),
+            "namespaces: list those that may use it, or \"{ALL_NAMESPACES}\""
+        );
+        ensure!(self.timeout.max(self.delay) <= MAX_WAIT, "timeout and delay: at most {MAX_WAIT} seconds");
+        ensure!(self.rfc2136.is_some() != self.hook.is_some(), "set either rfc2136 or hook");
+        Ok(())
+    }
+
+    pub fn permits(&self, namespace: &str) -> bool {
+        self.namespaces.iter().any(|listed| listed == namespace || listed == ALL_NAMESPACES)
+    }
+
+    /// Adds `value` to the challenge record of `domain`, and returns when the CA can find it.
+    pub async fn publish(&self, domain: &HostName, value: &str) -> anyhow::Result<()> {
+        let resolver = Resolver::new(&self.resolvers).await;
+        let name = self.change(&resolver, Change::Add, domain, value).await?;
+        let servers = match &self.name_servers {
+            Some(servers) => servers.clone(),
+            None => resolver.authoritative(&resolver.zone(&name).await?).await?,
+        };
+        propagation::wait(&servers, &name, value, Duration::from_secs(self.timeout)).await?;
+        tokio::time::sleep(Duration::from_secs(self.delay)).await;
+        Ok(())
+    }
+
+    pub async fn withdraw(&self, domain: &HostName, value: &str) -> anyhow::Result<()> {
+        self.change(&Resolver::new(&self.resolvers).await, Change::Delete, domain, value).await.map(drop)
+    }
+
+    /// Returns the name of the record.
+    async fn change(
+        &self,
+        resolver: &Resolver,
+        change: Change,
+        domain: &HostName,
+        value: &str,
+    ) -> anyhow::Result<Name> {
+        let name =
+            Name::new(&format!("_acme-challenge.{domain}")).context("the name is too long for DNS-01")?;
+        let name = resolver.canonical(name).await?;
+        let changed = match (&self.rfc2136, &self.hook) {
+            (Some(server), _) => server.change(change, &resolver.zone(&name).await?, &name, value).await,
+            (None, Some(hook)) => hook.change(change, &name, value).await,
+            (None, None) => bail!("set either rfc2136 or hook"),
+        };
+        changed.with_context(|| format!("cannot change the TXT record of {name}"))?;
+        Ok(name)
+    }
+}

@@ -1,0 +1,55 @@
+//! Changes of TXT records by an HTTP service, in the protocol that lego calls `httpreq`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, Method};
+use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::text;
+use serde::Deserialize;
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use super::message::{Change, Name};
+use crate::acme::endpoint::Endpoint;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct Hook {
+    url: String,
+    authorization_file: Option<PathBuf>,
+    roots: Option<PathBuf>,
+}
+
+impl Hook {
+    pub async fn change(&self, change: Change, name: &Name, value: &str) -> anyhow::Result<()> {
+        let (endpoint, headers) = self.client()?;
+        let action = if change == Change::Add { "present" } else { "cleanup" };
+        let path = format!("{}/{action}", endpoint.url.path.trim_end_matches('/'));
+        let body = json!({ "fqdn": format!("{name}."), "value": value }).to_string();
+        let status = endpoint.status(Method::POST, &path, headers, body.into()).await?;
+        ensure!(status.is_success(), "{}: HTTP status {status} for {action}", endpoint.url.origin());
+        Ok(())
+    }
+
+    /// The files are read for each change, so that they can be rotated without a restart.
+    fn client(&self) -> anyhow::Result<(Endpoint, HeaderMap)> {
+        let url = ResponderUrl::parse_trusted(&self.url).context("url")?;
+        ensure!(!url.path.contains('?'), "url: must not have a query: use authorization-file for a token");
+        let mut headers =
+            HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        if let Some(file) = &self.authorization_file {
+            let text = text::read_to_string(file)
+                .with_context(|| format!("authorization-file: {}", file.display()))?;
+            let value = HeaderValue::from_str(Zeroizing::new(text).trim()).map_err(|_| {
+                anyhow!("authorization-file: {} must contain one line, such as Bearer TOKEN", file.display())
+            })?;
+            headers.insert(AUTHORIZATION, value);
+        }
+        Ok((Endpoint { url, roots: self.roots.clone(), timeout: TIMEOUT }, headers))
+    }
+}

@@ -1,0 +1,87 @@
+//! `portcullis certs renew`. It writes to the ACME state, because the admin port is read-only and has no login.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::state_files;
+use portcullis_settings::Settings;
+use portcullis_sources::acme::{self, Storage, Subject};
+
+use crate::cli::tickets::secret_name;
+
+/// Have a running gateway order a new ACME certificate for a host
+///
+/// The order starts at once, also after earlier failures, unless the CA has requested a pause. Exits with 1 if it
+/// fails or does not end in time; the gateway then keeps trying.
+#[derive(Args, Clone, Debug)]
+pub struct RenewArgs {
+    /// A name, a wildcard or an IP address
+    #[arg(value_parser = subject)]
+    host: Subject,
+    /// The setting `state-dir` of the gateway [default: ~/.local/share/portcullis]
+    #[arg(long, value_name = "DIR", env = "PORTCULLIS_STATE_DIR")]
+    state_dir: Option<PathBuf>,
+    /// In a cluster: the setting `acme-secret`
+    #[arg(long, value_name = "NAMESPACE/NAME", env = "PORTCULLIS_ACME_SECRET", value_parser = secret_name)]
+    acme_secret: Option<ObjectName>,
+    /// Kubeconfig file; the default is the ServiceAccount of the pod, then `~/.kube/config`
+    #[arg(long, value_name = "FILE", requires = "acme_secret")]
+    kubeconfig: Option<PathBuf>,
+    /// Seconds to wait for the certificate; with 0, the command only stores the request
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    timeout: u64,
+}
+
+fn subject(text: &str) -> Result<Subject, &'static str> {
+    Subject::parse(text).ok_or("expected a host such as shop.example.com")
+}
+
+impl RenewArgs {
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(self.renew()).with_context(|| format!("{} is not renewed", self.host))?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    async fn renew(&self) -> anyhow::Result<()> {
+        let (state_dir, acme_secret) = (self.state_dir.clone(), self.acme_secret.clone());
+        let api = if acme_secret.is_some() {
+            Some(portcullis_kube::connect(self.kubeconfig.as_deref()).await?)
+        } else {
+            check_owner(&state_files::folder(state_dir.as_deref())?.join("acme"))?;
+            None
+        };
+        let storage =
+            Storage::new(&Settings { state_dir, acme_secret, ..Settings::default() }, api.as_ref())?;
+        match acme::renew(&storage, &self.host, Duration::from_secs(self.timeout)).await? {
+            Some(pair) => {
+                println!("{} has a new certificate with the serial number {}", self.host, pair.serial)
+            }
+            None if self.timeout == 0 => println!("Requested a new certificate for {}", self.host),
+            None => bail!(
+                "no order ended within {} s, and the request stays: check that a gateway serves the host, and see \
+                 portcullis problems",
+                self.timeout
+            ),
+        }
+        Ok(())
+    }
+}
+
+/// A write replaces the file, so the gateway could not read what another user has written.
+fn check_owner(folder: &Path) -> anyhow::Result<()> {
+    let metadata = folder.metadata();
+    let owner =
+        metadata.with_context(|| format!("check --state-dir or --acme-secret: {}", folder.display()))?.uid();
+    ensure!(
+        owner == rustix::process::geteuid().as_raw(),
+        "{} belongs to the gateway's user: run the command with sudo -u '#{owner}'",
+        folder.display()
+    );
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! Listeners that leave their certificates to the gateway, with the local CA as issuer.
+
+use portcullis::testing::certificates::Authority;
+use portcullis::testing::eventually;
+use serde_json::Value;
+
+use super::{edge, object};
+use crate::gateway::{Gateway, Setup};
+use crate::manifests::Ingress;
+
+/// `hostname` may be `null`.
+fn listener(name: &str, hostname: &str) -> String {
+    let tls = r#"{options: {portcullis.dev/default-certificate: "true"}}"#;
+    format!("{{name: {name}, protocol: HTTPS, port: 443, hostname: {hostname}, tls: {tls}}}")
+}
+
+fn route(name: &str, hostname: &str) -> String {
+    let spec = format!("parentRefs: [{{name: edge}}], hostnames: [{hostname}], rules: [{{}}]");
+    object("HTTPRoute", name, &spec)
+}
+
+fn setup() -> Setup {
+    Setup::new().setting("local-ca: true\nstate-dir: state")
+}
+
+fn presents_issued(gateway: &Gateway, sni: &str, name: &str) -> bool {
+    let leaf = gateway.tls_client(sni).wire.certificate();
+    ["Portcullis Local CA", name].iter().all(|text| memchr::memmem::find(&leaf, text.as_bytes()).is_some())
+}
+
+fn issued(gateway: &Gateway) -> Vec<String> {
+    let all: Value = serde_json::from_str(&gateway.admin("/api/v1/certificates")).unwrap();
+    let secrets = all["certificates"].as_array().unwrap().iter().filter_map(|it| it["secret"].as_str());
+    secrets.filter_map(|secret| Some(secret.split_once("issued:")?.1.to_owned())).collect()
+}
+
+#[test]
+fn listeners_and_the_routes_of_one_without_a_hostname_get_certificates() {
+    let listeners = [listener("exact", "a.test"), listener("wild", "'*.wild.test'"), listener("any", "null")];
+    let spec =
+        format!("allowedListeners: {{namespaces: {{from: All}}}}, listeners: [{}]", listeners.join(", "));
+    let gateway =
+        setup().manifest(edge(&spec) + &route("wild", "x.wild.test") + &route("b", "b.test")).start();
+    for (sni, name) in [("a.test", "a.test"), ("x.wild.test", "*.wild.test"), ("b.test", "b.test")] {
+        assert!(presents_issued(&gateway, sni, name), "{sni}");
+    }
+
+    let set = format!("parentRef: {{name: edge}}, listeners: [{}]", listener("set", "set.test"));
+    gateway.write("more.yaml", &(object("ListenerSet", "more", &set) + &route("c", "c.test")));
+    eventually("the certificates", || {
+        ["set.test", "c.test"].iter().all(|it| presents_issued(&gateway, it, it))
+    });
+    assert_eq!(issued(&gateway), ["*.wild.test", "a.test", "b.test", "c.test", "set.test"]);
+}
+
+#[test]
+fn a_listener_presents_files_but_not_the_secrets_of_ingresses() {
+    let [secret, file] = ["a.test", "file.test"].map(|name| Authority::new("own").leaf(&[name]).issue());
+    let ingress =
+        Ingress::new("a", "a.test").path("Prefix", "/", "web").tls("a").created("2030-01-01T00:00:00Z");
+    let listeners = format!("listeners: [{}, {}]", listener("a", "a.test"), listener("file", "file.test"));
+    let gateway = setup()
+        .manifest(edge(&listeners) + &route("a, creationTimestamp: '2020-01-01T00:00:00Z'", "a.test"))
+        .ingress(&ingress.own_annotation("prefer-gateway-api", "true"))
+        .secret("a", &secret)
+        .named("file.pem", &(file.certificates_pem() + &file.key_pem))
+        .start();
+    assert!(presents_issued(&gateway, "a.test", "a.test"));
+    assert_eq!(*gateway.tls_client("file.test").wire.certificate(), *file.parse().leaf());
+    assert_eq!(issued(&gateway), ["a.test"]);
+}
+
+#[test]
+fn a_listener_without_a_certificate_is_a_problem_until_it_is_removed() {
+    let manifest =
+        |hostname| edge(&format!("listeners: [{}]", listener("https", hostname))) + &route("a", hostname);
+    let gateway = setup().named("edge.yaml", &manifest("public.dev")).start();
+    eventually("the problem", || {
+        let problems: Value = serde_json::from_str(&gateway.admin("/api/v1/problems")).unwrap();
+        let is_reported =
+            |it: &Value| it["reason"] == "CertificateNotIssued" && it["object"]["kind"] == "Gateway";
+        problems["problems"].as_array().unwrap().iter().any(is_reported)
+    });
+    gateway.write("edge.yaml", &manifest("a.test"));
+    eventually("the end of the problem", || {
+        !gateway.admin("/api/v1/diagnostics").contains("CertificateNotIssued")
+    });
+}
