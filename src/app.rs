@@ -18,6 +18,7 @@ mod port_thread;
 mod ports;
 mod publish;
 mod replaced;
+mod revocation;
 mod sockets;
 mod source_state;
 mod standby;
@@ -73,6 +74,7 @@ use handover::Handover;
 use http3::Http3;
 use issuers::Issuers;
 use ports::DynamicPorts;
+use revocation::RevocationChecks;
 use sockets::Sockets;
 use source_state::SourceState;
 use stapler::Stapler;
@@ -151,6 +153,7 @@ struct Control {
     http3: Http3,
     tickets: Arc<Tickets>,
     stapler: Stapler,
+    revocation: RevocationChecks,
     issuers: Issuers,
     ca: Option<WorkloadCa>,
     /// `None` with the directory source.
@@ -202,6 +205,7 @@ impl Control {
             workers,
             tickets,
             stapler: Stapler::new(&settings),
+            revocation: RevocationChecks::new(&settings, handover.successor_state.revocations().collect()),
             issuers: Issuers::default(),
             ca: WorkloadCa::new(&settings, sockets.ca, &identity, &pod),
             cluster: None,
@@ -227,6 +231,7 @@ impl Control {
             self.start_admin()?;
         }
         self.stapler.start(batches.clone());
+        self.revocation.start(batches.clone());
         self.handover.send_tickets(&self.tickets);
         self.start_mesh_files(batches.clone());
         self.start_source(batches).await?;

@@ -78,6 +78,7 @@ impl Control {
         let Some(listener) = self.admin.listener.take() else { return Ok(()) };
         let mut registry = Registry::default();
         self.stapler.metrics().register(registry.sub_registry_with_prefix("portcullis"));
+        self.revocation.metrics.register(registry.sub_registry_with_prefix("portcullis"));
         if let Some(ca) = &self.ca {
             // The metric names of Istio's CA, for existing dashboards.
             ca.metrics().register(&mut registry);

@@ -149,6 +149,7 @@ impl Control {
                 self.handover.update_pending(&pending, settings.restart);
                 self.tickets.set_lifetime(settings.ssl_session_timeout);
                 self.stapler.set(&settings);
+                self.revocation.set(&settings);
                 super::start::exempt_from_refusal(&settings);
                 self.followers.update(&settings);
                 self.settings = settings;

@@ -1,5 +1,5 @@
 //! Processes events from sources: updates the store, compiles the changes and publishes the snapshot to the workers,
-//! the OCSP task, the API server and the next generation.
+//! the tasks for OCSP and revocation, the API server and the next generation.
 
 use std::sync::Arc;
 
@@ -18,7 +18,9 @@ use crate::supervisor::progress::Progress;
 impl Control {
     pub(super) fn apply(&mut self, mut batch: Batch) {
         if self.sources.synced {
-            let objects = |event: &&Event| !matches!(event, Event::Staple(_) | Event::StapleGone(_));
+            let objects = |event: &&Event| {
+                !matches!(event, Event::Staple(_) | Event::StapleGone(_) | Event::Revocation(..))
+            };
             self.handover.changes.dynamic += batch.events.iter().filter(objects).count() as u64;
         }
         self.sources.take(&mut batch, now());
@@ -34,8 +36,15 @@ impl Control {
     }
 
     fn take(&mut self, event: Event) {
-        if let Event::Staple(status) = &event {
-            self.handover.successor_state.record_ocsp_status(status);
+        match &event {
+            Event::Staple(status) => {
+                self.handover.successor_state.record_ocsp_status(status);
+                self.revocation.follow_ocsp(status);
+            }
+            Event::Revocation(leaf, Some(status)) => {
+                self.handover.successor_state.record_crl_status(*leaf, status)
+            }
+            _ => {}
         }
         let _mark = self.suspects.add(&event);
         self.store.apply(event);
@@ -118,6 +127,7 @@ impl Control {
                 replaced::log(&before.snapshot.certificates, &snapshot.certificates, &hosts);
             }
             self.stapler.follow(&self.compiled.staple_demand);
+            self.revocation.follow(&self.compiled.revocation_demand);
         }
         if let Some(Cluster { outbox, .. }) = &self.cluster {
             let (policies, gateways) = (self.compiled.policies(), self.compiled.gateway_assessments());

@@ -87,6 +87,7 @@ mod tests {
             wildcard: Default::default(),
             default: old.clone(),
             staples: Default::default(),
+            revocations: Default::default(),
         };
         before.set(&host("a.test"), Some(old.clone()));
         before.set(&host("b.test"), Some(old.clone()));

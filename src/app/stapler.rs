@@ -11,7 +11,7 @@ use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 use portcullis_certs::stapler::{
     Cache, Environment, OcspMetrics, OcspSettings, StapleEvent, StapleRequest, Update, run,
 };
-use portcullis_compile::staples::StapleDemand;
+use portcullis_compile::staples::Demand;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_store::Event;
@@ -67,7 +67,7 @@ impl Stapler {
         tokio::task::spawn_local(collect_batches(events, batches));
     }
 
-    pub fn follow(&self, demand: &StapleDemand) {
+    pub fn follow(&self, demand: &Demand) {
         for certificate in &demand.wanted {
             if let Some(wanted) = wanted(certificate) {
                 self.send(Update::Add(wanted));
@@ -123,7 +123,7 @@ impl Stapler {
     }
 }
 
-fn ocsp_settings(settings: &Settings) -> OcspSettings {
+pub(super) fn ocsp_settings(settings: &Settings) -> OcspSettings {
     OcspSettings {
         enabled: settings.enable_ocsp,
         timeout: settings.ocsp_timeout,

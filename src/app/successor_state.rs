@@ -1,6 +1,6 @@
 //! State that only this generation has and the next one needs: last good certificates, OCSP responses that a
-//! certificate is revoked or unknown (the cache of a responder may still have an older "good"), and last good
-//! manifests.
+//! certificate is revoked or unknown (the cache of a responder may still have an older "good"), revocations in
+//! CRLs, and last good manifests.
 //!
 //! The supervisor gets each change at once, so the state survives a crash.
 
@@ -13,6 +13,7 @@ use portcullis_base::text::SecretText;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Certificate};
 use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
+use portcullis_certs::revocation::{CrlAnswer, RevocationStatus};
 use portcullis_compile::Compiled;
 use portcullis_sources::LastGood;
 use portcullis_store::Store;
@@ -24,7 +25,7 @@ use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::FromGeneration;
 
-/// Limit for withdrawals in the state.
+/// Limit for withdrawals in the state, and for revocations in CRLs.
 const MAX_WITHDRAWALS: usize = 10_000;
 
 #[derive(Default)]
@@ -33,6 +34,7 @@ pub(super) struct SuccessorState {
     of_gateways: Vec<Binding>,
     /// By the SHA-256 digest of the certificate.
     withdrawals: BTreeMap<[u8; 32], Withdrawal>,
+    revocations: BTreeMap<[u8; 32], CrlAnswer>,
     manifests: Vec<LastGood>,
     /// The supervisor has the current state.
     is_sent: bool,
@@ -54,6 +56,10 @@ struct Entry {
     /// Set in entries without a certificate, which older versions skip.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     manifest: Option<Manifest>,
+    /// The fingerprint of a certificate that its CRL lists. Set in entries without a certificate, which older versions
+    /// skip.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    revoked: Option<([u8; 32], CrlAnswer)>,
     /// A certificate of a Gateway or ListenerSet. Nested, so that older versions skip it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     gateway: Option<Box<Entry>>,
@@ -88,7 +94,7 @@ impl SuccessorState {
         let entries: Vec<Entry> = serde_json::from_slice(text).ok()?;
         let mut by_host: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let (mut certificates, mut withdrawals) = (BTreeMap::new(), BTreeMap::new());
-        let mut manifests = Vec::new();
+        let (mut manifests, mut revocations) = (Vec::new(), BTreeMap::new());
         let mut of_gateways = Vec::new();
         for entry in entries {
             if let Some(nested) = entry.gateway {
@@ -103,11 +109,15 @@ impl SuccessorState {
                 withdrawals.insert(fingerprint, withdrawal);
                 continue;
             }
+            if let Some((fingerprint, answer)) = entry.revoked {
+                revocations.insert(fingerprint, answer);
+                continue;
+            }
             if let Some((host, binding)) = entry.into_binding(&mut certificates) {
                 by_host.entry(host).or_default().push(binding);
             }
         }
-        Some(Self { by_host, of_gateways, withdrawals, manifests, is_sent: true })
+        Some(Self { by_host, of_gateways, withdrawals, revocations, manifests, is_sent: true })
     }
 
     /// Revoked and unknown certificates, by the SHA-256 digest of the certificate.
@@ -126,6 +136,22 @@ impl SuccessorState {
             self.withdrawals.pop_first();
         }
         self.is_sent &= known == status.withdrawal;
+    }
+
+    /// Certificates that their CRLs list, by the SHA-256 digest of the certificate.
+    pub fn revocations(&self) -> impl Iterator<Item = ([u8; 32], CrlAnswer)> {
+        self.revocations.iter().map(|(fingerprint, answer)| (*fingerprint, *answer))
+    }
+
+    pub fn record_crl_status(&mut self, fingerprint: [u8; 32], status: &RevocationStatus) {
+        let Some(&answer) = status.crl_answer() else { return };
+        self.is_sent &= match answer.revocation {
+            Some(_) => self.revocations.insert(fingerprint, answer) == Some(answer),
+            None => self.revocations.remove(&fingerprint).is_none(),
+        };
+        if self.revocations.len() > MAX_WITHDRAWALS {
+            self.revocations.pop_first();
+        }
     }
 
     /// The last valid versions of invalid manifests.
@@ -200,6 +226,7 @@ impl SuccessorState {
                 withdrawn: Some(Withdrawn { fingerprint, withdrawal }),
                 ..Entry::default()
             }))
+            .chain(self.revocations().map(|revoked| Entry { revoked: Some(revoked), ..Entry::default() }))
             .chain(self.manifests.iter().filter_map(Entry::of_manifest))
             .chain(self.of_gateways.iter().filter_map(Entry::of_gateway))
             .collect();

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use portcullis_base::clock;
+use portcullis_certs::lifetime::warning_period;
 use serde::Deserialize;
 use serde_json::Value;
 use time::OffsetDateTime;
@@ -25,6 +26,9 @@ pub struct CertsArgs {
     /// Show the state of the OCSP staple of each certificate
     #[arg(long)]
     pub ocsp: bool,
+    /// Show whether each certificate is revoked or due for renewal, according to OCSP, its CRL and ARI
+    #[arg(long, conflicts_with = "ocsp")]
+    pub revocation: bool,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -40,10 +44,31 @@ struct Certificate {
     secret: Option<String>,
     serial: String,
     algorithm: String,
+    not_before: Option<String>,
     not_after: Option<String>,
     hosts: Vec<String>,
     default: bool,
     ocsp: Ocsp,
+    revocation: Revocation,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Revocation {
+    verdict: String,
+    crl: Option<Check>,
+    ari: Option<Check>,
+}
+
+/// The fields of a CRL or of ARI.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Check {
+    verdict: String,
+    reason: Option<String>,
+    window_end: Option<String>,
+    explanation_url: Option<String>,
+    last_error: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -67,7 +92,13 @@ impl CertsArgs {
         }
         let answer = self.admin.get("/api/v1/certificates")?;
         self.admin.print(&answer, |answer| {
-            if self.ocsp { staples(answer, colors()) } else { table(answer, now(), colors()) }
+            if self.ocsp {
+                staples(answer, colors())
+            } else if self.revocation {
+                verdicts(answer, colors())
+            } else {
+                table(answer, now(), colors())
+            }
         })?;
         Ok(ExitCode::SUCCESS)
     }
@@ -90,6 +121,25 @@ fn staples(answer: &Value, colors: bool) -> String {
     table.render(colors)
 }
 
+fn verdicts(answer: &Value, colors: bool) -> String {
+    let mut table = Table::new(["NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS"]);
+    for Certificate { names, secret, ocsp, revocation, .. } in certificates(answer) {
+        let (crl, ari) = (revocation.crl.unwrap_or_default(), revocation.ari.unwrap_or_default());
+        let details = [crl.reason, ari.explanation_url, crl.last_error, ari.last_error];
+        table.add([
+            abbreviated(&names).into(),
+            secret.as_deref().unwrap_or("(generated)").into(),
+            state(&revocation.verdict),
+            state(&ocsp.state),
+            state(&crl.verdict),
+            state(&ari.verdict),
+            ari.window_end.unwrap_or_default().into(),
+            details.into_iter().flatten().collect::<Vec<_>>().join("; ").into(),
+        ]);
+    }
+    table.render(colors)
+}
+
 fn certificates(answer: &Value) -> impl Iterator<Item = Certificate> {
     let rows = answer["certificates"].as_array().map_or(&[][..], Vec::as_slice);
     rows.iter().map(|row| serde_json::from_value(row.clone()).unwrap_or_default())
@@ -101,7 +151,7 @@ fn staple_cells(certificate: &Certificate) -> [Cell; 7] {
     [
         abbreviated(names).into(),
         secret.as_deref().unwrap_or("(generated)").into(),
-        staple(&ocsp.state),
+        state(&ocsp.state),
         optional(&ocsp.this_update),
         optional(&ocsp.next_update),
         optional(&ocsp.next_fetch),
@@ -110,15 +160,15 @@ fn staple_cells(certificate: &Certificate) -> [Cell; 7] {
 }
 
 fn cells(certificate: &Certificate, now: OffsetDateTime) -> [Cell; 7] {
-    let Certificate { names, secret, serial, algorithm, not_after, hosts, default, ocsp } = certificate;
+    let Certificate { names, secret, serial, algorithm, hosts, default, ocsp, .. } = certificate;
     let hosts = if hosts.is_empty() && *default { "(all other names)".into() } else { abbreviated(hosts) };
     [
         abbreviated(names).into(),
         secret.as_deref().unwrap_or("(generated)").into(),
         shortened(serial).into(),
         algorithm.into(),
-        expiry(not_after.as_deref(), now),
-        staple(&ocsp.state),
+        expiry(certificate, now),
+        state(&ocsp.state),
         hosts.into(),
     ]
 }
@@ -138,27 +188,36 @@ fn shortened(serial: &str) -> String {
     if start.len() < serial.len() { start + "…" } else { start }
 }
 
-fn expiry(not_after: Option<&str>, now: OffsetDateTime) -> Cell {
-    let Some(end) = not_after.and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok()) else {
-        return "".into();
-    };
-    let (date, days) = (end.date(), (end - now).whole_days());
+fn expiry(certificate: &Certificate, now: OffsetDateTime) -> Cell {
+    let time = |text: &Option<String>| OffsetDateTime::parse(text.as_ref()?, &Rfc3339).ok();
+    let Some(end) = time(&certificate.not_after) else { return "".into() };
+    let (date, left) = (end.date(), end - now);
     if end < now {
         return Cell::new(format!("{date} (expired)"), Tone::Bad);
     }
-    let tone = match days {
-        ..7 => Tone::Bad,
-        7..21 => Tone::Warning,
-        _ => Tone::Plain,
+    let start = time(&certificate.not_before).map_or(0, OffsetDateTime::unix_timestamp);
+    let period = warning_period(start, end.unix_timestamp());
+    let (note, tone) = match certificate.revocation.verdict.as_str() {
+        "revoked" => (", revoked", Tone::Bad),
+        "revocation_announced" => (", revocation announced", Tone::Bad),
+        "renewal_overdue" => (", renewal overdue", Tone::Warning),
+        _ if left.whole_seconds() <= period / 2 => ("", Tone::Bad),
+        _ if left.whole_seconds() <= period => ("", Tone::Warning),
+        _ => ("", Tone::Plain),
     };
-    Cell::new(format!("{date} ({days}d)"), tone)
+    let left = match left.whole_hours() {
+        hours @ ..48 => format!("{hours}h"),
+        hours => format!("{}d", hours / 24),
+    };
+    Cell::new(format!("{date} ({left}{note})"), tone)
 }
 
-fn staple(state: &str) -> Cell {
+/// A state of OCSP, or a verdict.
+fn state(state: &str) -> Cell {
     let tone = match state {
         "good" => Tone::Good,
-        "revoked" | "error" => Tone::Bad,
-        "pending" | "issuer_unknown" | "unknown" => Tone::Warning,
+        "revoked" | "revocation_announced" | "error" => Tone::Bad,
+        "pending" | "issuer_unknown" | "unknown" | "renewal_overdue" => Tone::Warning,
         _ => Tone::Faint,
     };
     Cell::new(state, tone)
@@ -189,6 +248,33 @@ mod tests {
         a.example, b.example +1  shop/tls     0123456789ab…  RSA          2026-12-03 (3d)       good          a.example
         old.example              (generated)                              2026-11-01 (expired)                \u{1b}[2J
                                  (generated)
+        ");
+    }
+
+    #[test]
+    fn the_color_of_the_expiry_follows_the_lifetime() {
+        let (not_before, not_after) =
+            (Some("2026-12-01T00:00:00Z".into()), Some("2026-12-07T00:00:00Z".into()));
+        let certificate = Certificate { not_before, not_after, ..Certificate::default() };
+        for (now, left, tone) in [
+            (datetime!(2026-12-04 00:00 UTC), "3d", Tone::Plain),
+            (datetime!(2026-12-06 00:00 UTC), "24h", Tone::Warning),
+            (datetime!(2026-12-06 12:00 UTC), "12h", Tone::Bad),
+        ] {
+            assert_eq!(expiry(&certificate, now), Cell::new(format!("2026-12-07 ({left})"), tone));
+        }
+    }
+
+    #[test]
+    fn lists_verdicts_with_their_sources() {
+        let answer = json!({ "certificates": [
+            { "names": ["a.example"], "secret": "shop/tls", "ocsp": { "state": "no_responder" },
+              "revocation": { "verdict": "revoked", "crl": { "verdict": "revoked", "reason": "superseded" },
+                              "ari": { "verdict": "unknown", "last_error": "timeout" } } },
+        ] });
+        insta::assert_snapshot!(verdicts(&answer, false), @r"
+        NAMES      SECRET    VERDICT  OCSP          CRL      ARI      RENEW BY  DETAILS
+        a.example  shop/tls  revoked  no_responder  revoked  unknown            superseded; timeout
         ");
     }
 

@@ -4,13 +4,13 @@
 pub use portcullis_admin::fuzz::admin_query;
 pub use portcullis_base::fuzz::{host, proxy_variables};
 pub use portcullis_ca::fuzz::{root_bundle, signing_request, token};
-pub use portcullis_certs::fuzz::{ocsp_response, pem_pair};
+pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
 pub use portcullis_net::fuzz::proxy_header;
 pub use portcullis_proxy::fuzz::{
     chunked_body, http2_frames, http3_frames, passwords, qpack_block, request_head,
 };
 pub use portcullis_snapshot::fuzz::path;
-pub use portcullis_sources::fuzz::{dns_response, manifests};
+pub use portcullis_sources::fuzz::{dns_response, manifests, renewal_info};
 pub use portcullis_store::fuzz::annotation;
 pub use portcullis_telemetry::fuzz::traceparent;
 pub use portcullis_tls::fuzz::{client_hello, spiffe_id};
@@ -61,6 +61,8 @@ mod tests {
                 proxy_header,
                 client_hello,
                 ocsp_response,
+                revocation_list,
+                renewal_info,
                 signing_request,
                 token,
                 spiffe_id,

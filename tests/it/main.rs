@@ -77,6 +77,7 @@ mod required;
 mod responses;
 mod restart;
 mod retries;
+mod revocation;
 mod rewrites;
 mod rotation;
 mod routing;

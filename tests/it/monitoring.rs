@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
+use portcullis_certs::lifetime::warning_period;
 use serde_json::Value;
 
 use crate::site::{Plan, eventually, ingress};
@@ -99,7 +100,14 @@ fn alerts_use_existing_metrics() {
         assert!(alert["annotations"]["summary"].is_string() && alert["labels"]["severity"].is_string());
     }
     let alerts: Vec<_> = rules.iter().map(|rule| rule["alert"].as_str().unwrap()).collect();
-    for alert in ["PortcullisCertificateExpires", "PortcullisWatchDown", "PortcullisSettingsRejected"] {
+    let expires = rules.iter().find(|rule| rule["alert"] == "PortcullisCertificateExpires").unwrap();
+    let (share, days) = (3600 / warning_period(0, 3600), warning_period(0, i64::MAX) / 86_400);
+    let threshold = format!("clamp_max(portcullis_certificate_lifetime_seconds / {share}, {days} * 86400)");
+    assert!(
+        expires["expr"].as_str().unwrap().contains(&threshold),
+        "the threshold of the gateway is {threshold}"
+    );
+    for alert in ["PortcullisCertificateRevoked", "PortcullisWatchDown", "PortcullisSettingsRejected"] {
         assert!(alerts.contains(&alert), "{alert}");
     }
 }

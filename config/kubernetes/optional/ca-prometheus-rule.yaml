@@ -9,14 +9,20 @@ spec:
   - name: portcullis-ca
     rules:
     - alert: PortcullisCaRootExpires
-      expr: min(citadel_server_root_cert_expiry_timestamp > 0) - time() < 30 * 86400
+      # The last tenth of the lifetime, and at most 30 days.
+      expr: |
+        min((citadel_server_root_cert_expiry_timestamp > 0) - time()
+          < clamp_max(portcullis_ca_root_lifetime_seconds / 10, 30 * 86400))
       for: 15m
       labels: { severity: critical }
       annotations:
         summary: "The root certificate of the mesh expires in {{ $value | humanizeDuration }}"
         description: "Run `portcullis ca rotate`, or add a new root to the plugged-in CA."
     - alert: PortcullisCaChainExpires
-      expr: min(citadel_server_cert_chain_expiry_timestamp > 0) - time() < 14 * 86400
+      # The last tenth of the lifetime, and at most 14 days.
+      expr: |
+        min((citadel_server_cert_chain_expiry_timestamp > 0) - time()
+          < clamp_max(portcullis_ca_chain_lifetime_seconds / 10, 14 * 86400))
       for: 15m
       labels: { severity: critical }
       annotations:

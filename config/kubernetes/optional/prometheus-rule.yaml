@@ -9,11 +9,16 @@ spec:
   - name: portcullis
     rules:
     - alert: PortcullisCertificateExpires
-      expr: min by (host, namespace, secret_name) (nginx_ingress_controller_ssl_expire_time_seconds) - time() < 7 * 86400
-      for: 15m
+      # The last quarter of the lifetime, and at most 10 days. ACME clients renew when a third is left.
+      expr: |
+        min by (host, namespace, secret_name) (
+          min by (host, namespace, secret_name, identifier) (nginx_ingress_controller_ssl_expire_time_seconds) - time()
+            < max by (host, namespace, secret_name, identifier) (clamp_max(portcullis_certificate_lifetime_seconds / 4, 10 * 86400))
+        )
+      for: 5m
       labels: { severity: warning }
       annotations:
-        summary: "The certificate of {{ $labels.host }} expires within a week"
+        summary: "The certificate of {{ $labels.host }} expires in {{ $value | humanizeDuration }}"
         description: "Secret {{ $labels.namespace }}/{{ $labels.secret_name }} should have been renewed already."
     - alert: PortcullisCertificateExpired
       expr: min by (host, namespace, secret_name) (nginx_ingress_controller_ssl_expire_time_seconds) - time() < 0
@@ -21,6 +26,32 @@ spec:
       annotations:
         summary: "The certificate of {{ $labels.host }} has expired"
         description: "Clients reject the certificate in Secret {{ $labels.namespace }}/{{ $labels.secret_name }}."
+    - alert: PortcullisCertificateRevoked
+      expr: max by (namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="revoked"})
+      labels: { severity: critical }
+      annotations:
+        summary: "The certificate in Secret {{ $labels.namespace }}/{{ $labels.secret_name }} is revoked"
+        description: "Clients that check revocation reject it. Replace it; for the reason, run `portcullis certs --revocation`."
+    - alert: PortcullisRevocationAnnounced
+      expr: max by (namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="revocation_announced"})
+      labels: { severity: critical }
+      annotations:
+        summary: "The CA requests an early renewal of Secret {{ $labels.namespace }}/{{ $labels.secret_name }}"
+        description: "It has revoked the certificate or is about to. Force a renewal in its ACME client."
+    - alert: PortcullisRenewalOverdue
+      expr: max by (namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="renewal_overdue"})
+      for: 15m
+      labels: { severity: warning }
+      annotations:
+        summary: "Secret {{ $labels.namespace }}/{{ $labels.secret_name }} was not renewed in the window that its CA suggests"
+        description: "Check its ACME client."
+    - alert: PortcullisRevocationUnknown
+      expr: min(portcullis_revocation_certificates{verdict="unknown"}) > 0
+      for: 6h
+      labels: { severity: info }
+      annotations:
+        summary: "A revocation of {{ $value }} certificates would not be noticed"
+        description: "For the errors, run `portcullis certs --revocation` and `portcullis certs --ocsp`."
     - alert: PortcullisWatchDown
       expr: portcullis_watch_up == 0
       for: 5m

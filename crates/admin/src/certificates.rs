@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::Algorithm;
+use portcullis_certs::keys::{Algorithm, KeyPair};
 use portcullis_certs::map::Certificate;
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
+use portcullis_certs::revocation::Verdict;
 use portcullis_snapshot::Snapshot;
 use serde::Serialize;
 
@@ -109,6 +110,60 @@ impl Ocsp {
     }
 }
 
+/// The verdict of all sources, and the results of CRL and ARI. A source that is not used is null.
+#[derive(Serialize)]
+struct RevocationJson {
+    verdict: Verdict,
+    crl: Option<CrlJson>,
+    ari: Option<AriJson>,
+}
+
+#[derive(Serialize)]
+struct CrlJson {
+    verdict: Verdict,
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    this_update: Option<i64>,
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    revoked_at: Option<i64>,
+    reason: Option<&'static str>,
+    last_error: Option<Arc<str>>,
+}
+
+#[derive(Serialize)]
+struct AriJson {
+    verdict: Verdict,
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    window_start: Option<i64>,
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    window_end: Option<i64>,
+    explanation_url: Option<Arc<str>>,
+    last_error: Option<Arc<str>>,
+}
+
+impl RevocationJson {
+    fn of(pair: &KeyPair, snapshot: &Snapshot) -> Self {
+        let status = snapshot.certificates.revocation(pair);
+        let crl = status.and_then(|status| status.crl.as_ref()).map(|check| {
+            let revocation = check.answer.and_then(|answer| answer.revocation);
+            CrlJson {
+                verdict: check.verdict(),
+                this_update: check.answer.map(|answer| answer.this_update),
+                revoked_at: revocation.map(|it| it.at),
+                reason: revocation.map(|it| it.reason_name()),
+                last_error: check.error.clone(),
+            }
+        });
+        let ari = status.and_then(|status| status.ari.as_ref()).map(|check| AriJson {
+            verdict: check.verdict(),
+            window_start: check.answer.as_ref().map(|answer| answer.window.start),
+            window_end: check.answer.as_ref().map(|answer| answer.window.end),
+            explanation_url: check.answer.as_ref().and_then(|answer| answer.explanation.clone()),
+            last_error: check.error.clone(),
+        });
+        Self { verdict: snapshot.certificates.verdict(pair), crl, ari }
+    }
+}
+
 /// Name in the JSON API.
 pub fn algorithm_name(algorithm: Algorithm) -> &'static str {
     match algorithm {
@@ -139,6 +194,7 @@ pub struct CertificateJson<'a> {
     hosts: &'a [HostPattern],
     default: bool,
     ocsp: Ocsp,
+    revocation: RevocationJson,
 }
 
 impl<'a> CertificateJson<'a> {
@@ -156,6 +212,7 @@ impl<'a> CertificateJson<'a> {
             hosts,
             default: *default,
             ocsp: Ocsp::of(certificate, snapshot),
+            revocation: RevocationJson::of(pair, snapshot),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `/api/v1/expiry`: certificates by the time left, with their chains.
 
 use portcullis_base::names::HostPattern;
+use portcullis_certs::lifetime::expires_soon;
 use portcullis_snapshot::Snapshot;
 use serde::Serialize;
 use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
@@ -8,7 +9,7 @@ use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 use super::certificates::{CertificateJson, Served, served};
 use super::query::{Query, Rejection, Search};
 use super::{AdminState, rfc3339, to_json};
-use crate::monitor::checks::certificates::{TlsState, expires_soon};
+use crate::monitor::checks::certificates::TlsState;
 
 const WEEK: i64 = 7 * 24 * 3600;
 /// The last one also counts all later weeks.
@@ -66,6 +67,8 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
     #[derive(Serialize)]
     struct Answer<'a> {
         weeks: [usize; WEEKS],
+        /// Those among `weeks` that expire soon.
+        weeks_soon: [usize; WEEKS],
         rows: usize,
         certificates: Vec<CertificateDetails<'a>>,
     }
@@ -76,14 +79,16 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
     all.sort_by_cached_key(|served| {
         (matches!(state_of(served), TlsState::Valid | TlsState::Fake), served.certificate.pair.accepted_until)
     });
-    let mut weeks = [0; WEEKS];
+    let (mut weeks, mut weeks_soon) = ([0; WEEKS], [0; WEEKS]);
     for valid in all.iter().filter(|served| state_of(served) == TlsState::Valid) {
-        let week = usize::try_from((valid.certificate.pair.accepted_until - now) / WEEK).unwrap_or(0);
-        weeks[week.min(WEEKS - 1)] += 1;
+        let pair = &valid.certificate.pair;
+        let week = usize::try_from((pair.accepted_until - now) / WEEK).unwrap_or(0).min(WEEKS - 1);
+        weeks[week] += 1;
+        weeks_soon[week] += usize::from(expires_soon(pair, now));
     }
     let page = all.iter().skip(query.parse("offset", "a number")?.unwrap_or(0)).take(query.limit()?);
     let certificates = page.map(|served| CertificateDetails::new(served, &snapshot, now)).collect();
-    Ok(to_json(&Answer { weeks, rows: all.len(), certificates }))
+    Ok(to_json(&Answer { weeks, weeks_soon, rows: all.len(), certificates }))
 }
 
 fn matches(Served { certificate, hosts, .. }: &Served, search: &Search) -> bool {

@@ -17,6 +17,7 @@ use aws_lc_rs::digest;
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::{Binding, Certificate, CertificateMap};
+use portcullis_certs::revocation::Verdict;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::RouteAction;
 use portcullis_store::objects::Kind;
@@ -100,6 +101,10 @@ fn certificates(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
     for row in &rows {
         expire.add(&row.labels(), row.not_after);
     }
+    let mut lifetime = out.family(&family::LIFETIME);
+    for row in &rows {
+        lifetime.add(&row.labels(), row.not_after.saturating_sub(row.not_before));
+    }
     let mut info = out.family(&family::CERTIFICATE_INFO);
     for row in &rows {
         let [namespace, class, host, secret, identifier] = row.labels();
@@ -128,6 +133,23 @@ fn certificates(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
     let mut family = out.family(&family::OCSP);
     staples.iter().for_each(|(state, count)| family.add(&[state], count));
     staple_times(out, &all, snapshot, now);
+    verdicts(out, &all, &snapshot.certificates);
+}
+
+fn verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
+    let mut counts = BTreeMap::from(Verdict::ALL.map(|verdict| (verdict, 0)));
+    let mut to_replace = BTreeSet::new();
+    for Certificate { secret, pair, .. } in all.iter().map(|served| &*served.certificate) {
+        let verdict = map.verdict(pair);
+        *counts.entry(verdict).or_default() += 1;
+        if let Some(secret) = secret.as_ref().filter(|_| verdict.needs_replacement()) {
+            to_replace.insert([&*secret.namespace, &*secret.name, &*pair.serial, verdict.as_str()]);
+        }
+    }
+    let mut family = out.family(&family::VERDICTS);
+    counts.iter().for_each(|(verdict, count)| family.add(&[verdict.as_str()], count));
+    let mut family = out.family(&family::REPLACEMENT_NEEDED);
+    to_replace.iter().for_each(|labels| family.add(labels, 1));
 }
 
 /// Counts by Secret and host, without those that are 0.
@@ -196,6 +218,7 @@ struct Row<'a> {
     issuer: Issuer,
     serial: &'a str,
     algorithm: &'static str,
+    not_before: i64,
     not_after: i64,
 }
 
@@ -214,6 +237,7 @@ fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>>
         issuer: issuer.clone(),
         serial: &pair.serial,
         algorithm: algorithm_name(pair.algorithm),
+        not_before: pair.not_before,
         not_after: pair.not_after,
     })
 }

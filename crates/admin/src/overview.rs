@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
+use portcullis_certs::lifetime::expires_soon;
 use serde::Serialize;
 
 use super::changes::ChangeJson;
@@ -12,7 +13,7 @@ use super::problems::other_diagnostics;
 use super::verdicts::{Counts, VerdictJson, urgency};
 use super::view::View;
 use super::{AdminState, rfc3339, to_json};
-use crate::monitor::checks::certificates::{TlsState, expires_soon};
+use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::problem::{State, plural};
 use crate::monitor::survey::{HostVerdict, Survey};
 
@@ -126,11 +127,13 @@ fn about_configuration(view: &View, survey: &Survey) -> impl Iterator<Item = Cla
 
 fn about_certificates(expiring: &[Expiring<'_>], now: i64) -> Option<Clause> {
     let days = usize::try_from((expiring.first()?.expires - now) / DAY).unwrap_or(0);
-    let (state, text) = match expiring.iter().filter(|certificate| certificate.soon).count() {
+    let soon = expiring.iter().filter(|certificate| certificate.soon);
+    let when = if soon.clone().all(|it| it.expires - now < 7 * DAY) { "this week" } else { "soon" };
+    let (state, text) = match soon.count() {
         0 if days == 0 => (State::Works, "the next certificate expires within a day".into()),
         0 => (State::Works, format!("the next certificate expires in {}", plural(days, "day"))),
-        1 => (State::Degraded, "1 certificate expires this week".into()),
-        soon => (State::Degraded, format!("{} expire this week", plural(soon, "certificate"))),
+        1 => (State::Degraded, format!("1 certificate expires {when}")),
+        soon => (State::Degraded, format!("{} expire {when}", plural(soon, "certificate"))),
     };
     Some(Clause::new(state, "certificates", text))
 }

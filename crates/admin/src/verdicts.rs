@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use portcullis_base::names::HostPattern;
+use portcullis_certs::lifetime::expires_soon;
 use serde::Serialize;
 
 use super::charts::rounded;
 use super::query::{Query, Rejection, Search};
 use super::{AdminState, rfc3339, routes, to_json};
 use crate::monitor::Observed;
-use crate::monitor::checks::certificates::{TlsState, expires_soon};
+use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::configuration::Configuration;
 use crate::monitor::problem::State;
 use crate::monitor::series::{Minute, Series};

@@ -12,6 +12,7 @@ use time::OffsetDateTime;
 
 use super::accounts::{Causes, ReconcileSummary, SecretError};
 use super::authority::{Authority, IssueError};
+use super::certificate::Certificate;
 
 type Number = Gauge<i64, AtomicI64>;
 
@@ -45,6 +46,8 @@ pub struct Metrics {
     root_expiry_seconds: Number,
     chain_expiry_timestamp: Number,
     chain_expiry_seconds: Number,
+    root_lifetime: Number,
+    chain_lifetime: Number,
 }
 
 impl Metrics {
@@ -112,6 +115,12 @@ impl Metrics {
         let own = registry.sub_registry_with_prefix("portcullis_ca");
         let mut add = |name: &str, help: &str, metric: &Number| own.register(name, help, metric.clone());
         add("leader", "1 if this process writes Secrets and ConfigMaps", &self.is_leader);
+        add("root_lifetime_seconds", "Lifetime of the root certificate", &self.root_lifetime);
+        add(
+            "chain_lifetime_seconds",
+            "Lifetime of the certificate of the chain that expires first",
+            &self.chain_lifetime,
+        );
         add("host_certificate_count", "Host certificates issued", &self.host_certificates);
         add(
             "host_certificate_failed_count",
@@ -128,6 +137,11 @@ impl Metrics {
         self.root_expiry_seconds.set((root - now).whole_seconds());
         self.chain_expiry_timestamp.set(chain.unix_timestamp());
         self.chain_expiry_seconds.set((chain - now).whole_seconds());
+        let lifetime =
+            |certificate: &Certificate| (certificate.not_after - certificate.not_before).whole_seconds();
+        self.root_lifetime.set(authority.roots().iter().next().map_or(0, lifetime));
+        let limiting = authority.chain().iter().find(|link| link.not_after == chain);
+        self.chain_lifetime.set(lifetime(limiting.unwrap_or(authority.signer())));
     }
 
     pub fn count_sign_error(&self, error: &IssueError) {

@@ -6,7 +6,11 @@ use rustls_pki_types::CertificateDer;
 
 use crate::keys::{FileContents, KeyPair};
 use crate::ocsp::response;
+use crate::ocsp::signed::Signed;
 use crate::ocsp::testing::{Ca, UnsignedResponse};
+use crate::revocation::crl::{self, Scope};
+use crate::revocation::testing::UnsignedList;
+use crate::testing::certificates::Authority;
 
 /// Only the signed response may be accepted; changes are possible in its unsigned parts. The input is parsed as a
 /// response, and as a list of edits to a valid one: two bytes for the position, one for the value.
@@ -44,4 +48,27 @@ pub fn pem_pair(bytes: &[u8]) {
     let (certificates, key) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     let _ = KeyPair::parse(certificates, key);
     let _ = FileContents::of(bytes);
+}
+
+/// A tenant can sign any list, so the signed part is untrusted too. The input is parsed as a CRL, as its signed part,
+/// and as a list of edits to a valid one: one byte for the position, one for the value.
+pub fn revocation_list(bytes: &[u8]) {
+    const NOW: i64 = 1_800_000_000;
+    static GOOD: OnceLock<(Scope, Vec<u8>)> = OnceLock::new();
+    let (scope, message) = GOOD.get_or_init(|| {
+        let (ca, url) = (Authority::new("fuzz"), "http://crl.example/");
+        let list = UnsignedList::new(&ca, NOW, NOW + 1).revoke(1, 1).revoke(2, 6).shard(url, |_| ()).sign();
+        let message = Signed::read(&list).expect("a CRL").message.to_vec();
+        (Scope { url: url.into(), issuer: ca.der(), issuer_name: [].into() }, message)
+    });
+    let serials = [[1].into()].into();
+    assert!(crl::verify(bytes, scope, &serials, NOW).is_err(), "invalid signature accepted");
+    let mut edited = message.clone();
+    for edit in bytes.chunks_exact(2) {
+        let &[place, byte] = edit else { continue };
+        edited[usize::from(place) % message.len()] = byte;
+    }
+    for excerpt in [bytes, &edited].into_iter().flat_map(|message| crl::read(message, scope, &serials, NOW)) {
+        assert!(excerpt.next_update > NOW && excerpt.revoked.len() <= 1);
+    }
 }

@@ -19,9 +19,13 @@ pub mod fuzz;
 #[doc(hidden)]
 pub mod keys;
 #[doc(hidden)]
+pub mod lifetime;
+#[doc(hidden)]
 pub mod map;
 #[doc(hidden)]
 pub mod ocsp;
+#[doc(hidden)]
+pub mod revocation;
 #[doc(hidden)]
 pub mod stapler;
 #[cfg(any(test, feature = "testing"))]

@@ -14,6 +14,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::keys::{ClientKeys, KeyPair};
 use crate::ocsp::{OcspStatus, Stapled};
+use crate::revocation::{RevocationStatus, Verdict};
 
 /// By [`KeyPair::digest`]; only certificates in use that name an OCSP responder.
 pub type Staples = SharedMap<[u8; 32], Arc<Stapling>>;
@@ -57,6 +58,8 @@ pub struct CertificateMap {
     pub wildcard: SharedMap<HostName, Arc<HostCertificates>>,
     pub default: Arc<HostCertificates>,
     pub staples: Staples,
+    /// By [`KeyPair::fingerprint`]. Handshakes never read it.
+    pub revocations: SharedMap<[u8; 32], Arc<RevocationStatus>>,
 }
 
 /// A key pair and the Secret that it came from.
@@ -107,6 +110,15 @@ impl CertificateMap {
     /// `None` if the certificate names no responder.
     pub fn stapling(&self, pair: &KeyPair) -> Option<&Arc<Stapling>> {
         stapling(&self.staples, pair)
+    }
+
+    /// `None` if neither a CRL nor ARI is used for the certificate.
+    pub fn revocation(&self, pair: &KeyPair) -> Option<&RevocationStatus> {
+        self.revocations.get(&pair.fingerprint).map(|status| &**status)
+    }
+
+    pub fn verdict(&self, pair: &KeyPair) -> Verdict {
+        Verdict::of(self.stapling(pair).map(|stapling| &*stapling.status), self.revocation(pair))
     }
 
     /// The entry for exactly this pattern. The catch-all never has one.

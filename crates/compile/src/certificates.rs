@@ -25,6 +25,7 @@ use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
 
 use claims::{Claim, Claimant, Resolver};
 pub use entries::TlsEntries;
+pub(crate) use validity::date;
 pub use waits::StapleWaits;
 
 #[derive(Debug)]

@@ -29,6 +29,7 @@ pub mod policies;
 mod rechecks;
 pub mod report;
 mod residents;
+mod revocation;
 mod scope;
 pub mod staples;
 mod streams;
@@ -71,7 +72,7 @@ use policies::Policies;
 use rechecks::Rechecks;
 use report::{Report, Subject};
 use scope::Scope;
-use staples::{Leaves, StapleChanges, StapleDemand};
+use staples::{Demand, Leaves, StapleChanges};
 pub use workloads::LAST_GOOD_STAYS;
 
 /// A snapshot with its diagnostics and recheck times. Clones share structure.
@@ -84,7 +85,9 @@ pub struct Compiled {
     /// Hosts for which the last compile may have changed the listeners and routes that request a certificate.
     pub hosts_of_listeners: Arc<[HostPattern]>,
     /// Changes to the set of certificates that need OCSP staples.
-    pub staple_demand: StapleDemand,
+    pub staple_demand: Demand,
+    /// Changes to the set of certificates that are checked for revocation.
+    pub revocation_demand: Demand,
     /// Session ticket keys shared between replicas.
     pub ticket_keys: Option<SharedKeys>,
     /// Certificates of the previous generation, until the first compile.
@@ -131,7 +134,8 @@ impl Compiled {
             report: Report::default(),
             recertified: Vec::new(),
             hosts_of_listeners: Arc::default(),
-            staple_demand: StapleDemand::default(),
+            staple_demand: Demand::default(),
+            revocation_demand: Demand::default(),
             ticket_keys: None,
             inherited_certificates: InheritedCertificates::default(),
             open_to_guests: imbl::OrdSet::new(),
@@ -176,7 +180,7 @@ impl Compiled {
 
     /// The certificates that need a staple, one per leaf.
     pub fn wanted_staples(&self) -> impl Iterator<Item = &Arc<Certificate>> {
-        self.leaves.wanted()
+        self.leaves.wanted().filter(|certificate| certificate.pair.ocsp_responder.is_some())
     }
 }
 

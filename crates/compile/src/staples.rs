@@ -1,8 +1,7 @@
-//! Certificates in use that need OCSP staples.
+//! Certificates in use, with their OCSP staples and revocation status.
 //!
-//! Maintains the staples in the snapshot, which handshakes use, and the [`StapleDemand`] for the OCSP source. Both are
-//! updated incrementally when hosts or staples change. Certificates without a responder, which are most, are not
-//! tracked.
+//! Maintains both in the snapshot, and the [`Demand`] for their sources. All are updated incrementally when hosts or
+//! statuses change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,20 +15,21 @@ use portcullis_store::objects::Kind;
 
 use super::Compiled;
 use super::report::Subject;
+use super::revocation::{self, Finding};
 
 /// SHA-256 fingerprint of a leaf certificate in DER.
 type Leaf = [u8; 32];
 
 /// Difference to the certificates of the previous compile.
 #[derive(Clone, Debug, Default)]
-pub struct StapleDemand {
+pub struct Demand {
     /// New certificates, and those with another Secret or chain; one for each leaf.
     pub wanted: Vec<Arc<Certificate>>,
     /// Leaf certificates that are no longer in use.
     pub dropped: Vec<Leaf>,
 }
 
-/// Certificates in use that name a responder, by leaf. Copies share structure.
+/// Certificates in use, except the generated one, by leaf. Copies share structure.
 #[derive(Clone, Default)]
 pub(super) struct Leaves(SharedMap<Leaf, Arc<[Use]>>);
 
@@ -77,7 +77,7 @@ impl Leaves {
         let served = certificates.iter().map(|binding| (&binding.certificate, 1, 0));
         let awaited = certificates.awaited().iter().map(|awaited| (&awaited.certificate, 0, 1));
         for (certificate, served, awaited) in served.chain(awaited) {
-            if certificate.pair.ocsp_responder.is_none() {
+            if certificate.secret.is_none() {
                 continue;
             }
             let leaf = certificate.pair.fingerprint;
@@ -107,7 +107,7 @@ fn is_same(a: &Certificate, b: &Certificate) -> bool {
     a.secret == b.secret && a.pair.digest == b.pair.digest
 }
 
-/// Prefers a certificate with its issuer, which an OCSP request requires.
+/// Prefers a certificate with its issuer, which OCSP and CRLs require.
 fn representative(uses: &[Use]) -> Option<&Arc<Certificate>> {
     let with_issuer = uses.iter().find(|used| used.certificate.pair.issuer().is_some());
     with_issuer.or(uses.first()).map(|used| &used.certificate)
@@ -121,7 +121,7 @@ pub(super) struct StapleChanges {
 }
 
 impl StapleChanges {
-    /// `updated` are leaves with a new OCSP status.
+    /// `updated` are leaves with a new status.
     pub fn new(compiled: &Compiled, updated: impl Iterator<Item = Leaf>) -> Self {
         Self { before: compiled.leaves.clone(), touched: updated.collect() }
     }
@@ -141,25 +141,33 @@ impl Compiled {
     /// Must be called after all hosts are compiled.
     pub(super) fn compile_staples(&mut self, store: &Store, changes: StapleChanges) {
         let StapleChanges { before, touched } = changes;
-        self.staple_demand = StapleDemand::default();
+        (self.staple_demand, self.revocation_demand) = Default::default();
         for leaf in touched {
             self.follow_demand(&leaf, &before);
             self.compile_staple(store, &leaf, &before);
+            self.compile_revocation(store, &leaf);
         }
     }
 
     fn follow_demand(&mut self, leaf: &Leaf, before: &Leaves) {
         let (old, new) = (representative(before.uses(leaf)), representative(self.leaves.uses(leaf)));
-        match (old, new) {
-            (Some(_), None) => self.staple_demand.dropped.push(*leaf),
-            (Some(old), Some(new)) if is_same(old, new) => {}
-            (_, Some(new)) => self.staple_demand.wanted.push(new.clone()),
-            (None, None) => {}
+        let has_responder = old.or(new).is_some_and(|it| it.pair.ocsp_responder.is_some());
+        let staple_demand = has_responder.then_some(&mut self.staple_demand);
+        for demand in staple_demand.into_iter().chain([&mut self.revocation_demand]) {
+            match (old, new) {
+                (Some(_), None) => demand.dropped.push(*leaf),
+                (Some(old), Some(new)) if is_same(old, new) => {}
+                (_, Some(new)) => demand.wanted.push(new.clone()),
+                (None, None) => {}
+            }
         }
     }
 
     fn compile_staple(&mut self, store: &Store, leaf: &Leaf, before: &Leaves) {
         let uses = self.leaves.uses(leaf);
+        if before.uses(leaf).iter().chain(uses).all(|used| used.certificate.pair.ocsp_responder.is_none()) {
+            return;
+        }
         let staples = &mut self.snapshot.certificates.staples;
         let is_used = |digest| uses.iter().any(|used| used.certificate.pair.digest == digest);
         for digest in before.uses(leaf).iter().map(|used| used.certificate.pair.digest) {
@@ -174,21 +182,35 @@ impl Compiled {
                 staples.insert(pair.digest, Arc::new(Stapling { status: status.clone(), stapled }));
             }
         }
-        let found = uses.iter().filter_map(|used| diagnostic(store, used, &status)).collect();
+    }
+
+    /// Must follow [`Self::compile_staple`]. Also reports the diagnostics of the staple.
+    fn compile_revocation(&mut self, store: &Store, leaf: &Leaf) {
+        let (uses, map) = (self.leaves.uses(leaf), &mut self.snapshot.certificates);
+        match store.revocation(leaf).filter(|_| !uses.is_empty()) {
+            Some(status) => _ = map.revocations.insert(*leaf, status.clone()),
+            None if map.revocations.contains_key(leaf) => _ = map.revocations.remove(leaf),
+            None => {}
+        }
+        let mut found = Vec::new();
+        for used in uses {
+            let Certificate { secret: Some(secret), pair, .. } = &*used.certificate else { continue };
+            let of_staple = map.stapling(pair).and_then(|stapling| staple_finding(used, &stapling.status));
+            for (severity, reason, message) in revocation::findings(map, pair).chain(of_staple) {
+                let (object, field) = (ObjectRef::new(Kind::Secret, secret), store.certificate_field(secret));
+                found.push(Diagnostic::new(severity, object, field, reason, message));
+            }
+        }
         self.report.set(Subject::Staple(*leaf), found);
     }
 }
 
-/// Diagnostic about the staple of a certificate.
-fn diagnostic(store: &Store, used: &Use, status: &OcspStatus) -> Option<Diagnostic> {
-    let secret = used.certificate.secret.as_ref()?;
+fn staple_finding(used: &Use, status: &OcspStatus) -> Option<Finding> {
     let must_staple = used.certificate.pair.must_staple;
     let error = status.last_error.as_deref().unwrap_or("no response yet");
-    let (severity, reason, message) = match status.state {
-        OcspState::Revoked => {
-            let message = "the certificate is revoked: replace it".to_owned();
-            (Severity::Error, "CertificateRevoked", message)
-        }
+    Some(match status.state {
+        // Reported with the verdict.
+        OcspState::Revoked => return None,
         OcspState::Unknown => {
             let message =
                 "the OCSP responder does not know the certificate, so it has no OCSP staple".to_owned();
@@ -207,7 +229,5 @@ fn diagnostic(store: &Store, used: &Use, status: &OcspStatus) -> Option<Diagnost
         }
         OcspState::Error => (Severity::Warning, "OcspFailed", format!("there is no OCSP staple: {error}")),
         OcspState::Disabled | OcspState::NoResponder | OcspState::Pending | OcspState::Good => return None,
-    };
-    let field = store.certificate_field(secret);
-    Some(Diagnostic::new(severity, ObjectRef::new(Kind::Secret, secret), field, reason, message))
+    })
 }

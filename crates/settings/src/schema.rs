@@ -328,28 +328,39 @@ settings! {
     /// Maximum number of concurrent TLS handshakes per worker. If it is exceeded, the oldest one is aborted.
     max_handshakes: usize = 512,
         Dynamic, Count("handshakes per worker"), "2048";
-    /// Fetches and staples OCSP responses.
+    /// Fetches and staples OCSP responses. `false` also disables the checks with CRLs and ARI.
     enable_ocsp: bool = true,
         Dynamic, None, "false";
-    /// Private, loopback or link-local networks to which OCSP requests are allowed.
+    /// Private, loopback or link-local networks to which requests for OCSP, CRLs and ARI are allowed.
     ocsp_allowed_cidrs: Vec<IpNet> = Vec::new(),
         Dynamic, None, "10.0.0.0/8";
     /// How long a certificate with the must-staple extension waits for its first OCSP response before it is used
     /// without one.
     ocsp_must_staple_deadline: Duration = seconds(30),
         Dynamic, Time, "10s";
-    /// Timeout for OCSP requests.
+    /// Timeout for OCSP requests, and for a pause in a response with a CRL or ARI.
     ocsp_timeout: Duration = seconds(5),
         Dynamic, Time, "2s";
     /// Maximum number of concurrent OCSP requests.
     ocsp_concurrency: usize = 8,
         Dynamic, Count("requests"), "32";
-    /// Replacements for the OCSP responders in certificates, as `http://old=http://new`.
+    /// Replacements for the OCSP responders and CRL URLs in certificates, as `http://old=http://new`.
     ocsp_responder_overrides: BTreeMap<String, ResponderUrl> = BTreeMap::new(),
         Dynamic, None, "http://ocsp.example.com=http://ocsp.internal:8080";
-    /// HTTP proxy for OCSP requests.
+    /// HTTP proxy for OCSP, CRLs and ARI.
     ocsp_proxy: Option<ResponderUrl> = None,
         Dynamic, None, "http://proxy.internal:3128";
+    /// Downloads the CRLs of served certificates to detect their [revocation](revocation.md).
+    enable_crl_checks: bool = true,
+        Dynamic, None, "false";
+    /// Requests the renewal information (ARI) of served certificates that other ACME clients renew, to detect an
+    /// announced [revocation](revocation.md) or an overdue renewal.
+    enable_ari_checks: bool = true,
+        Dynamic, None, "false";
+    /// ACME directories for `enable-ari-checks`, as `NAME=URL`. `NAME` is a part of the common name or organization of
+    /// the issuer. Let's Encrypt, Google Trust Services and ZeroSSL need no entry.
+    ari_directories: BTreeMap<String, ResponderUrl> = BTreeMap::new(),
+        Dynamic, None, "ExampleCorp=https://ca.internal/acme/directory";
 
     // Automatic certificates.
 
@@ -364,7 +375,7 @@ settings! {
     /// Directory URL of the ACME CA.
     acme_directory: String = "https://acme-v02.api.letsencrypt.org/directory".into(),
         Restart("issuers are started with the process"), None, "https://ca.internal/acme/directory";
-    /// PEM file with the root certificates for the connection to `acme-directory`. Default: public CAs.
+    /// PEM file with the root certificates for the connection to `acme-directory` and `ari-directories`. Default: public CAs.
     acme_roots: Option<PathBuf> = None,
         Restart("issuers are started with the process"), None, "/etc/portcullis/acme-roots.pem";
     /// Key ID for external account binding, if the CA requires it.

@@ -118,6 +118,7 @@ impl Snapshot {
                 wildcard: Default::default(),
                 default,
                 staples: Default::default(),
+                revocations: Default::default(),
             },
             address_certificates: AddressCertificates::default(),
             challenges: None,

@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use crate::acme::dns::message::Response;
 use crate::directory::content::decode_manifest;
+use crate::revocation::renewal_info::{self, RenewalInfo};
 
 /// A signature must cover the records that precede it.
 pub fn dns_response(bytes: &[u8]) {
@@ -25,5 +26,14 @@ pub fn manifests(bytes: &[u8]) {
             let again = policy_document::decode(&read).expect("its own document");
             assert_eq!(again, *policy);
         }
+    }
+}
+
+/// The input is a directory of an ACME CA, or its renewal information.
+pub fn renewal_info(bytes: &[u8]) {
+    let _ = renewal_info::endpoint(bytes);
+    if let Some(info) = RenewalInfo::parse(bytes) {
+        let answer = info.answer(&(1_800_000_000..1_800_086_400), 1_800_000_000);
+        assert!(!answer.window.is_empty() && answer.explanation.is_none_or(|url| url.is_ascii()));
     }
 }

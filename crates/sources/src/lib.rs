@@ -11,6 +11,7 @@ pub mod local_ca;
 pub mod mesh_files;
 pub mod origins;
 mod refusals;
+pub mod revocation;
 
 use std::path::PathBuf;
 use std::sync::Arc;

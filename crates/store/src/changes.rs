@@ -46,7 +46,7 @@ pub struct Changes {
     pub refusals: HashSet<(Kind, ObjectName)>,
     /// TCP or UDP services were added, removed or changed.
     pub streams: bool,
-    /// Fingerprints of leaf certificates whose OCSP status changed.
+    /// Fingerprints of leaf certificates whose status from OCSP, CRL or ARI changed.
     pub staples: HashSet<[u8; 32]>,
 }
 

@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_certs::ocsp::OcspStatus;
+use portcullis_certs::revocation::RevocationStatus;
 use portcullis_certs::stapler::StapleEvent;
 use portcullis_snapshot::clusters::ClusterKey;
 
@@ -65,6 +66,8 @@ pub enum Event {
     Staple(Arc<OcspStatus>),
     /// The OCSP source no longer tracks the leaf certificate with this fingerprint.
     StapleGone([u8; 32]),
+    /// New results of CRL and ARI for the leaf certificate with this fingerprint. `None` if it is no longer checked.
+    Revocation([u8; 32], Option<Arc<RevocationStatus>>),
     /// The result of opening a port of a Gateway. `None` if it was closed.
     Listening(gateways::GatewayPort, Option<Result<(), Arc<str>>>),
 }
@@ -116,6 +119,7 @@ pub struct Store {
     secrets: Table<Secret>,
     services: Table<Service>,
     staples: HashMap<[u8; 32], Arc<OcspStatus>>,
+    revocations: HashMap<[u8; 32], Arc<RevocationStatus>>,
 
     routes_by_host: Index<HostPattern>,
     /// By the host that is redirected.
@@ -181,6 +185,13 @@ impl Store {
                 if self.staples.remove(&leaf).is_some() {
                     self.changes.staples.insert(leaf);
                 }
+            }
+            Event::Revocation(leaf, status) => {
+                match status {
+                    Some(status) => self.revocations.insert(leaf, status),
+                    None => self.revocations.remove(&leaf),
+                };
+                self.changes.staples.insert(leaf);
             }
             Event::Listening(address, outcome) => {
                 self.changes.gateways |= self.gateways.set_listening(address, outcome);
@@ -301,6 +312,11 @@ impl Store {
     /// OCSP status of the leaf certificate with this fingerprint.
     pub fn staple(&self, leaf: &[u8; 32]) -> Option<&Arc<OcspStatus>> {
         self.staples.get(leaf)
+    }
+
+    /// Results of CRL and ARI for the leaf certificate with this fingerprint.
+    pub fn revocation(&self, leaf: &[u8; 32]) -> Option<&Arc<RevocationStatus>> {
+        self.revocations.get(leaf)
     }
 
     /// Route sets with rules for exactly this pattern, the oldest first, whether or not their class is served.

@@ -277,7 +277,7 @@ fn the_series_of_dashboards_and_alerts_exist_with_their_meaning() {
     assert_eq!(expiry, state.root().not_after.unix_timestamp() as f64);
     assert!(citadel.metric("process_virtual_memory_bytes") > citadel.metric("process_resident_memory_bytes"));
     let alerts = include_str!("../../../config/kubernetes/optional/ca-prometheus-rule.yaml");
-    let series = alerts.split(['(', ')', '[', ' ']).filter(|word| word.contains('_'));
+    let series = alerts.split(['(', ')', '[', ' ']).filter(|word| word.contains('_') && *word != "clamp_max");
     for name in series.chain(["process_cpu_seconds_total"]) {
         assert!(citadel.metric(name) >= 0.0, "{name}");
     }

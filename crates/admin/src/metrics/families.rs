@@ -112,7 +112,14 @@ families! {
     CERTIFICATE_ERRORS: Gauge "portcullis_certificate_errors" ["namespace", "secret_name", "reason"]
         "1 for each error of a Secret, such as an invalid or expired certificate. The last good certificate may still be in use.";
     CERTIFICATES: Gauge "portcullis_certificates" ["state"]
-        "Certificates by state: valid, expiring (within 14 days), expired or not_yet_valid.";
+        "Certificates by state: valid, expiring (within 14 days), expired or not_yet_valid. Short-lived certificates always count as expiring.";
+    LIFETIME: Gauge "portcullis_certificate_lifetime_seconds" ["namespace", "class", "host", "secret_name", "identifier"]
+        "Time from notBefore to notAfter of the certificates of each host, for thresholds relative to it.";
+    VERDICTS: Gauge "portcullis_revocation_certificates" ["verdict"]
+        "Certificates by the verdict of OCSP, CRL and ARI: unchecked, unknown, good, renewal_overdue, revocation_announced or revoked.";
+    REPLACEMENT_NEEDED: Gauge "portcullis_certificate_replacement_needed"
+        ["namespace", "secret_name", "serial_number", "verdict"]
+        "1 for each certificate with the verdict renewal_overdue, revocation_announced or revoked.";
     OCSP: Gauge "portcullis_ocsp_certificates" ["state"]
         "Certificates by OCSP status.";
     STAPLE_AGE: Gauge "portcullis_ocsp_staple_age_seconds" ["namespace", "secret_name", "serial_number"]

@@ -350,11 +350,13 @@ states `reading`, `writing`, `waiting` and `handled`.
 ## All metrics
 ";
 
-/// Metrics that the OCSP source registers itself.
-const OF_THE_OCSP_SOURCE: &str = "\
+/// Metrics that the sources for OCSP and revocation register themselves.
+const OF_SOURCES: &str = "\
 - `portcullis_ocsp_fetches_total`, counter: Requests for OCSP responses by result.
   - Labels: `result`
 - `portcullis_ocsp_fetch_duration_seconds`, histogram: Time of a request for an OCSP response, including name resolution.
+- `portcullis_revocation_fetches_total`, counter: Requests for CRLs (source crl) and renewal information (ari) by result.
+  - Labels: `source`, `result`
 ";
 
 fn markdown() -> String {
@@ -367,7 +369,7 @@ fn markdown() -> String {
             writeln!(page, "  - Labels: {}", labels.join(", ")).unwrap();
         }
     }
-    portcullis_base::text::wrap_markdown(&(page + OF_THE_OCSP_SOURCE))
+    portcullis_base::text::wrap_markdown(&(page + OF_SOURCES))
 }
 
 #[test]

@@ -45,6 +45,16 @@ impl Repairs<'_> {
         Repair { text, code }
     }
 
+    pub fn renewal(self, secret: &ObjectName) -> Repair {
+        let Repair { text, code } = self.certificate(secret);
+        Repair {
+            text: format!(
+                "Force a renewal in the ACME client that issued it, such as cert-manager or certbot. {text}"
+            ),
+            code,
+        }
+    }
+
     pub fn tls_entry(self, host: &HostPattern) -> Repair {
         Repair {
             text: "Name a Secret with a certificate for this host in its Ingress".into(),

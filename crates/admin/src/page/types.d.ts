@@ -153,6 +153,11 @@ interface Certificate {
   fingerprint: string;
   chain: { subject: string; issuer: string; not_after: Time }[];
   ocsp: { state: string; next_update: Time | null; last_error: string | null };
+  revocation: {
+    verdict: string;
+    crl: { last_error: string | null } | null;
+    ari: { window_end: Time | null; last_error: string | null } | null;
+  };
 }
 
 interface Explanation {
@@ -187,6 +192,6 @@ interface Answers {
   problems: { problems: Problem[]; diagnostics: Diagnostic[]; more: number; not_ready_because: string | null };
   explain: Explanation;
   changes: { changes: Change[] };
-  expiry: { weeks: number[]; rows: number; certificates: Certificate[] };
+  expiry: { weeks: number[]; weeks_soon: number[]; rows: number; certificates: Certificate[] };
   status: Status;
 }

@@ -32,6 +32,11 @@ async fn ca_21_expiry_metrics_follow_the_current_authority() {
     let end = (NOW + time::Duration::minutes(90)).unix_timestamp();
     assert!(text.contains(&format!("citadel_server_root_cert_expiry_timestamp {end}\n")), "{text}");
     assert!(text.contains(&format!("citadel_server_cert_chain_expiry_timestamp {end}\n")), "{text}");
+    let signer = root.authority.signer();
+    let lifetime = (signer.not_after - signer.not_before).whole_seconds();
+    for part in ["root", "chain"] {
+        assert!(text.contains(&format!("portcullis_ca_{part}_lifetime_seconds {lifetime}\n")), "{text}");
+    }
 }
 
 #[test]

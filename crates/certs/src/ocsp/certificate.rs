@@ -64,7 +64,7 @@ fn responder_url(leaf: &X509Certificate<'_>) -> Option<String> {
     first.map(str::to_owned)
 }
 
-fn is_http(url: &str) -> bool {
+pub(crate) fn is_http(url: &str) -> bool {
     let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
     scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https")
 }

@@ -1,4 +1,4 @@
-//! TLS connections to OCSP responders with an https URL.
+//! TLS connections to OCSP responders and other servers of a CA with an https URL.
 //!
 //! OCSP responses are signed themselves; TLS only hides which certificate is requested. Therefore the responder's
 //! certificate may be issued by a public root or by the same CA that issued the checked certificate, as is common in
@@ -22,20 +22,21 @@ static PUBLIC_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
     roots
 });
 
-/// Performs the handshake. `host` is a name, or an IP address without brackets.
-pub async fn connect<S>(stream: S, host: &str, issuer: &CertificateDer<'_>) -> io::Result<TlsStream<S>>
+/// Performs the handshake. `host` is a name, or an IP address without brackets. `anchors` are trusted in addition to
+/// the public roots.
+pub async fn connect<S>(stream: S, host: &str, anchors: &[CertificateDer<'_>]) -> io::Result<TlsStream<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let config = client_config(issuer).map_err(io::Error::other)?;
+    let config = client_config(anchors).map_err(io::Error::other)?;
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }
 
-fn client_config(issuer: &CertificateDer<'_>) -> Result<ClientConfig, rustls::Error> {
+fn client_config(anchors: &[CertificateDer<'_>]) -> Result<ClientConfig, rustls::Error> {
     let mut roots = PUBLIC_ROOTS.clone();
     // Ignores an issuer that cannot be a trust anchor.
-    roots.add_parsable_certificates([issuer.clone()]);
+    roots.add_parsable_certificates(anchors.iter().cloned());
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)

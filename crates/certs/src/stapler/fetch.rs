@@ -103,7 +103,7 @@ impl HttpFetch {
         }
         let host = target.host();
         let stream =
-            https::connect(connection.stream, &host, &order.issuer).await.map_err(FetchError::Tls)?;
+            https::connect(connection.stream, &host, std::slice::from_ref(&order.issuer)).await.map_err(FetchError::Tls)?;
         Ok(exchange(stream, request, MAX_RESPONSE).await?)
     }
 }

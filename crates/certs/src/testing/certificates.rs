@@ -34,6 +34,10 @@ impl Authority {
         self.issuer.der().clone()
     }
 
+    pub fn key(&self) -> &rcgen::KeyPair {
+        self.issuer.key()
+    }
+
     /// Intermediate certificates that a server sends after its certificate. Empty for a root.
     pub fn chain_pem(&self) -> &str {
         &self.chain_pem
@@ -103,6 +107,12 @@ impl Authority {
         let mut extension = CustomExtension::from_oid_content(&[2, 5, 29, 30], constraints);
         extension.set_criticality(true);
         params.custom_extensions.push(extension);
+        self.sign(params)
+    }
+
+    pub fn intermediate_of_organization(&self, name: &str, organization: &str) -> Self {
+        let mut params = authority_params(name);
+        params.distinguished_name.push(DnType::OrganizationName, organization);
         self.sign(params)
     }
 
@@ -187,6 +197,14 @@ impl Leaf<'_> {
         let content = wrapped(wrapped(access));
         let extension = CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 1], content);
         self.params.custom_extensions.push(extension);
+        self
+    }
+
+    /// Adds a CRL distribution point for each URL.
+    #[must_use]
+    pub fn crl_urls(mut self, urls: &[&str]) -> Self {
+        let point = |url: &&str| rcgen::CrlDistributionPoint { uris: vec![(*url).to_owned()] };
+        self.params.crl_distribution_points = urls.iter().map(point).collect();
         self
     }
 

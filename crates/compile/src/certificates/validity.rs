@@ -2,11 +2,9 @@
 
 use portcullis_base::diagnostics::Severity;
 use portcullis_certs::keys::KeyPair;
+use portcullis_certs::lifetime::warning_time;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-
-/// Certificates that expire within this time are reported, in seconds.
-const EXPIRES_SOON: i64 = 10 * 24 * 3600;
 
 pub(super) struct Validity {
     pub diagnostic: Option<(Severity, &'static str, String)>,
@@ -16,7 +14,7 @@ pub(super) struct Validity {
 
 pub(super) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
     let (from, to) = (pair.accepted_from, pair.accepted_until);
-    let soon = to.saturating_sub(EXPIRES_SOON);
+    let soon = warning_time(pair);
     let (starts, ends) =
         (limiting_certificate(from > pair.not_before), limiting_certificate(to < pair.not_after));
     let (next_change, diagnostic) = if now > to {
@@ -39,7 +37,7 @@ pub(super) fn limiting_certificate(is_intermediate: bool) -> &'static str {
     if is_intermediate { "an intermediate certificate" } else { "the certificate" }
 }
 
-pub(super) fn date(seconds: i64) -> String {
+pub(crate) fn date(seconds: i64) -> String {
     let date = OffsetDateTime::from_unix_timestamp(seconds).ok().and_then(|date| date.format(&Rfc3339).ok());
     date.unwrap_or_else(|| format!("second {seconds} of the Unix epoch"))
 }

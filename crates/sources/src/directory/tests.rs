@@ -72,7 +72,11 @@ impl Fixture {
                 Event::Apply(object) => format!("apply {} {}", object.kind(), object.metadata().name),
                 Event::Delete(kind, name) => format!("delete {kind} {name}"),
                 Event::File(_) => continue,
-                Event::Close(_) | Event::Staple(_) | Event::StapleGone(_) | Event::Listening(..) => {
+                Event::Close(_)
+                | Event::Staple(_)
+                | Event::StapleGone(_)
+                | Event::Revocation(..)
+                | Event::Listening(..) => {
                     unreachable!("not from a folder")
                 }
             });

@@ -77,6 +77,7 @@ fn copy(event: &Event) -> Event {
         Event::Delete(kind, name) => Event::Delete(*kind, name.clone()),
         Event::Staple(status) => Event::Staple(status.clone()),
         Event::StapleGone(leaf) => Event::StapleGone(*leaf),
+        Event::Revocation(leaf, status) => Event::Revocation(*leaf, status.clone()),
         Event::File(file) => Event::File(file.clone()),
         Event::Listening(address, outcome) => Event::Listening(*address, outcome.clone()),
     }

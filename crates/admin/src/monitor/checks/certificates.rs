@@ -6,9 +6,8 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::Certificate;
-use portcullis_certs::ocsp::OcspState;
+use portcullis_certs::revocation::Verdict;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::{Listener, ListenerMode};
@@ -45,7 +44,6 @@ impl TlsState {
     /// For [`HostPattern::Any`], the names of the certificate do not matter.
     pub fn of(certificate: &Certificate, host: &HostPattern, snapshot: &Snapshot, now: i64) -> Self {
         let pair = &certificate.pair;
-        let stapling = snapshot.certificates.stapling(pair);
         if certificate.secret.is_none() {
             Self::Fake
         } else if *host != HostPattern::Any && !pair.covers(host) {
@@ -54,7 +52,7 @@ impl TlsState {
             Self::Expired
         } else if now < pair.accepted_from {
             Self::NotYetValid
-        } else if stapling.is_some_and(|stapling| stapling.status.state == OcspState::Revoked) {
+        } else if snapshot.certificates.verdict(pair) == Verdict::Revoked {
             Self::Revoked
         } else {
             Self::Valid
@@ -74,14 +72,6 @@ impl TlsState {
             Self::Missing => "Failed handshake",
         }
     }
-}
-
-/// Less than a week and less than a third of the lifetime is left. Without the second condition, short-lived
-/// certificates would always be reported.
-pub fn expires_soon(pair: &KeyPair, now: i64) -> bool {
-    const WEEK: i64 = 7 * 24 * 3600;
-    let third = pair.not_after.saturating_sub(pair.not_before) / 3;
-    (0..WEEK.min(third)).contains(&pair.accepted_until.saturating_sub(now))
 }
 
 impl Checks<'_> {
@@ -129,6 +119,7 @@ impl Checks<'_> {
         let state = certificate.map_or(TlsState::Missing, |it| TlsState::of(it, host, snapshot, self.now));
         let problem = certificate.and_then(|certificate| self.of_certificate(state, certificate));
         let problem = problem.or_else(|| self.of_reference(state, host, listener));
+        let problem = problem.or_else(|| self.of_renewal(certificate?));
         Tls { state, certificate: certificate.cloned(), problem }
     }
 
@@ -186,6 +177,28 @@ impl Checks<'_> {
             repair: self.repairs.certificate(secret),
             since,
         })
+    }
+
+    /// The certificate is still valid, but its CA requests a new one.
+    fn of_renewal(&self, certificate: &Certificate) -> Option<Problem> {
+        let secret = certificate.secret.as_ref()?;
+        let answer = self.configuration.snapshot.certificates.revocation(&certificate.pair)?.ari_answer()?;
+        let subject = format!("the certificate in Secret {secret}");
+        let (reason, symptom, message) = match answer.verdict {
+            Verdict::RevocationAnnounced => {
+                let see = answer.explanation.as_ref().map(|url| format!(" (see {url})")).unwrap_or_default();
+                let message = format!("The CA has revoked {subject} or is about to{see}.");
+                ("RevocationAnnounced", "Revocation announced", message)
+            }
+            Verdict::RenewalOverdue => {
+                let message =
+                    format!("The CA requested a renewal of {subject} by {}.", date(answer.window.end));
+                ("RenewalOverdue", "Certificate not renewed", message)
+            }
+            _ => return None,
+        };
+        let (object, repair) = (Some(ObjectRef::new(Kind::Secret, secret)), self.repairs.renewal(secret));
+        Some(Problem { state: State::Degraded, reason, symptom, object, message, repair, since: self.now })
     }
 
     /// A problem of the Secret that should be in use. The host is degraded while its last good certificate is valid.

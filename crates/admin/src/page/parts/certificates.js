@@ -11,7 +11,7 @@ const COLUMNS = {
   Name: "",
   Secret: "wide",
   Issuer: "wide",
-  Staple: "wide",
+  Revocation: "wide",
   Hosts: "wide number",
   Expires: "wide number",
 };
@@ -49,7 +49,7 @@ function certificateRow(certificate) {
     ),
     h("td", { class: "wide faint" }, secret ?? GENERATED),
     h("td", { class: "wide" }, chain[0]?.issuer),
-    h("td", { class: "wide" }, staple(certificate)),
+    h("td", { class: "wide" }, revocation(certificate)),
     h("td", { class: "wide number" }, certificate.default ? "all other names" : whole(hosts.length)),
     h("td", { class: "wide number" }, h("time", { datetime: expires }, isoDate(expires))),
   );
@@ -75,11 +75,20 @@ function staple({ ocsp }) {
   return h("span", { class: tone }, words(ocsp.state), ocsp.next_update && `, until ${isoDate(ocsp.next_update)}`);
 }
 
-/** @param {number[]} weeks the last one includes all later ones */
-export function weekHistogram(weeks) {
+/** @param {Certificate} certificate */
+function revocation({ revocation: { verdict } }) {
+  const tone = { revoked: "bad", revocation_announced: "bad", renewal_overdue: "warn", unknown: "warn" }[verdict];
+  return h("span", { class: tone }, words(verdict));
+}
+
+/**
+ * @param {number[]} weeks the last one includes all later ones
+ * @param {number[]} soon how many of each week expire soon for their lifetime
+ */
+export function weekHistogram(weeks, soon) {
   const most = Math.max(1, ...weeks);
   const bars = weeks.map((count, week) => {
-    const bar = h("rect", { class: week === 0 && count > 0 && "warn", width: 28, height: 1 + (count / most) * 48 });
+    const bar = h("rect", { class: soon[week] > 0 && "warn", width: 28, height: 1 + (count / most) * 48 });
     const label = week === weeks.length - 1 ? "later" : shortDate(now + week * 7 * DAY_MS);
     return h("li", {}, h("span", {}, count > 0 && whole(count)), h("svg", { "aria-hidden": true }, bar), small(label));
   });
@@ -88,6 +97,7 @@ export function weekHistogram(weeks) {
 
 /** @param {Certificate} certificate */
 export function certificateDetails(certificate) {
+  const { crl, ari } = certificate.revocation;
   const chain = certificate.chain.map(({ subject, not_after: end }) => {
     const validity =
       Date.parse(end) < now
@@ -101,6 +111,10 @@ export function certificateDetails(certificate) {
       Names: certificate.names.join(", "),
       Issuer: certificate.chain[0]?.issuer,
       Secret: certificate.secret ?? GENERATED,
+      Revocation: revocation(certificate),
+      "Renew by": ari?.window_end && isoDate(ari.window_end),
+      "CRL error": crl?.last_error,
+      "ARI error": ari?.last_error,
       Staple: staple(certificate),
       "OCSP error": certificate.ocsp.last_error,
       Key: certificate.algorithm,

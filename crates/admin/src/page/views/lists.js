@@ -34,8 +34,9 @@ export async function problemsView() {
 
 /** @type {(place: Place) => Promise<Child>} */
 export async function certificatesView(place) {
-  const { weeks, certificates, rows } = await read("expiry", { offset: place.query.offset, limit: ROWS });
-  return [h("h1", {}, "Certificates"), weekHistogram(weeks), certificateTable(certificates), pages(place, rows)];
+  const { weeks, weeks_soon, certificates, rows } = await read("expiry", { offset: place.query.offset, limit: ROWS });
+  const histogram = weekHistogram(weeks, weeks_soon);
+  return [h("h1", {}, "Certificates"), histogram, certificateTable(certificates), pages(place, rows)];
 }
 
 /** @type {(place: Place) => Promise<Child>} */

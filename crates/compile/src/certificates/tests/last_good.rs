@@ -125,8 +125,10 @@ fn a_single_certificate_is_served_even_if_it_expired() {
     for (from, to, reasons, recheck) in [
         (NOW - DAY, NOW - 1, &["CertificateExpired"][..], None),
         (NOW - DAY, NOW, &["CertificateExpiring"], Some(NOW + 1)),
-        (NOW - DAY, NOW + 9 * DAY, &["CertificateExpiring"], Some(NOW + 9 * DAY + 1)),
-        (NOW - DAY, NOW + 11 * DAY, &[], Some(NOW + DAY)),
+        (NOW - 81 * DAY, NOW + 9 * DAY, &["CertificateExpiring"], Some(NOW + 9 * DAY + 1)),
+        (NOW - 79 * DAY, NOW + 11 * DAY, &[], Some(NOW + DAY)),
+        (NOW, NOW + DAY, &[], Some(NOW + 18 * 3600)),
+        (NOW - 5 * DAY, NOW + DAY, &["CertificateExpiring"], Some(NOW + DAY + 1)),
         (NOW + DAY, NOW + 90 * DAY, &["CertificateNotYetValid"], Some(NOW + DAY)),
     ] {
         let mut world = World::new("www.foo.test");

@@ -29,6 +29,7 @@ fn only_differences_are_sent_after_an_expired_version() {
                 | Event::File(_)
                 | Event::Staple(_)
                 | Event::StapleGone(_)
+                | Event::Revocation(..)
                 | Event::Listening(..) => ("other", String::new()),
             })
             .collect();

@@ -1,0 +1,215 @@
+//! One verdict for each served certificate, from OCSP, its CRL and the renewal information of its CA (ARI, RFC 9773).
+//! The requests for the last two are in `portcullis_sources::revocation`. Times are in Unix seconds.
+
+pub mod certificate;
+pub mod crl;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ocsp::{OcspState, OcspStatus};
+
+/// The greatest verdict of all sources counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// The certificate has no source, or its sources are disabled.
+    Unchecked,
+    /// No source has a valid answer.
+    Unknown,
+    Good,
+    /// The renewal window that the CA suggests has passed.
+    RenewalOverdue,
+    /// The CA requests an early replacement, as it does before and after a revocation.
+    RevocationAnnounced,
+    Revoked,
+}
+
+impl Verdict {
+    pub const ALL: [Self; 6] = [
+        Self::Unchecked,
+        Self::Unknown,
+        Self::Good,
+        Self::RenewalOverdue,
+        Self::RevocationAnnounced,
+        Self::Revoked,
+    ];
+
+    pub fn of(ocsp: Option<&OcspStatus>, status: Option<&RevocationStatus>) -> Self {
+        let ocsp = ocsp.map(|ocsp| match ocsp.state {
+            OcspState::Disabled | OcspState::NoResponder => Self::Unchecked,
+            OcspState::IssuerUnknown | OcspState::Pending | OcspState::Unknown | OcspState::Error => {
+                Self::Unknown
+            }
+            OcspState::Good => Self::Good,
+            OcspState::Revoked => Self::Revoked,
+        });
+        let crl = status.and_then(|status| status.crl.as_ref()).map(Check::<CrlAnswer>::verdict);
+        let ari = status.and_then(|status| status.ari.as_ref()).map(Check::<AriAnswer>::verdict);
+        ocsp.max(crl).max(ari).unwrap_or(Self::Unchecked)
+    }
+
+    pub fn needs_replacement(self) -> bool {
+        self > Self::Good
+    }
+
+    /// Name in the API and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unchecked => "unchecked",
+            Self::Unknown => "unknown",
+            Self::Good => "good",
+            Self::RenewalOverdue => "renewal_overdue",
+            Self::RevocationAnnounced => "revocation_announced",
+            Self::Revoked => "revoked",
+        }
+    }
+}
+
+/// Results for one leaf certificate. A source that is not used for it is `None`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RevocationStatus {
+    pub crl: Option<Check<CrlAnswer>>,
+    pub ari: Option<Check<AriAnswer>>,
+}
+
+impl RevocationStatus {
+    pub fn crl_answer(&self) -> Option<&CrlAnswer> {
+        self.crl.as_ref()?.answer.as_ref()
+    }
+
+    pub fn ari_answer(&self) -> Option<&AriAnswer> {
+        self.ari.as_ref()?.answer.as_ref()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Check<T> {
+    /// The last valid answer.
+    pub answer: Option<T>,
+    /// Why the last request failed. Never contains text of the server.
+    pub error: Option<Arc<str>>,
+}
+
+impl<T> Default for Check<T> {
+    fn default() -> Self {
+        Self { answer: None, error: None }
+    }
+}
+
+impl Check<CrlAnswer> {
+    pub fn verdict(&self) -> Verdict {
+        match self.answer {
+            Some(CrlAnswer { revocation: Some(_), .. }) => Verdict::Revoked,
+            Some(_) => Verdict::Good,
+            None => Verdict::Unknown,
+        }
+    }
+}
+
+impl Check<AriAnswer> {
+    /// An answer has no expiry, so it counts as good only until a request fails.
+    pub fn verdict(&self) -> Verdict {
+        let verdict = self.answer.as_ref().map(|answer| answer.verdict);
+        verdict.filter(|it| it.needs_replacement() || self.error.is_none()).unwrap_or(Verdict::Unknown)
+    }
+}
+
+/// Passed to the next generation, so the serialized names must stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CrlAnswer {
+    pub this_update: i64,
+    pub revocation: Option<Revocation>,
+}
+
+impl CrlAnswer {
+    /// Whether `self` replaces `known`. A revocation is final, except a hold that a newer list releases.
+    pub fn supersedes(&self, known: &Self) -> bool {
+        match (known.revocation, self.revocation) {
+            (Some(revocation), None) => revocation.is_hold() && self.this_update > known.this_update,
+            (Some(_), Some(_)) => self.this_update > known.this_update,
+            (None, _) => true,
+        }
+    }
+}
+
+/// An entry of a CRL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revocation {
+    pub at: i64,
+    /// `CRLReason` (RFC 5280, section 5.3.1).
+    pub reason: u8,
+}
+
+impl Revocation {
+    pub const HOLD: u8 = 6;
+
+    fn is_hold(self) -> bool {
+        self.reason == Self::HOLD
+    }
+
+    pub fn reason_name(self) -> &'static str {
+        match self.reason {
+            1 => "keyCompromise",
+            2 => "cACompromise",
+            3 => "affiliationChanged",
+            4 => "superseded",
+            5 => "cessationOfOperation",
+            Self::HOLD => "certificateHold",
+            9 => "privilegeWithdrawn",
+            _ => "unspecified",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AriAnswer {
+    /// `suggestedWindow`.
+    pub window: Range<i64>,
+    /// `explanationURL`, if it is a short HTTP URL in printable ASCII.
+    pub explanation: Option<Arc<str>>,
+    pub verdict: Verdict,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listed(this_update: i64, reason: Option<u8>) -> CrlAnswer {
+        CrlAnswer { this_update, revocation: reason.map(|reason| Revocation { at: 0, reason }) }
+    }
+
+    #[test]
+    fn the_worst_answer_counts_and_a_failed_source_does_not() {
+        use Verdict::*;
+        let verdict = |state, crl: Option<Option<u8>>, ari: Option<Verdict>, error: Option<&str>| {
+            let ocsp = OcspStatus { state, ..OcspStatus::pending([0; 32]) };
+            let ari = ari.map(|verdict| AriAnswer { window: 0..1, explanation: None, verdict });
+            let status = RevocationStatus {
+                crl: Some(Check { answer: crl.map(|reason| listed(0, reason)), error: None }),
+                ari: Some(Check { answer: ari, error: error.map(Into::into) }),
+            };
+            Verdict::of(Some(&ocsp), Some(&status))
+        };
+        assert_eq!(Verdict::of(None, None), Unchecked);
+        assert_eq!(verdict(OcspState::Error, None, None, None), Unknown);
+        assert_eq!(verdict(OcspState::Error, Some(None), None, None), Good);
+        assert_eq!(verdict(OcspState::Good, Some(Some(1)), Some(Good), None), Revoked);
+        assert_eq!(verdict(OcspState::Revoked, Some(None), Some(RevocationAnnounced), None), Revoked);
+        assert_eq!(verdict(OcspState::Good, None, Some(RenewalOverdue), Some("timeout")), RenewalOverdue);
+        assert_eq!(verdict(OcspState::NoResponder, None, Some(Good), Some("timeout")), Unknown);
+    }
+
+    #[test]
+    fn only_a_hold_is_released_and_only_by_a_newer_list() {
+        let hold = listed(10, Some(Revocation::HOLD));
+        assert!(listed(11, None).supersedes(&hold));
+        assert!(!listed(10, None).supersedes(&hold));
+        assert!(!listed(11, None).supersedes(&listed(10, Some(1))));
+        assert!(hold.supersedes(&listed(10, None)), "two lists can be from the same second");
+    }
+}

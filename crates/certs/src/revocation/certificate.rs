@@ -1,0 +1,123 @@
+//! The fields of a leaf certificate that locate its CRL and its renewal information. None of them is trusted.
+
+use std::time::Duration;
+
+use data_encoding::BASE64URL_NOPAD;
+use rustls_pki_types::{TrustAnchor, UnixTime};
+use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage};
+use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtension};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::keys::KeyPair;
+use crate::ocsp::certificate::is_http;
+
+/// In bytes, for serial numbers and key identifiers. Both usually have at most 20.
+const MAX_IDENTIFIER: usize = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevocationFacts {
+    /// Contents of the DER INTEGER.
+    pub serial: Box<[u8]>,
+    /// In DER.
+    pub issuer_name: Box<[u8]>,
+    pub issuer_organization: String,
+    pub issuer_common_name: String,
+    /// The first HTTP URL of a CRL that the issuer itself signs for all reasons.
+    pub crl_url: Option<String>,
+    /// The last segment of the URL for renewal information (RFC 9773, section 4.1).
+    pub ari_id: Option<String>,
+}
+
+impl RevocationFacts {
+    pub fn read(leaf: &[u8]) -> Option<Self> {
+        let (_, leaf) = X509Certificate::from_der(leaf).ok()?;
+        let issuer = leaf.issuer();
+        Some(Self {
+            serial: leaf.raw_serial().into(),
+            issuer_name: issuer.as_raw().into(),
+            issuer_organization: issuer
+                .iter_organization()
+                .find_map(|it| it.as_str().ok())
+                .unwrap_or("")
+                .into(),
+            issuer_common_name: issuer
+                .iter_common_name()
+                .find_map(|it| it.as_str().ok())
+                .unwrap_or("")
+                .into(),
+            crl_url: crl_url(&leaf).map(str::to_owned),
+            ari_id: ari_id(&leaf),
+        })
+    }
+}
+
+fn crl_url<'a>(leaf: &'a X509Certificate<'_>) -> Option<&'a str> {
+    let points = leaf.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::CRLDistributionPoints(points) => Some(points),
+        _ => None,
+    })?;
+    let complete = points.iter().filter(|point| point.reasons.is_none() && point.crl_issuer.is_none());
+    let mut names = complete.flat_map(|point| match &point.distribution_point {
+        Some(DistributionPointName::FullName(names)) => names.as_slice(),
+        _ => &[],
+    });
+    names.find_map(|name| match name {
+        GeneralName::URI(url) if is_http(url) => Some(*url),
+        _ => None,
+    })
+}
+
+fn ari_id(leaf: &X509Certificate<'_>) -> Option<String> {
+    let key = leaf.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(authority) => authority.key_identifier.as_ref(),
+        _ => None,
+    })?;
+    let encode =
+        |bytes: &[u8]| (1..=MAX_IDENTIFIER).contains(&bytes.len()).then(|| BASE64URL_NOPAD.encode(bytes));
+    Some(format!("{}.{}", encode(key.0)?, encode(leaf.raw_serial())?))
+}
+
+/// Whether a public CA issued the chain. Any certificate can claim the name of one.
+pub fn is_publicly_trusted(pair: &KeyPair) -> bool {
+    chains_to(pair, webpki_roots::TLS_SERVER_ROOTS)
+}
+
+fn chains_to(pair: &KeyPair, roots: &[TrustAnchor<'_>]) -> bool {
+    let Some((leaf, others)) = pair.certified.cert.split_first() else { return false };
+    let start = Duration::from_secs(u64::try_from(pair.accepted_from).unwrap_or(0));
+    let (time, usage) = (UnixTime::since_unix_epoch(start), KeyUsage::server_auth());
+    EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
+        leaf.verify_for_usage(ALL_VERIFICATION_ALGS, roots, others, time, usage, None, None).is_ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::certificates::Authority;
+
+    #[test]
+    fn reads_the_first_http_url_and_the_identifier_for_ari() {
+        let ca = Authority::new("Issuing CA");
+        let urls = ["ldap://directory/crl", "http://a.example/1.crl", "http://b.example/1.crl"];
+        let pair = ca.leaf(&["a.test"]).serial(0x8765_4321).crl_urls(&urls).issue().parse();
+        let facts = RevocationFacts::read(pair.leaf()).unwrap();
+        assert_eq!(facts.crl_url.as_deref(), Some(urls[1]));
+        assert_eq!(facts.issuer_common_name, "Issuing CA");
+        // The serial number of the example in RFC 9773, which needs a leading zero.
+        assert_eq!(
+            facts.ari_id.unwrap().split_once('.').map(|(key, serial)| (key.len(), serial)),
+            Some((27, "AIdlQyE"))
+        );
+        let only_ldap = ca.leaf(&["a.test"]).crl_urls(&urls[..1]).issue().parse();
+        assert_eq!(RevocationFacts::read(only_ldap.leaf()).unwrap().crl_url, None);
+    }
+
+    #[test]
+    fn the_name_of_a_root_does_not_make_a_chain_trusted() {
+        let root = Authority::new("ISRG Root X1");
+        let (pair, der) = (root.intermediate("E7").pair(&["a.test"]), root.der());
+        assert!(chains_to(&pair, &[webpki::anchor_from_trusted_cert(&der).unwrap()]));
+        assert!(!is_publicly_trusted(&pair));
+    }
+}

@@ -1,0 +1,168 @@
+//! Checks the served certificates against their CRLs and the renewal information of their CAs
+//! (`docs/adr/0054-one-revocation-verdict.md`).
+//!
+//! [`run`] receives the certificates and starts a task for each CRL (`lists`) and for each certificate with a known
+//! ACME directory (`ari`). The tasks write to `results`, whose changes become events for the store.
+
+mod ari;
+mod budget;
+mod context;
+mod http;
+mod lists;
+mod metrics;
+mod options;
+pub(crate) mod renewal_info;
+mod results;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_certs::map::Certificate;
+use portcullis_certs::revocation::CrlAnswer;
+use portcullis_certs::revocation::certificate::RevocationFacts;
+use tokio::sync::mpsc;
+use tokio::task::coop::consume_budget;
+use tokio::time::sleep;
+
+use crate::Batch;
+use ari::Directories;
+pub use context::Environment;
+use context::{Context, Task};
+use lists::{Lists, Membership};
+pub use metrics::RevocationMetrics;
+pub use options::Options;
+use results::{Leaf, Results};
+
+pub enum Update {
+    /// Adds a certificate, or replaces the one with the same leaf.
+    Add(Arc<Certificate>),
+    Remove(Leaf),
+    /// Whether OCSP fails to give the status of a certificate with a responder. Only then is its CRL downloaded.
+    OcspFails(Leaf, bool),
+    Options(Box<Options>),
+    /// Revocations that the previous generation found. Must be sent first.
+    Revoked(HashMap<Leaf, CrlAnswer>),
+}
+
+/// Runs on a local runtime until one of the channels is closed.
+///
+/// `updates` is unbounded so that the sender never waits; the number of its certificates limits the size.
+pub async fn run(
+    environment: Environment,
+    options: Options,
+    mut updates: mpsc::UnboundedReceiver<Update>,
+    batches: mpsc::Sender<Batch>,
+) {
+    let results = Rc::new(Results::default());
+    let mut watcher = Watcher::new(Context { environment, options, results: results.clone() });
+    let receive = async {
+        while let Some(update) = updates.recv().await {
+            watcher.update(update).await;
+        }
+    };
+    tokio::select! {
+        () = receive => {}
+        () = report(&results, &batches) => {}
+    }
+}
+
+/// Each batch causes a compile and a check of all hosts, so the pause grows with the number of certificates: one
+/// second for each thousand.
+async fn report(results: &Results, batches: &mpsc::Sender<Batch>) {
+    while batches.send(Batch { events: results.changes().await, ..Batch::default() }).await.is_ok() {
+        sleep(Duration::from_millis(100 + results.count().min(30_000) as u64)).await;
+    }
+}
+
+struct Watcher {
+    context: Rc<Context>,
+    certificates: HashMap<Leaf, Watched>,
+    lists: Lists,
+    directories: Directories,
+}
+
+/// Dropping it stops the requests for the certificate.
+struct Watched {
+    certificate: Arc<Certificate>,
+    ocsp_fails: bool,
+    crl: Option<Membership>,
+    _ari: Option<Task>,
+}
+
+impl Watcher {
+    fn new(context: Context) -> Self {
+        let context = Rc::new(context);
+        let (lists, directories) = (Lists::new(context.clone()), Directories::new(context.clone()));
+        Self { context, certificates: HashMap::new(), lists, directories }
+    }
+
+    async fn update(&mut self, update: Update) {
+        match update {
+            Update::Add(certificate) => {
+                let known = self.certificates.remove(&certificate.pair.fingerprint);
+                let ocsp_fails = known.is_some_and(|known| known.ocsp_fails);
+                self.add(certificate, ocsp_fails);
+            }
+            Update::Remove(leaf) => {
+                self.certificates.remove(&leaf);
+                self.context.results.remove(leaf);
+            }
+            Update::OcspFails(leaf, fails) => self.follow_ocsp(leaf, fails),
+            Update::Options(options) => self.reconfigure(*options).await,
+            Update::Revoked(revoked) => self.context.results.inherit(revoked),
+        }
+    }
+
+    fn add(&mut self, certificate: Arc<Certificate>, ocsp_fails: bool) {
+        let leaf = certificate.pair.fingerprint;
+        let Some(facts) = RevocationFacts::read(certificate.pair.leaf()) else { return };
+        let crl = self.join_list(&certificate, &facts, ocsp_fails);
+        let _ari = self.directories.watch(&certificate, &facts);
+        self.certificates.insert(leaf, Watched { certificate, ocsp_fails, crl, _ari });
+    }
+
+    /// A certificate that its list has revoked stays with it, because a responder may be slower than the list.
+    fn join_list(
+        &self,
+        certificate: &Certificate,
+        facts: &RevocationFacts,
+        ocsp_fails: bool,
+    ) -> Option<Membership> {
+        let (pair, results) = (&certificate.pair, &self.context.results);
+        let is_needed = pair.ocsp_responder.is_none() || ocsp_fails || results.is_revoked(&pair.fingerprint);
+        match &facts.crl_url {
+            Some(url) if is_needed && self.context.options.crl => self.lists.join(url, certificate, facts),
+            _ => {
+                results.edit(pair.fingerprint, |status| status.crl = None);
+                None
+            }
+        }
+    }
+
+    fn follow_ocsp(&mut self, leaf: Leaf, fails: bool) {
+        let Some(mut watched) = self.certificates.remove(&leaf) else { return };
+        if std::mem::replace(&mut watched.ocsp_fails, fails) != fails
+            && let Some(facts) = RevocationFacts::read(watched.certificate.pair.leaf())
+        {
+            watched.crl = None;
+            watched.crl = self.join_list(&watched.certificate, &facts, fails);
+        }
+        self.certificates.insert(leaf, watched);
+    }
+
+    /// Restarts all checks. Their results stay until there are new ones.
+    async fn reconfigure(&mut self, options: Options) {
+        let (environment, results) = (self.context.environment.clone(), self.context.results.clone());
+        let before = std::mem::replace(self, Self::new(Context { environment, options, results }));
+        let all: Vec<_> =
+            before.certificates.into_values().map(|it| (it.certificate, it.ocsp_fails)).collect();
+        for (certificate, ocsp_fails) in all {
+            self.add(certificate, ocsp_fails);
+            consume_budget().await;
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Limits the downloads of CRLs in number and in bytes, for each namespace and in total. Namespaces take turns.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use portcullis_base::fair_queue::{FairSlots, Slot};
+use tokio::time::{Instant, sleep};
+
+use super::context::MAX_WAITERS;
+
+const MIB: u32 = 1024 * 1024;
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Concurrent downloads, which also bounds their memory.
+pub const DOWNLOADS: usize = 4;
+const DOWNLOADS_OF_NAMESPACE: usize = 2;
+/// Bytes per hour. As many may be used at once.
+pub const BYTES: u32 = 2048 * MIB;
+pub const BYTES_OF_NAMESPACE: u32 = 512 * MIB;
+/// Each request counts as at least this many bytes, so that the number of requests is limited too.
+const MIN_CHARGE: u32 = 64 * 1024;
+
+/// An hourly allowance of bytes, as the time at which it is complete again.
+#[derive(Clone, Copy)]
+struct Allowance(Instant);
+
+impl Allowance {
+    async fn available(self) {
+        sleep(self.0.saturating_duration_since(Instant::now()).saturating_sub(HOUR)).await;
+    }
+
+    fn charged(self, bytes: u32, per_hour: u32) -> Self {
+        Self(self.0.max(Instant::now()) + HOUR * bytes / per_hour)
+    }
+}
+
+pub struct Budget {
+    /// A namespace waits for its allowance here, where it holds up no other.
+    of_namespaces: FairSlots<Arc<str>>,
+    shared: FairSlots<Arc<str>>,
+    /// Without those that are complete.
+    allowances: RefCell<HashMap<Arc<str>, Allowance>>,
+    total: Cell<Allowance>,
+}
+
+/// Permission for one download.
+pub struct Turn {
+    namespace: Arc<str>,
+    _slots: [Slot<Arc<str>>; 2],
+}
+
+/// Charges the received bytes when it is dropped, so that failed and aborted downloads count too.
+pub struct Meter<'a> {
+    budget: &'a Budget,
+    namespace: Arc<str>,
+    pub received: Arc<AtomicUsize>,
+}
+
+impl Drop for Meter<'_> {
+    fn drop(&mut self) {
+        self.budget.charge(&self.namespace, self.received.load(Ordering::Relaxed));
+    }
+}
+
+impl Budget {
+    pub fn new() -> Self {
+        Self {
+            of_namespaces: FairSlots::new(usize::MAX, DOWNLOADS_OF_NAMESPACE, MAX_WAITERS),
+            shared: FairSlots::new(DOWNLOADS, DOWNLOADS_OF_NAMESPACE, MAX_WAITERS),
+            allowances: RefCell::default(),
+            total: Cell::new(Allowance(Instant::now())),
+        }
+    }
+
+    pub async fn turn(&self, namespace: Arc<str>) -> Turn {
+        let own = acquire(&self.of_namespaces, &namespace).await;
+        self.allowance_of(&namespace).available().await;
+        let shared = acquire(&self.shared, &namespace).await;
+        self.total.get().available().await;
+        Turn { namespace, _slots: [own, shared] }
+    }
+
+    pub fn meter(&self, turn: &Turn) -> Meter<'_> {
+        Meter { budget: self, namespace: turn.namespace.clone(), received: Arc::default() }
+    }
+
+    fn charge(&self, namespace: &Arc<str>, bytes: usize) {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).max(MIN_CHARGE);
+        self.total.set(self.total.get().charged(bytes, BYTES));
+        let own = self.allowance_of(namespace).charged(bytes, BYTES_OF_NAMESPACE);
+        let (mut allowances, now) = (self.allowances.borrow_mut(), Instant::now());
+        allowances.retain(|_, allowance| allowance.0 > now);
+        allowances.insert(namespace.clone(), own);
+    }
+
+    fn allowance_of(&self, namespace: &str) -> Allowance {
+        self.allowances.borrow().get(namespace).copied().unwrap_or(Allowance(Instant::now()))
+    }
+}
+
+/// Waits for a slot, also if the queue is full.
+pub async fn acquire(slots: &FairSlots<Arc<str>>, namespace: &Arc<str>) -> Slot<Arc<str>> {
+    loop {
+        match slots.acquire(namespace.clone()).await {
+            Some(slot) => return slot,
+            None => sleep(Duration::from_secs(60)).await,
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! State and dependencies that all tasks share.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+use portcullis_base::clock;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::Certificate;
+use portcullis_certs::revocation::certificate::is_publicly_trusted;
+use tokio::task::{JoinHandle, spawn_local};
+
+use super::http::{self, Get, Outcome};
+use super::metrics::RevocationMetrics;
+use super::options::Options;
+use super::results::Results;
+
+/// Waiters in a queue. Each certificate has at most one in each; beyond the limit, they try again later.
+pub const MAX_WAITERS: usize = 200_000;
+
+pub struct Context {
+    pub environment: Environment,
+    pub options: Options,
+    pub results: Rc<Results>,
+}
+
+/// External dependencies, which tests replace.
+#[derive(Clone)]
+pub struct Environment {
+    /// In Unix seconds.
+    pub(super) clock: Rc<dyn Fn() -> i64>,
+    pub(super) get: Rc<dyn Fn(Get) -> LocalBoxFuture<'static, Outcome>>,
+    pub(super) is_publicly_trusted: fn(&KeyPair) -> bool,
+    pub(super) metrics: RevocationMetrics,
+}
+
+impl Environment {
+    pub fn system(metrics: RevocationMetrics) -> Self {
+        let get = Rc::new(|get| Box::pin(http::get(get)) as _);
+        Self { clock: Rc::new(clock::now), get, is_publicly_trusted, metrics }
+    }
+}
+
+impl Context {
+    pub fn now(&self) -> i64 {
+        (self.environment.clock)()
+    }
+}
+
+/// Empty for the gateway's own certificates.
+pub fn namespace(certificate: &Certificate) -> Arc<str> {
+    certificate.secret.as_ref().map(|secret| secret.namespace.clone()).unwrap_or_default()
+}
+
+/// A task that is aborted when this is dropped.
+pub struct Task(JoinHandle<()>);
+
+impl Task {
+    pub fn spawn(future: impl Future<Output = ()> + 'static) -> Self {
+        Self(spawn_local(future))
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

@@ -1,0 +1,295 @@
+//! Downloads each CRL for all certificates that refer to it. Only their entries are kept, so a certificate that is
+//! added later needs a new download.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{HashMap, HashSet};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use http::StatusCode;
+use http::header::{
+    ETAG, HeaderMap, HeaderName, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED,
+};
+use portcullis_base::http_exchange::ExchangeError;
+use portcullis_base::names::responder::ResponderUrl;
+use portcullis_certs::map::Certificate;
+use portcullis_certs::ocsp::schedule::retry_delay;
+use portcullis_certs::revocation::CrlAnswer;
+use portcullis_certs::revocation::certificate::RevocationFacts;
+use portcullis_certs::revocation::crl::{self, CrlError, Excerpt, Scope};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use super::budget::{Budget, Turn};
+use super::context::{Context, Task, namespace};
+use super::http::{Get, HttpError};
+use super::results::Leaf;
+
+/// In bytes.
+pub const MAX_LIST: usize = 10 * 1024 * 1024;
+/// A CA can publish a new list long before `nextUpdate`.
+const MAX_INTERVAL: Duration = Duration::from_secs(3600);
+/// Certificates that are added within this time share the next download.
+const MIN_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error(transparent)]
+    Invalid(#[from] CrlError),
+    #[error("the CRL is older than the previous one")]
+    Outdated,
+}
+
+type Running = RefCell<HashMap<Scope, (Rc<List>, Task)>>;
+
+pub struct Lists {
+    context: Rc<Context>,
+    budget: Rc<Budget>,
+    running: Rc<Running>,
+}
+
+struct List {
+    scope: Scope,
+    /// Never empty while the task runs.
+    members: RefCell<HashMap<Leaf, Member>>,
+    /// A certificate was added since the last attempt.
+    has_new: Cell<bool>,
+    joined: Notify,
+}
+
+struct Member {
+    serial: Box<[u8]>,
+    namespace: Arc<str>,
+    not_after: i64,
+}
+
+/// Keeps a certificate in its list. The task of the list ends with its last member.
+pub struct Membership {
+    leaf: Leaf,
+    list: Rc<List>,
+    running: Weak<Running>,
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        let mut members = self.list.members.borrow_mut();
+        members.remove(&self.leaf);
+        if let Some(running) = self.running.upgrade().filter(|_| members.is_empty()) {
+            running.borrow_mut().remove(&self.list.scope);
+        }
+    }
+}
+
+impl Lists {
+    pub fn new(context: Rc<Context>) -> Self {
+        Self { context, budget: Rc::new(Budget::new()), running: Rc::default() }
+    }
+
+    /// `None` if the list cannot be used, which the status of the certificate then explains.
+    pub fn join(&self, url: &str, certificate: &Certificate, facts: &RevocationFacts) -> Option<Membership> {
+        let (pair, leaf) = (&certificate.pair, certificate.pair.fingerprint);
+        let list = match pair.certified.cert.get(1) {
+            Some(issuer) => self.start(Scope {
+                url: url.into(),
+                issuer: issuer.clone(),
+                issuer_name: facts.issuer_name.clone(),
+            }),
+            None => {
+                Err("the chain lacks the issuer, which signs the CRL: add its certificate to the Secret"
+                    .into())
+            }
+        };
+        self.context.results.edit_crl(leaf, |check| check.error = list.as_ref().err().cloned());
+        let list = list.ok()?;
+        let (serial, namespace) = (facts.serial.clone(), namespace(certificate));
+        list.members.borrow_mut().insert(leaf, Member { serial, namespace, not_after: pair.not_after });
+        list.has_new.set(true);
+        list.joined.notify_one();
+        Some(Membership { leaf, list, running: Rc::downgrade(&self.running) })
+    }
+
+    fn start(&self, scope: Scope) -> Result<Rc<List>, Arc<str>> {
+        if let Some((list, _)) = self.running.borrow().get(&scope) {
+            return Ok(list.clone());
+        }
+        let replacement = self.context.options.ocsp.overrides.get(&scope.url);
+        let url = replacement.cloned().map_or_else(|| ResponderUrl::parse(&scope.url), Ok);
+        let url = url.map_err(|error| format!("the URL of the CRL is not allowed: {error}"))?;
+        let (members, has_new, joined) = Default::default();
+        let list = Rc::new(List { scope: scope.clone(), members, has_new, joined });
+        let downloader = Downloader {
+            context: self.context.clone(),
+            list: list.clone(),
+            url,
+            trusted: replacement.is_some(),
+            known: None,
+        };
+        self.running
+            .borrow_mut()
+            .insert(scope, (list.clone(), Task::spawn(downloader.run(self.budget.clone()))));
+        Ok(list)
+    }
+}
+
+struct Downloader {
+    context: Rc<Context>,
+    list: Rc<List>,
+    url: ResponderUrl,
+    trusted: bool,
+    known: Option<Known>,
+}
+
+/// The last valid list.
+struct Known {
+    this_update: i64,
+    next_update: i64,
+    /// For a conditional request; `None` unless all members were looked up in this list.
+    condition: Option<(HeaderName, HeaderValue)>,
+}
+
+impl Downloader {
+    async fn run(mut self, budget: Rc<Budget>) {
+        let mut failures = 0;
+        loop {
+            let mut delay = MAX_INTERVAL;
+            // CAs remove expired certificates from their lists.
+            let now = self.context.now();
+            if self.list.members.borrow().values().any(|member| member.not_after >= now) {
+                let result = self.attempt(&budget).await;
+                failures = if result.is_ok() { 0 } else { failures + 1 };
+                self.conclude(result);
+                delay = self.delay(failures);
+            } else {
+                self.list.has_new.set(false);
+            }
+            sleep(MIN_INTERVAL).await;
+            let joined = async {
+                while !self.list.has_new.get() {
+                    self.list.joined.notified().await;
+                }
+            };
+            let _ = timeout(delay.saturating_sub(MIN_INTERVAL), joined).await;
+        }
+    }
+
+    /// The first turn of any namespace with a member, so that one which has used up its budget delays no other.
+    async fn turn(&self, budget: &Budget) -> Turn {
+        let (mut queued, mut turns) = (HashSet::new(), FuturesUnordered::new());
+        loop {
+            for member in self.list.members.borrow().values() {
+                if queued.insert(member.namespace.clone()) {
+                    turns.push(budget.turn(member.namespace.clone()));
+                }
+            }
+            tokio::select! {
+                Some(turn) = turns.next() => return turn,
+                () = self.list.joined.notified() => {}
+            }
+        }
+    }
+
+    /// Returns whether there was a list in the response.
+    async fn attempt(&mut self, budget: &Budget) -> Result<bool, Failure> {
+        let turn = self.turn(budget).await;
+        let is_needed = self.list.has_new.take() || self.remaining().is_none();
+        if let Some(known) = self.known.as_mut().filter(|_| is_needed) {
+            known.condition = None;
+        }
+        let header = self.known.as_ref().and_then(|known| known.condition.clone());
+        let is_conditional = header.is_some();
+        let meter = budget.meter(&turn);
+        let outcome = (self.context.environment.get)(Get {
+            url: self.url.clone(),
+            trusted: self.trusted,
+            header,
+            roots: vec![self.list.scope.issuer.clone()],
+            max_body: MAX_LIST,
+            settings: self.context.options.ocsp.clone(),
+            received: meter.received.clone(),
+        })
+        .await;
+        drop(meter);
+        let (head, body) = outcome?.into_parts();
+        match head.status {
+            StatusCode::OK => {}
+            StatusCode::NOT_MODIFIED if is_conditional => return Ok(false),
+            status => return Err(HttpError::from(ExchangeError::Status(status)).into()),
+        }
+
+        let serials: HashSet<_> = self.list.members.borrow().values().map(|it| it.serial.clone()).collect();
+        let (scope, now) = (self.list.scope.clone(), self.context.now());
+        // The turn limits the bodies in memory, so it ends with this one, also if the task is aborted.
+        let verify = move || (crl::verify(&body, &scope, &serials, now), serials, turn);
+        let (excerpt, serials, _) = spawn_blocking(verify).await.map_err(|_| CrlError::Malformed)?;
+        self.accept(&excerpt?, &serials, &head.headers).map(|()| true)
+    }
+
+    fn accept(
+        &mut self,
+        excerpt: &Excerpt,
+        serials: &HashSet<Box<[u8]>>,
+        headers: &HeaderMap,
+    ) -> Result<(), Failure> {
+        let &Excerpt { this_update, next_update, .. } = excerpt;
+        // A cache or an attacker can replay a list from before a revocation.
+        if self.known.as_ref().is_some_and(|known| known.this_update > this_update) {
+            return Err(Failure::Outdated);
+        }
+        let mut has_new = false;
+        for (leaf, Member { serial, .. }) in &*self.list.members.borrow() {
+            if !serials.contains(serial) {
+                has_new = true;
+                continue;
+            }
+            let answer = CrlAnswer { this_update, revocation: excerpt.revoked.get(serial).copied() };
+            self.context.results.edit_crl(*leaf, |check| {
+                check.answer = check.answer.filter(|known| !answer.supersedes(known)).or(Some(answer));
+            });
+        }
+        self.list.has_new.set(has_new);
+        let validator = |name, condition| Some((condition, headers.get(name)?.clone()));
+        let condition =
+            validator(ETAG, IF_NONE_MATCH).or_else(|| validator(LAST_MODIFIED, IF_MODIFIED_SINCE));
+        self.known = Some(Known { this_update, next_update, condition });
+        Ok(())
+    }
+
+    /// Records the error. "Not revoked" ends with the validity of its list; a revocation stays.
+    fn conclude(&self, result: Result<bool, Failure>) {
+        let label = match &result {
+            Ok(true) => "ok",
+            Ok(false) => "not_modified",
+            Err(Failure::Http(error)) => error.label(),
+            Err(Failure::Invalid(_) | Failure::Outdated) => "invalid",
+        };
+        self.context.environment.metrics.count("crl", label);
+        let error: Option<Arc<str>> = result.err().map(|failure| format!("{}: {failure}", self.url).into());
+        let is_expired = self.remaining().is_none();
+        for leaf in self.list.members.borrow().keys() {
+            self.context.results.edit_crl(*leaf, |check| {
+                check.error.clone_from(&error);
+                check.answer.take_if(|answer| is_expired && answer.revocation.is_none());
+            });
+        }
+    }
+
+    fn delay(&self, failures: u32) -> Duration {
+        let (chance, remaining) = (fastrand::f64(), self.remaining());
+        match failures {
+            0 => (remaining.unwrap_or_default() / 2).min(MAX_INTERVAL).mul_f64(1.0 - chance / 10.0),
+            _ => retry_delay(failures, chance).min(remaining.unwrap_or(MAX_INTERVAL)),
+        }
+    }
+
+    /// Time until `nextUpdate`; `None` without a valid list.
+    fn remaining(&self) -> Option<Duration> {
+        let seconds = self.known.as_ref()?.next_update.saturating_sub(self.context.now());
+        (seconds > 0).then(|| Duration::from_secs(seconds.cast_unsigned()))
+    }
+}

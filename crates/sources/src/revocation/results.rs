@@ -1,0 +1,83 @@
+//! The status of each checked certificate, and its changes that the store has not received yet.
+
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use portcullis_certs::revocation::{Check, CrlAnswer, RevocationStatus};
+use portcullis_store::Event;
+use tokio::sync::Notify;
+
+/// SHA-256 of a leaf certificate in DER.
+pub type Leaf = [u8; 32];
+
+/// Beyond this limit, revocations of certificates that are not served are dropped.
+const MAX_REVOKED: usize = 10_000;
+
+#[derive(Default)]
+pub struct Results {
+    statuses: RefCell<HashMap<Leaf, Arc<RevocationStatus>>>,
+    /// Served or not, because an Ingress can be deleted and created again while the CRL is unavailable.
+    revoked: RefCell<HashMap<Leaf, CrlAnswer>>,
+    unreported: RefCell<HashSet<Leaf>>,
+    changed: Notify,
+}
+
+impl Results {
+    pub fn count(&self) -> usize {
+        self.statuses.borrow().len()
+    }
+
+    pub fn inherit(&self, revoked: HashMap<Leaf, CrlAnswer>) {
+        self.revoked.borrow_mut().extend(revoked);
+    }
+
+    pub fn is_revoked(&self, leaf: &Leaf) -> bool {
+        self.revoked.borrow().contains_key(leaf)
+    }
+
+    pub fn edit(&self, leaf: Leaf, edit: impl FnOnce(&mut RevocationStatus)) {
+        let (mut statuses, empty) = (self.statuses.borrow_mut(), RevocationStatus::default());
+        let before = statuses.get(&leaf).map_or(&empty, |status| status);
+        let mut status = before.clone();
+        edit(&mut status);
+        if status == *before {
+            return;
+        }
+        if status == empty {
+            statuses.remove(&leaf);
+        } else {
+            statuses.insert(leaf, Arc::new(status));
+        }
+        self.unreported.borrow_mut().insert(leaf);
+        self.changed.notify_one();
+    }
+
+    /// Edits the result of the CRL, which starts with a known revocation.
+    pub fn edit_crl(&self, leaf: Leaf, edit: impl FnOnce(&mut Check<CrlAnswer>)) {
+        let mut revoked = self.revoked.borrow_mut();
+        self.edit(leaf, |status| {
+            let check = status.crl.get_or_insert(Check { answer: revoked.remove(&leaf), error: None });
+            edit(check);
+            revoked.extend(check.answer.filter(|it| it.revocation.is_some()).map(|answer| (leaf, answer)));
+        });
+        if revoked.len() > MAX_REVOKED + self.count() {
+            let statuses = self.statuses.borrow();
+            revoked.retain(|leaf, _| statuses.contains_key(leaf));
+        }
+    }
+
+    pub fn remove(&self, leaf: Leaf) {
+        self.edit(leaf, |status| *status = RevocationStatus::default());
+    }
+
+    /// Waits for changes.
+    pub async fn changes(&self) -> Vec<Event> {
+        while self.unreported.borrow().is_empty() {
+            self.changed.notified().await;
+        }
+        let statuses = self.statuses.borrow();
+        let event = |leaf| Event::Revocation(leaf, statuses.get(&leaf).cloned());
+        self.unreported.take().into_iter().map(event).collect()
+    }
+}

@@ -1,0 +1,131 @@
+//! The checks with a paused clock and servers that are functions. Only `network` opens connections.
+
+mod ari;
+mod lists;
+mod network;
+
+use std::cell::RefCell;
+
+use ::http::Response;
+use bytes::Bytes;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::revocation::{RevocationStatus, Verdict};
+use portcullis_certs::stapler::OcspSettings;
+use portcullis_certs::testing::certificates::{Authority, Leaf as Builder};
+use portcullis_settings::Settings;
+use portcullis_store::Event;
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::Instant;
+
+use super::http::{Get, HttpError, Outcome};
+use super::*;
+
+const START: i64 = 1_800_000_000;
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+
+/// Gets the request and the time. Without a response, the request times out after a minute.
+type Server = Box<dyn Fn(&Get, i64) -> Option<Outcome>>;
+
+struct Bench {
+    updates: mpsc::UnboundedSender<Update>,
+    server: Rc<RefCell<Server>>,
+    /// Seconds since the start, and URL.
+    requests: Rc<RefCell<Vec<(i64, String)>>>,
+    statuses: Rc<RefCell<HashMap<Leaf, Arc<RevocationStatus>>>>,
+}
+
+async fn bench(test: impl AsyncFnOnce(Bench)) {
+    LocalSet::new().run_until(async { test(Bench::start()).await }).await;
+}
+
+impl Bench {
+    fn start() -> Self {
+        let ((updates, inbox), (outbox, mut batches)) =
+            (mpsc::unbounded_channel(), mpsc::channel::<Batch>(1));
+        let server = Rc::new(RefCell::new(Box::new(|_: &Get, _| None) as Server));
+        let bench = Self { updates, server, requests: Rc::default(), statuses: Rc::default() };
+        let (server, requests, statuses) =
+            (bench.server.clone(), bench.requests.clone(), bench.statuses.clone());
+        let started = Instant::now();
+        let clock = move || START + started.elapsed().as_secs().cast_signed();
+        let get = move |get: Get| {
+            requests.borrow_mut().push((clock() - START, get.url.to_string()));
+            let outcome = server.borrow()(&get, clock());
+            Box::pin(async move {
+                sleep(Duration::from_millis(if outcome.is_some() { 10 } else { 60_000 })).await;
+                outcome.unwrap_or(Err(HttpError::Timeout))
+            }) as _
+        };
+        let environment = Environment {
+            clock: Rc::new(clock),
+            get: Rc::new(get),
+            is_publicly_trusted: |pair| pair.names.iter().all(|name| name.to_string() != "forged.test"),
+            metrics: RevocationMetrics::default(),
+        };
+        spawn_local(run(
+            environment,
+            Options::new(&Settings::default(), OcspSettings::default()),
+            inbox,
+            outbox,
+        ));
+        spawn_local(async move {
+            while let Some(batch) = batches.recv().await {
+                for event in batch.events {
+                    match event {
+                        Event::Revocation(leaf, Some(status)) => statuses.borrow_mut().insert(leaf, status),
+                        Event::Revocation(leaf, None) => statuses.borrow_mut().remove(&leaf),
+                        other => panic!("{other:?}"),
+                    };
+                }
+            }
+        });
+        bench
+    }
+
+    fn serve(&self, server: impl Fn(&Get, i64) -> Option<Outcome> + 'static) {
+        *self.server.borrow_mut() = Box::new(server);
+    }
+
+    fn send(&self, update: Update) {
+        assert!(self.updates.send(update).is_ok());
+    }
+
+    fn set(&self, settings: &Settings, ocsp: OcspSettings) {
+        self.send(Update::Options(Options::new(settings, ocsp).into()));
+    }
+
+    fn add(&self, namespace: &str, leaf: Builder<'_>) -> Arc<Certificate> {
+        let (pair, secret) = (Arc::new(leaf.issue().parse()), Some(ObjectName::new(namespace, "tls")));
+        let certificate = Arc::new(Certificate { pair, secret, handshakes: Arc::default() });
+        self.send(Update::Add(certificate.clone()));
+        certificate
+    }
+
+    /// Advances the paused clock. Returns the requests since the last call.
+    async fn after(&self, seconds: i64) -> Vec<(i64, String)> {
+        sleep(Duration::from_secs(seconds.cast_unsigned())).await;
+        self.requests.take()
+    }
+
+    fn verdict(&self, certificate: &Certificate) -> Verdict {
+        Verdict::of(None, self.statuses.borrow().get(&certificate.pair.fingerprint).map(|it| &**it))
+    }
+
+    fn error(&self, certificate: &Certificate) -> String {
+        let RevocationStatus { crl, ari } = (*self.statuses.borrow()[&certificate.pair.fingerprint]).clone();
+        crl.and_then(|it| it.error).or(ari.and_then(|it| it.error)).unwrap_or_default().to_string()
+    }
+}
+
+/// Valid from the start for 90 days.
+fn leaf(ca: &Authority, serial: u64) -> Builder<'_> {
+    ca.leaf(&["a.test"]).serial(serial).valid(START, START + 90 * DAY)
+}
+
+fn respond(status: u16, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Option<Outcome> {
+    let head = headers
+        .iter()
+        .fold(Response::builder().status(status), |head, (name, value)| head.header(*name, *value));
+    Some(Ok(head.body(body.into()).unwrap()))
+}

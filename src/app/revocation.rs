@@ -1,0 +1,61 @@
+//! Interface to the checks with CRLs and ARI: sends them settings, certificates and the failures of OCSP.
+
+use std::collections::HashMap;
+
+use portcullis_certs::ocsp::{OcspState, OcspStatus};
+use portcullis_certs::revocation::CrlAnswer;
+use portcullis_compile::staples::Demand;
+use portcullis_settings::Settings;
+use portcullis_sources::Batch;
+use portcullis_sources::revocation::{Environment, Options, RevocationMetrics, Update, run};
+use tokio::sync::mpsc;
+
+use super::stapler::ocsp_settings;
+
+pub(super) struct RevocationChecks {
+    options: Options,
+    pub metrics: RevocationMetrics,
+    updates: mpsc::UnboundedSender<Update>,
+    /// `None` after the start.
+    inbox: Option<mpsc::UnboundedReceiver<Update>>,
+}
+
+impl RevocationChecks {
+    /// `revoked` is from the previous generation, by the SHA-256 digest of the certificate.
+    pub fn new(settings: &Settings, revoked: HashMap<[u8; 32], CrlAnswer>) -> Self {
+        let (updates, inbox) = mpsc::unbounded_channel();
+        let options = Options::new(settings, ocsp_settings(settings));
+        let checks = Self { options, metrics: RevocationMetrics::default(), updates, inbox: Some(inbox) };
+        checks.send(Update::Revoked(revoked));
+        checks
+    }
+
+    pub fn start(&mut self, batches: mpsc::Sender<Batch>) {
+        let Some(inbox) = self.inbox.take() else { return };
+        let environment = Environment::system(self.metrics.clone());
+        tokio::task::spawn_local(run(environment, self.options.clone(), inbox, batches));
+    }
+
+    pub fn follow(&self, demand: &Demand) {
+        demand.wanted.iter().for_each(|certificate| self.send(Update::Add(certificate.clone())));
+        demand.dropped.iter().for_each(|leaf| self.send(Update::Remove(*leaf)));
+    }
+
+    pub fn follow_ocsp(&self, status: &OcspStatus) {
+        let fails = matches!(status.state, OcspState::Error | OcspState::Unknown);
+        self.send(Update::OcspFails(status.fingerprint, fails));
+    }
+
+    pub fn set(&mut self, settings: &Settings) {
+        let options = Options::new(settings, ocsp_settings(settings));
+        if options != self.options {
+            self.options = options;
+            self.send(Update::Options(self.options.clone().into()));
+        }
+    }
+
+    fn send(&self, update: Update) {
+        // The task runs until the process exits.
+        let _ = self.updates.send(update);
+    }
+}
