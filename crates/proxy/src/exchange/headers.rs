@@ -172,6 +172,18 @@ fn strip_claims(headers: &mut HeaderMap) {
     }
 }
 
+/// The first `Host`. Clients send it before other fields, so a search is faster than a hash.
+#[inline]
+pub fn host(headers: &HeaderMap) -> Option<&HeaderValue> {
+    headers.iter().find_map(|(name, value)| (name == HOST).then_some(value))
+}
+
+/// Whether any field has more than one line.
+#[inline]
+pub fn has_repeated_names(headers: &HeaderMap) -> bool {
+    headers.len() > headers.keys_len()
+}
+
 /// Joins the lines of a field (RFC 9110, section 5.3). Returns `None` if it is missing or empty.
 pub fn joined(headers: &HeaderMap, name: &HeaderName, separator: &[u8]) -> Option<HeaderValue> {
     let lines: Vec<&[u8]> = headers.get_all(name).iter().map(HeaderValue::as_bytes).collect();
@@ -181,11 +193,10 @@ pub fn joined(headers: &HeaderMap, name: &HeaderName, separator: &[u8]) -> Optio
 
 /// Joins `Cookie` fields, which HTTP/2 clients may split (RFC 9113, section 8.2.3).
 pub fn join_cookies(headers: &mut HeaderMap) {
-    let mut crumbs = headers.get_all(COOKIE).iter();
-    if crumbs.next().is_none() || crumbs.next().is_none() {
-        return;
-    }
-    if let Some(cookie) = joined(headers, &COOKIE, b"; ") {
+    if has_repeated_names(headers)
+        && headers.get_all(COOKIE).iter().nth(1).is_some()
+        && let Some(cookie) = joined(headers, &COOKIE, b"; ")
+    {
         headers.insert(COOKIE, cookie);
     }
 }

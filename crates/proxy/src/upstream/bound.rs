@@ -136,7 +136,7 @@ impl Preference for SelectedEndpoints<'_> {
 
 fn has_credentials(headers: &HeaderMap) -> bool {
     let has = |name| headers.get_all(name).iter().any(|value| has_bound_scheme(value.as_bytes()));
-    has(&AUTHORIZATION) || has(&PROXY_AUTHORIZATION)
+    headers.keys().any(|name| (name == AUTHORIZATION || name == PROXY_AUTHORIZATION) && has(name))
 }
 
 /// Compares only the start, because backends differ in what may follow the name of the scheme.

@@ -31,16 +31,16 @@ pub fn read_head(
         HeadFault::Malformed => HeadError::HeaderBlock,
         HeadFault::TooLarge => HeadError::TooLarge,
     })?;
-    let host = head.headers.get(HOST).and_then(|host| host.to_str().ok());
+    let host = || head.headers.get(HOST).and_then(|host| host.to_str().ok());
     if let Some(second) = &head.second_host {
         let second = second.to_str().ok().and_then(|host| canonical_host(host).ok());
-        if second.is_none() || second != host.and_then(|host| canonical_host(host).ok()) {
+        if second.is_none() || second != host().and_then(|host| canonical_host(host).ok()) {
             return Err(HeadError::Host);
         }
     }
     let (mut request, is_extended_connect) = (Request::new(()), head.is_extended_connect());
     *request.uri_mut() = if head.method == Method::CONNECT && !is_extended_connect {
-        host.and_then(|host| Uri::try_from(host).ok()).ok_or(HeadError::Host)?
+        host().and_then(|host| Uri::try_from(host).ok()).ok_or(HeadError::Host)?
     } else {
         let path = std::str::from_utf8(&head.path).map_err(|_| HeadError::RequestLine)?;
         // RFC 9113, section 8.3.1.

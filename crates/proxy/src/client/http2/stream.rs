@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, DATE, EXPECT, Entry};
+use http::header::{CONTENT_LENGTH, DATE, EXPECT};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::stall::Stall;
@@ -198,13 +198,14 @@ async fn read_empty_body<B: RequestStream>(mut body: StreamBody<B>) -> Result<Re
 fn finish_head<B: DownloadBody>(response: Response<B>, bodiless: bool) -> (StatusCode, HeaderMap, Option<B>) {
     let (http::response::Parts { status, mut headers, .. }, body) = response.into_parts();
     let bodiless = bodiless || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    if let Some(length @ 1..) = body.size_hint().exact()
-        && let Entry::Vacant(entry) = headers.entry(CONTENT_LENGTH)
-    {
-        entry.insert(HeaderValue::from(length));
+    let (has_length, has_date) = headers.keys().fold((false, false), |(length, date), name| {
+        (length | (name == CONTENT_LENGTH), date | (name == DATE))
+    });
+    if !has_length && let Some(length @ 1..) = body.size_hint().exact() {
+        headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
     }
-    if let Entry::Vacant(entry) = headers.entry(DATE) {
-        entry.insert(date::now());
+    if !has_date {
+        headers.insert(DATE, date::now());
     }
     let ends = bodiless || body.is_end_stream();
     (status, headers, (!ends).then_some(body))

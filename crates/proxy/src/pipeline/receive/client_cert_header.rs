@@ -29,7 +29,10 @@ pub fn set(
         AppendForward | SanitizeSet => client.and_then(|client| client.element(by)).cloned(),
         Sanitize | ForwardOnly | AlwaysForwardOnly => None,
     };
-    headers.remove(X_FORWARDED_CLIENT_CERT);
+    // Hashing the long name takes longer than a pass over the usual number of fields.
+    if headers.keys().any(|name| name == X_FORWARDED_CLIENT_CERT) {
+        headers.remove(X_FORWARDED_CLIENT_CERT);
+    }
     let value = match (kept, own) {
         (Some(kept), Some(own)) => {
             HeaderValue::from_bytes(&[kept.as_bytes(), b",", own.as_bytes()].concat()).ok()

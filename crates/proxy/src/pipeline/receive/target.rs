@@ -12,14 +12,14 @@ use portcullis_snapshot::paths::{PathError, canonical_path, forwarded_path};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::client::body::RequestBody;
+use crate::exchange::headers::{self, has_repeated_names};
 use crate::exchange::original_target::OriginalTarget;
 use crate::pipeline::refusal::Refusal;
 
 /// Returns the Host header or the authority of the request target. HTTP/1.0 requests may have neither.
 pub fn authority(request: &Request<RequestBody>) -> Result<Option<HeaderValue>, Box<Refusal>> {
-    let mut hosts = request.headers().get_all(HOST).iter();
-    let field = hosts.next();
-    if hosts.next().is_some() {
+    let (fields, field) = (request.headers(), headers::host(request.headers()));
+    if has_repeated_names(fields) && fields.get_all(HOST).iter().nth(1).is_some() {
         return Err(Refusal::bad_request("the request has more than one Host"));
     }
     let Some(target) = request.uri().authority() else {
@@ -47,12 +47,11 @@ pub fn host<'a>(
     sni: Option<&'a str>,
 ) -> Result<Option<Cow<'a, str>>, Box<Refusal>> {
     let Some(authority) = authority else { return Ok(None) };
-    let text = authority_text(authority);
     // The SNI is already canonical, and most requests are for the same host.
-    if let Some(sni) = sni.filter(|sni| *sni == text) {
+    if let Some(sni) = sni.filter(|sni| sni.as_bytes() == authority.as_bytes()) {
         return Ok(Some(Cow::Borrowed(sni)));
     }
-    let host = canonical_host(text);
+    let host = canonical_host(authority_text(authority));
     host.map(Some).map_err(|error| Refusal::bad_request(format!("invalid Host header: {error}")))
 }
 

@@ -11,7 +11,9 @@ use super::client_address::ClientAddress;
 use super::client_cert_header;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{ForwardedInfo, is_trusted};
-use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID, request_id, strip_request};
+use crate::exchange::headers::{
+    self, X_FORWARDED_HOST, X_REQUEST_ID, has_repeated_names, request_id, strip_request,
+};
 use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::settings::RequestSettings;
 
@@ -87,7 +89,9 @@ impl<'a> Visitor<'a> {
         if let Some(host) = self.forwarded_host().or(self.authority) {
             fields.insert(X_FORWARDED_HOST, host.clone());
         }
-        if let Some(authority) = self.authority {
+        if let Some(authority) = self.authority
+            && (has_repeated_names(fields) || headers::host(fields) != Some(authority))
+        {
             fields.insert(HOST, authority.clone());
         }
         connection.client_fields(

@@ -38,7 +38,7 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
     }
     let is_http10 = persistence == Persistence::Http10 && !needs_http11(&parts.headers, framing);
     out.extend_from_slice(if is_http10 { b" HTTP/1.0\r\n" } else { b" HTTP/1.1\r\n" });
-    if !parts.headers.contains_key(header::HOST) {
+    if !parts.headers.keys().any(|name| name == header::HOST) {
         let authority = parts.uri.authority().map_or("", |authority| authority.as_str());
         write_field(out, "host", authority.as_bytes());
     }
