@@ -14,7 +14,10 @@ use std::process::ExitCode;
 use menu::Usage;
 
 fn main() -> ExitCode {
-    env::set_current_dir(root()).expect("the root of the repository");
+    if let Err(error) = env::set_current_dir(root()) {
+        eprintln!("error: {}: {error}; run `cargo xtask` in the repository", root().display());
+        return ExitCode::from(2);
+    }
     let arguments: Vec<String> = env::args().skip(1).collect();
     let (dry_run, arguments): (Vec<_>, Vec<_>) =
         arguments.iter().map(String::as_str).partition(|argument| *argument == "--dry-run");
@@ -35,10 +38,13 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Read at run time, because Cargo reuses the program for a clone that has moved or shares its target folder.
+/// Read at run time, because Cargo reuses the program for a clone that has moved or shares its target folder. Without
+/// Cargo, it is the clone in which the program was built.
 fn root() -> PathBuf {
-    let manifest = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("started with `cargo xtask`"));
-    manifest.parent().expect("a folder in the repository").to_owned()
+    let manifest = env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    let mut root = PathBuf::from(manifest);
+    root.pop();
+    root
 }
 
 /// Sorted names in a folder of the repository, without extensions.
