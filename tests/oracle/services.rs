@@ -26,6 +26,9 @@ impl Services {
                 "secure" => Backend::secured_echo(&CERTIFICATES.backend),
                 "mutual" => Backend::describing_tls(&CERTIFICATES.backend, Some(&CERTIFICATES.authority)),
                 _ => Backend::on_request(move |request, wire| {
+                    if request.field("x-silent") == Some(name) {
+                        return After::Close;
+                    }
                     wire.send(response(name, request, &cases)).map_or(After::Close, |()| After::KeepAlive)
                 }),
             };

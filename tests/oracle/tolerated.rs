@@ -55,6 +55,10 @@ pub const TOLERATED: &[(&str, Covers)] = &[
     ("ErrorPageWithoutBody", error_page_without_body),
     ("ErrorPageForServerSnippet", error_page_for_server_snippet),
     ("CustomHeaderVariables", custom_header_variables),
+    ("FieldListsAddUp", field_lists_add_up),
+    ("FieldsBeforeReplacement", fields_before_replacement),
+    ("VariablesOfOwner", variables_of_owner),
+    ("OwnerRefusesFirst", owner_refuses_first),
     ("AccelRedirect", annotations::accel_redirect),
     ("CertificateFailureText", annotations::certificate_failure_text),
     ("CertificateOverHttp", annotations::certificate_over_http),
@@ -235,4 +239,21 @@ fn error_page_for_server_snippet(it: &Difference<'_>, at: &Context<'_>) -> bool 
 
 fn custom_header_variables(it: &Difference<'_>, at: &Context<'_>) -> bool {
     at.case.mentions("custom-headers") && it.nginx == ["$host"] && it.portcullis == [at.request.host.clone()]
+}
+
+fn field_lists_add_up(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    it.portcullis.is_empty()
+        && at.annotation("server-snippet").contains(&format!("proxy_hide_header {};", it.part))
+}
+
+fn fields_before_replacement(it: &Difference<'_>, _: &Context<'_>) -> bool {
+    it.part == "x-replaced" && it.portcullis == ["/inner/a"]
+}
+
+fn variables_of_owner(it: &Difference<'_>, _: &Context<'_>) -> bool {
+    it.part == "x-team" && it.portcullis == ["<>"]
+}
+
+fn owner_refuses_first(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    it.receiver == "client" && at.portcullis.get("client", ":status") == ["403"]
 }

@@ -79,6 +79,7 @@ impl HostWide {
         let owner = HostOwner {
             namespace: ownership.oldest.name.namespace.clone(),
             restricts_access: with_snippet.clone().any(|(_, snippet)| !snippet.is_passive()),
+            common_snippets: BTreeMap::new(),
         };
         let backend_tls = with_snippet.filter_map(|(set, _)| set.host_effects.backend_tls.clone()).next();
         // A refused route covers the paths of guests only if its snippet could have restricted them.
@@ -142,9 +143,13 @@ impl HostWide {
         guest: &RouteSet,
     ) -> Option<(Severity, &'static str)> {
         let snippet = snippets::of_set(settings, guest);
-        if snippet.is_some()
-            && own.iter().any(|set| derived.equal_if_set(snippets::of_set(settings, set), snippet))
-        {
+        let mut of_owner = own.iter().filter_map(|set| snippets::of_set(settings, set));
+        if let Some(common) = snippet.and_then(|snippet| of_owner.find(|it| derived.equal(it, snippet))) {
+            let known =
+                self.owner.as_mut()?.common_snippets.entry(guest.name().namespace.clone()).or_default();
+            if !known.iter().any(|known| Arc::ptr_eq(known, common)) {
+                known.push(common.clone());
+            }
             return None;
         }
         if snippets::refusal(settings, guest).is_some() || !snippets::fits_routes(snippet?) {

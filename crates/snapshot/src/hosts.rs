@@ -1,5 +1,6 @@
 //! Hosts and their routes.
 
+use std::collections::BTreeMap;
 use std::iter::successors;
 use std::sync::Arc;
 
@@ -145,11 +146,13 @@ pub struct Host {
 }
 
 /// The namespace that owns a host. Routes of other namespaces are guests.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq)]
 pub struct HostOwner {
     pub namespace: Arc<str>,
     /// Its `server-snippet` can deny requests.
     pub restricts_access: bool,
+    /// Its snippets that a guest has too, by the namespace of the guest. They run once for both.
+    pub common_snippets: BTreeMap<Arc<str>, Vec<Arc<Snippet>>>,
 }
 
 /// The owner of a host on a listener.

@@ -67,6 +67,8 @@ options! {
         preserve_trailing_slash: bool = false,
         /// The redirect to HTTPS names the port.
         port_in_redirects: bool = settings.use_port_in_redirects,
+        /// A path that a header rule puts into `Location` gets the scheme and the host of the request.
+        completes_location: bool = false,
         /// An allowed address or authentication is enough; otherwise both are required.
         either_suffices: bool = false,
         /// Bytes of request body; `None` is unlimited.

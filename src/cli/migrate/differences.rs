@@ -175,6 +175,34 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         request: conditions::server_header_rules,
     },
     Difference {
+        reason: "FieldListsAddUp",
+        subject: "proxy_hide_header or its like at two levels",
+        message: "hide-headers, and proxy_hide_header, proxy_pass_header and proxy_ignore_headers of all snippets \
+                  apply together. In ingress-nginx the innermost list of each kind replaces the others.",
+        request: conditions::field_lists_add_up,
+    },
+    Difference {
+        reason: "FieldsBeforeReplacement",
+        subject: "a variable for a field that is replaced",
+        message: "$upstream_http_location, $upstream_http_refresh and $upstream_http_set_cookie are what the backend \
+                  sent. In nginx, proxy_redirect and proxy_cookie_* can overwrite them: use $sent_http_NAME.",
+        request: conditions::fields_before_replacement,
+    },
+    Difference {
+        reason: "VariablesOfOwner",
+        subject: "a variable or group of another namespace",
+        message: "The server-snippet of the host's owner has its own variables and groups, which this Ingress neither \
+                  reads nor changes. In ingress-nginx a request has one variable for each name.",
+        request: conditions::variables_of_owner,
+    },
+    Difference {
+        reason: "OwnerRefusesFirst",
+        subject: "a response below restrictions of another namespace",
+        message: "A client that the owner of the host denies, or that lacks TLS for its certificate, gets no response \
+                  and no header field of this Ingress. ingress-nginx sends its redirects and fields to all clients.",
+        request: conditions::owner_refuses_first,
+    },
+    Difference {
         reason: "LocationsOfSnippets",
         subject: "proxy_pass in a location of a snippet",
         message: "The backend always gets X-Forwarded-* and no canary, and the address lists, global-auth-url and \
@@ -254,7 +282,7 @@ pub(super) const GENERAL: &[General] = &[
         reason: "OwnResponseText",
         request: "a refusal or a redirect",
         message: "The body is plain text or empty, and a redirect has no WWW-Authenticate. ingress-nginx sends an \
-                  HTML page.",
+                  HTML page. Without default_type, the text of return is text/html only if it starts with <.",
     },
     General {
         reason: "ClosedWhenUnsupported",
@@ -319,7 +347,15 @@ pub(super) const GENERAL: &[General] = &[
         message: "$uri keeps %25, %3F, control characters and invalid UTF-8 escaped, unless a location or an if \
                   matches it with a regular expression. more_set_input_headers trims its value, $cookie_NAME skips \
                   a cookie without a value, $http_NAME skips a field that Connection names, and rewrite does not \
-                  escape + and & in a capture. nginx does none of these.",
+                  escape + and & in a capture. $sent_http_NAME is computed at each use, and auth-response-headers \
+                  tells _ from -. nginx does none of these.",
+    },
+    General {
+        reason: "LogValues",
+        request: "a line of log-format-upstream",
+        message: "Lengths are those of bodies, $uri and $args precede rewrites, $http_NAME is the first line of its \
+                  field, and $upstream_http_NAME precedes proxy_redirect. A response with X-Accel-Redirect has a line \
+                  of its own. nginx does none of these.",
     },
     General {
         reason: "DotsInFieldNames",
@@ -356,7 +392,7 @@ pub(super) const GENERAL: &[General] = &[
         reason: "FewerRetries",
         request: "a backend that does not respond",
         message: "After a read timeout, or after 64 KiB of body, no other endpoint gets the request. ingress-nginx \
-                  sends it again.",
+                  sends it again. After a retry, the $upstream_ variables have only the last attempt.",
     },
     General {
         reason: "ServerNameToBackends",
@@ -384,10 +420,11 @@ pub(super) const GENERAL: &[General] = &[
     },
     General {
         reason: "AccelRedirect",
-        request: "a response with X-Accel-Redirect",
+        request: "a response with X-Accel-* fields",
         message: "The target gets no request body, and its own path in $request_uri and at auth-url. A refusal keeps \
-                  only the cookies of the first response. ingress-nginx keeps the body, the first path and more \
-                  fields.",
+                  only the cookies of the first response, and no response keeps its hidden fields. ingress-nginx keeps \
+                  the body, the first path and more fields. It also obeys other X-Accel-* fields, and forwards \
+                  unknown ones.",
     },
     General {
         reason: "OtherTlsPolicy",

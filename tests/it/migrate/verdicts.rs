@@ -242,6 +242,9 @@ fn a_variable_without_the_value_of_nginx_is_a_difference() {
     for (name, value, variable) in [
         ("configuration-snippet", "sub_filter a $body_bytes_sent; charset utf-8;", "$body_bytes_sent"),
         ("configuration-snippet", "auth_request_set $a $upstream_addr;", "$upstream_addr"),
+        ("configuration-snippet", "proxy_redirect /a /$sent_http_b;", "$sent_http_b"),
+        ("configuration-snippet", "add_header A $upstream_http_connection;", "$upstream_http_connection"),
+        ("proxy-cookie-path", "/ /$sent_http_b", "$sent_http_b"),
         ("opentelemetry-operation-name", "$uri $status", "$status"),
         ("upstream-hash-by", "$proxy_alternative_upstream_name", "$proxy_alternative_upstream_name"),
         ("permanent-redirect", "https://$arg_a/", "$arg_a"),
@@ -254,6 +257,28 @@ fn a_variable_without_the_value_of_nginx_is_a_difference() {
         + &ingress("b", "/b", &[("server-snippet", "set $one 1; sub_filter a $status$upstream_http_a;")]);
     let report = report(&manifests, json!({"config": {"location-snippet": "set $two 2;"}})).1;
     assert_eq!([verdict(&report, "a"), verdict(&report, "b")], ["unchanged"; 2], "{report}");
+}
+
+#[test]
+fn a_guest_differs_only_if_the_owner_changes_what_it_does() {
+    const ROUTE: &str = "configuration-snippet";
+    let moved = ("permanent-redirect", "https://b.example/");
+    for (of_owner, of_guest, expected) in [
+        ("deny all;", moved, "differs OwnerRefusesFirst"),
+        ("deny all;", (ROUTE, "add_header A b always;"), "differs OwnerRefusesFirst"),
+        ("deny all;", ("proxy-body-size", "1m"), "unchanged"),
+        ("return 403;", moved, "unchanged"),
+        ("set $a 1;", (ROUTE, "auth_request_set $A 2;"), "differs VariablesOfOwner"),
+        ("set $a 1;", (ROUTE, "auth_request_set $b 2;"), "unchanged"),
+        ("set $a 1;", ("server-snippet", "set $a 1;"), "unchanged"),
+        ("if ($host ~ (.)) { break; }", (ROUTE, "proxy_set_header A $1;"), "differs VariablesOfOwner"),
+        ("proxy_hide_header A;", (ROUTE, "proxy_hide_header B;"), "differs FieldListsAddUp"),
+        ("proxy_hide_header A;", (ROUTE, "proxy_hide_header B; proxy_hide_header a;"), "unchanged"),
+    ] {
+        let guest = ingress("guest", "/b", &[of_guest]).replace("namespace: default", "namespace: other");
+        let report = report(&(ingress("owner", "/", &[("server-snippet", of_owner)]) + &guest), json!({})).1;
+        assert_eq!(verdict(&report, "guest"), expected, "{of_owner} {of_guest:?}");
+    }
 }
 
 #[test]

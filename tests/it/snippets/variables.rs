@@ -106,6 +106,47 @@ fn the_log_reads_the_response() {
 }
 
 #[test]
+fn the_log_lists_each_backend() {
+    let (backend, pages) = (page(404, "", "lost"), page(200, "", "page"));
+    let silent = Backend::on_request(|_, _| After::Close);
+    let to =
+        |name: &str, service| Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", service);
+    let with_pages =
+        |it: Ingress| it.annotation("custom-http-errors", "404,502").annotation("default-backend", "pages");
+    let gateway = serve(&backend, with_pages(to("replaced", "web")))
+        .ingress(&to("failed", "silent"))
+        .ingress(&with_pages(to("both", "silent")))
+        .ingress(&to("idle", "idle"))
+        .service("silent", &[silent.address()])
+        .service("pages", &[pages.address()])
+        .service("idle", &[])
+        .setting("access-log: true")
+        .setting("log-format-upstream: '<$ingress_name $upstream_status|$upstream_response_length|$upstream_addr>'")
+        .start();
+    let [backend, pages, silent] = [&backend, &pages, &silent].map(Backend::address);
+    for (name, expected) in [
+        ("replaced", format!("404 : 200|0 : 4|{backend} : {pages}")),
+        ("failed", format!("502|0|{silent}")),
+        ("both", format!("502 : 200|0 : 4|{silent} : {pages}")),
+        ("idle", "-|-|-".into()),
+    ] {
+        answer(&gateway, &format!("{name}.example"), "/", "");
+        let line = format!("<{name} {expected}>");
+        eventually(&line, || gateway.log().contains(&line));
+    }
+}
+
+#[test]
+fn only_the_class_of_ingress_nginx_completes_a_location() {
+    let backend = page(302, "Location: http://inner/a\r\n", "");
+    let replacing =
+        || serve(&backend, ingress("a", "configuration-snippet", "proxy_redirect http://inner/ /app/;"));
+    assert_eq!(answer(&replacing().start(), "a.example", "/", "").1, "/app/a");
+    let gateway = replacing().setting("controller-class: k8s.io/ingress-nginx").start();
+    assert_eq!(answer(&gateway, "a.example:8080", "/", "").1, "http://a.example:8080/app/a");
+}
+
+#[test]
 fn the_target_of_a_redirect_reads_the_response_and_the_variables() {
     let files = page(200, "X-Own: second\r\n", "file");
     let app = Backend::on_request(|request, wire| {
@@ -131,7 +172,7 @@ fn the_target_of_a_redirect_reads_the_response_and_the_variables() {
         .manifest(guest.yaml().replace("namespace: default", "namespace: other"))
         .setting("controller-class: k8s.io/ingress-nginx")
         .setting("access-log: true")
-        .setting("log-format-upstream: '<$uri $upstream_http_x_own>'")
+        .setting("log-format-upstream: '<$uri $upstream_http_x_own $upstream_status>'")
         .start();
     let ask = |to| gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\nX-To: {to}\r\n\r\n"));
 
@@ -141,10 +182,13 @@ fn the_target_of_a_redirect_reads_the_response_and_the_variables() {
         (request.field("x-set"), request.field("x-direct")),
         (Some("first/000/201/text/app/k/kept"), None)
     );
-    eventually("both lines", || ["</ first>", "</pass second>"].iter().all(|it| gateway.log().contains(it)));
+    eventually("both lines", || {
+        ["</ first 201>", "</pass second 201 : 200>"].iter().all(|it| gateway.log().contains(it))
+    });
 
     let response = ask("/reply");
     assert_eq!((response.field("x-late"), &*response.text()), (Some("first/201/200"), "first"));
+    eventually("the line of the reply", || gateway.log().contains("</reply first 201>"));
     assert_eq!(ask("/guest").text(), "<>", "another namespace reads nothing");
 }
 

@@ -65,6 +65,90 @@ fn no_option_of_a_guest_admits_a_client_that_the_owner_denies() {
     }
 }
 
+const PREFLIGHT: &str = "Origin: https://a.test\r\nAccess-Control-Request-Method: GET\r\n";
+
+#[test]
+fn a_guest_answers_no_request_that_the_owner_refuses() {
+    let tenants @ [shop, _] = &tenants();
+    let (denies, returns) = ((SERVER, "deny all;"), (SERVER, "return 401;"));
+    let (certificates, cors) = (("auth-tls-secret", "ca"), ("enable-cors", "true"));
+    for (of_owner, of_guest, expected) in [
+        (denies, ("permanent-redirect", "https://blog.test/"), 403),
+        (denies, ("temporal-redirect", "https://blog.test/"), 403),
+        (denies, ("rewrite-target", "https://blog.test/"), 403),
+        (denies, (ROUTE, "add_header Refresh '0; url=https://blog.test/' always;"), 403),
+        (denies, cors, 403),
+        (returns, cors, 401),
+        (certificates, cors, 308),
+        (certificates, (ROUTE, "return 200 blog;"), 308),
+        ((SERVER, "deny 192.0.2.1;"), cors, 204),
+        ((SERVER, "deny 192.0.2.1;"), ("permanent-redirect", "https://blog.test/"), 301),
+    ] {
+        let gateway = serve(tenants, &[of_owner], &[of_guest])
+            .manifest(shop.own(&ca("ca", &Authority::new("clients").pem(), None)))
+            .start();
+        let response =
+            gateway.client().ask(format!("OPTIONS /blog HTTP/1.1\r\nHost: {HOST}\r\n{PREFLIGHT}\r\n"));
+        let has_field =
+            ["refresh", "access-control-allow-origin"].iter().any(|it| response.field(it).is_some());
+        assert_eq!((response.status, has_field), (expected, expected == 204), "{of_owner:?} {of_guest:?}");
+    }
+}
+
+/// The fields `X-Owner` and `X-Guest` of the response.
+fn fields(gateway: &Gateway, path: &str) -> [String; 2] {
+    let response = gateway.client().get(HOST, path);
+    ["x-owner", "x-guest"].map(|name| response.field(name).unwrap_or("none").to_owned())
+}
+
+#[test]
+fn each_namespace_has_its_own_variables() {
+    let tenants @ [_, blog] = &tenants();
+    let of_owner = "if ($host ~ (shop)) { set $v secret; more_set_headers 'X-If: $v'; } set $only 1; \
+                    add_header X-Owner $v/$1/$uri/$all; proxy_set_header X-Set $v; more_set_input_headers 'X-In: $v'; \
+                    sub_filter_types *; sub_filter blog $v;";
+    let of_guest = "set $v <$v$1>; set $all $all+; add_header X-Guest $v/$all; rewrite ^ /new break;";
+    let gateway = serve(tenants, &[(SERVER, of_owner)], &[(ROUTE, of_guest)])
+        .setting("server-snippet: 'set $all common;'")
+        .setting("access-log: true")
+        .setting("log-format-upstream: 'logged $v $only'")
+        .start();
+    assert_eq!(fields(&gateway, "/blog"), ["secret/shop//new/common+", "<>/common+"]);
+    let request = blog.backend.only_request();
+    assert_eq!([request.field("x-set"), request.field("x-in")], [Some("secret"); 2]);
+    let response = gateway.client().get(HOST, "/blog");
+    assert_eq!((response.field("x-if"), &*response.text()), (Some("secret"), "secret"));
+    eventually("the log has both", || gateway.log().contains("logged <> 1"));
+}
+
+#[test]
+fn a_guest_with_the_same_server_snippet_has_its_variables() {
+    let tenants = &tenants();
+    let common = (SERVER, "set $closed 1;");
+    let gateway = serve(tenants, &[common], &[common, (ROUTE, "if ($closed) { return 403; }")]).start();
+    assert_eq!(answers(&gateway, ["/", "/blog"]), ["shop", "403"]);
+}
+
+#[test]
+fn a_rewrite_carries_no_variable_to_another_namespace() {
+    let tenants = &tenants();
+    let of_owner = [
+        (SERVER, "set $v secret; location /gone { rewrite ^ /blog/stay last; }"),
+        (ROUTE, "if ($arg_a) { set $w 1; } add_header X-Owner <$v$w>; rewrite ^/news /blog/stay last;"),
+    ];
+    let of_guest = "set $v $v+; set $w 1; if ($uri) { more_set_headers 'X-Guest: $v'; } \
+                    rewrite ^/blog/twice /blog/leave last; rewrite ^/blog/leave / last; rewrite ^/blog/back /gone last;";
+    let gateway = serve(tenants, &of_owner, &[(ROUTE, of_guest)]).start();
+    for (path, expected) in [
+        ("/news", ["none", "+"]),
+        ("/blog/back", ["none", "+"]),
+        ("/blog/leave", ["<secret>", "none"]),
+        ("/blog/twice", ["<secret>", "none"]),
+    ] {
+        assert_eq!(fields(&gateway, path), expected, "{path}");
+    }
+}
+
 #[test]
 fn the_owner_lifts_its_own_rules_but_not_by_a_rewrite_to_a_guest() {
     let of_owner = [(SERVER, "deny all;"), (ROUTE, "allow all; rewrite ^/news /blog last;")];

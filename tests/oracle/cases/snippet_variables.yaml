@@ -119,3 +119,118 @@
     mirror: ["X-Own: second"]
   requests: |
     GET /accel/files/a
+
+- name: variables of services that do not respond
+  ingresses:
+  - auth-url: http://login.a.svc.cluster.local/check
+    auth-snippet: if ($request_uri ~ ^/own) { return 200; }
+    configuration-snippet: |
+      set $login unset;
+      auth_request_set $login "$status/$upstream_status";
+      add_header X-Late "<$login> <$upstream_status>" always;
+  requests: |
+    GET / | X-Silent: login
+    GET /own
+    GET /own | X-Silent: backend
+
+- name: variables of return
+  ingresses:
+  - configuration-snippet: |
+      default_type text/plain;
+      add_header X-Length $sent_http_content_length;
+      set $before $status;
+      return 201 "$before/$status";
+  - { path: /moved, configuration-snippet: "return 307 https://new.example/$status;" }
+  - { path: /rewritten, configuration-snippet: "rewrite ^ https://new.example/$status;" }
+  requests: |
+    GET /
+    HEAD /
+    GET /moved
+    GET /rewritten
+
+- name: return after X-Accel-Redirect
+  ingresses:
+  - server-snippet: |
+      location /text { internal; default_type text/plain; return 200 "$status/$upstream_status"; }
+      location /empty { internal; return 200; }
+      location /refused { internal; return 403 no; }
+  replies:
+    backend: ["Cache-Control: private"]
+  requests: |
+    GET /accel/text
+    GET /accel/empty
+    GET /accel/refused
+
+- name: fields of the response with underscores
+  ingresses:
+  - configuration-snippet: add_header X-Late "$upstream_http_x_a/$sent_http_x_a/$upstream_http_x_b";
+  replies:
+    backend: ["X_A: 1", "X-B: 2", "X_B: 3"]
+  requests: |
+    GET /
+
+- name: a path in Location
+  ingresses:
+  - &replaced { proxy-redirect-from: /inner/, proxy-redirect-to: /application/ }
+  - { <<: *replaced, path: /relative, relative-redirects: "true" }
+  - { <<: *replaced, path: /other, proxy-redirect-from: /other/ }
+  - path: /read
+    configuration-snippet: |
+      proxy_redirect /inner/ /application/;
+      add_header X-Late "$upstream_http_location $sent_http_location";
+  - { path: /set, custom-headers: "Location: /set" }
+  replies:
+    backend: ["Location: /inner/a", "Refresh: 1; url=/inner/b"]
+  requests: |
+    GET /status/302
+    GET /relative/status/302
+    GET /other/status/302
+    GET /read/status/302
+    GET /set/status/302
+
+- name: a variable for a field that is replaced
+  ingresses:
+  - configuration-snippet: |
+      proxy_redirect /inner/ /outer/;
+      add_header X-Replaced $upstream_http_location;
+  replies:
+    backend: ["Location: /inner/a"]
+  requests: |
+    GET /status/302
+
+- name: proxy_hide_header removes only fields of the backend that are not passed
+  ingresses:
+  - server-snippet: proxy_pass_header X-Accel-Expires;
+    enable-cors: "true"
+    configuration-snippet: |
+      proxy_hide_header X-Accel-Expires;
+      proxy_hide_header Access-Control-Allow-Origin;
+      proxy_hide_header Strict-Transport-Security;
+  replies:
+    backend: ["X-Accel-Expires: 1", "Access-Control-Allow-Origin: https://other.example"]
+  requests: |
+    GET / | Origin: https://shop.example
+
+- name: hidden fields at two levels
+  ingresses:
+  - { server-snippet: proxy_hide_header X-One;, configuration-snippet: proxy_hide_header X-Two; }
+  - { path: /inherited }
+  replies:
+    backend: ["X-One: 1", "X-Two: 2"]
+  requests: |
+    GET /
+    GET /inherited
+
+- name: a guest with a variable of the owner
+  ingresses:
+  - server-snippet: set $team shop;
+  - { namespace: b, path: /blog, configuration-snippet: 'set $team "<$team>"; add_header X-Team $team;' }
+  requests: |
+    GET /blog
+
+- name: a redirect of a guest below deny
+  ingresses:
+  - server-snippet: deny all;
+  - { namespace: b, path: /blog, permanent-redirect: "https://blog.example/" }
+  requests: |
+    GET /blog

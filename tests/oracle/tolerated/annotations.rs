@@ -4,7 +4,8 @@ use super::Context;
 use crate::outcome::Difference;
 
 pub fn accel_redirect(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    let is_refused = !at.portcullis.reached("mirror");
+    let is_refused =
+        !at.portcullis.get("client", ":status").concat().starts_with('2') && !at.portcullis.reached("mirror");
     at.request.target.starts_with("/accel/")
         && match (it.receiver, it.part) {
             ("mirror", ":body") => it.portcullis.is_empty(),

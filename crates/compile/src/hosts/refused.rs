@@ -55,7 +55,7 @@ impl<'a> Hosts<'a> {
             passthrough: None,
             snippet: None,
             location_route: None,
-            owner: Some(HostOwner { namespace: set.name().namespace.clone(), restricts_access: false }),
+            owner: Some(HostOwner { namespace: set.name().namespace.clone(), ..HostOwner::default() }),
             tenure: None,
         };
         Some(reuse_host(host, previous, &self.policies.derived))

@@ -13,6 +13,7 @@ use portcullis_net::deadlines::Deadlines;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::LogLevel;
 use portcullis_settings::log_line::{LogLineFormat, Variable};
+use portcullis_settings::snippets::facts::Upstream;
 use portcullis_settings::snippets::variables::user;
 use portcullis_snapshot::hosts::{Route, RouteAction};
 use portcullis_telemetry::access_log::custom::Details;
@@ -63,11 +64,23 @@ pub(super) struct CustomFields {
     fields: Vec<(HeaderName, Option<HeaderValue>)>,
     /// Those of snippets that the format names.
     pub variables: Vec<(Box<str>, Vec<u8>)>,
+    pub upstreams: LoggedUpstreams,
     user: Vec<u8>,
     forwarded_for: Option<HeaderValue>,
     pub tls_version: &'static str,
     /// Server name that the client requested.
     pub sni: Option<HostName>,
+}
+
+/// The backends of a request, as far as they differ from one that responds to the client.
+#[derive(Default)]
+pub struct LoggedUpstreams {
+    /// Those that failed or redirected, or whose response was replaced.
+    pub earlier: Vec<Upstream>,
+    /// The client gets no response of the route's backend.
+    pub(super) is_discarded: bool,
+    /// The one that sent an error page.
+    pub page: Option<Upstream>,
 }
 
 impl CustomFields {
@@ -76,6 +89,7 @@ impl CustomFields {
         Self {
             fields: form.fields().map(|name| (name.clone(), headers.get(name).cloned())).collect(),
             variables: Vec::new(),
+            upstreams: LoggedUpstreams::default(),
             user: user.unwrap_or_default(),
             forwarded_for: headers.get(X_FORWARDED_FOR).cloned(),
             tls_version: "",
@@ -158,7 +172,14 @@ impl Journal {
             variables: &custom_fields.variables,
             user: &custom_fields.user,
             received: request.counted.as_ref().map_or(request.received, |counted| counted.get()),
-            upstream: request.upstream.filter(|_| log.reason.is_empty()).map(|took| took.as_secs_f64()),
+            earlier_upstreams: &custom_fields.upstreams.earlier,
+            upstream: custom_fields.upstreams.page.or_else(|| {
+                let is_failed_tunnel = request.method == Method::CONNECT && !log.reason.is_empty();
+                let has_responded =
+                    request.upstream.is_some() && !custom_fields.upstreams.is_discarded && !is_failed_tunnel;
+                let (status, address) = (request.status, log.authorization.endpoint);
+                has_responded.then_some(Upstream { status, address, duration: *request.upstream })
+            }),
             service: backend.map(|backend| (&*backend.service.name, &*port)),
             forwarded_for: custom_fields.forwarded_for.as_ref(),
             tls_version: custom_fields.tls_version,

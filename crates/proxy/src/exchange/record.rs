@@ -17,7 +17,7 @@ use portcullis_telemetry::route_stats::Observation;
 use portcullis_tls::accept::ServedIdentity;
 
 use super::guards::{AuthorizationRecord, ExchangeGuard};
-use super::journal::{CustomFields, EndedRequest, Journal, LogFields};
+use super::journal::{CustomFields, EndedRequest, Journal, LogFields, LoggedUpstreams};
 use super::limiter::Slot;
 use super::trace::Trace;
 
@@ -172,6 +172,21 @@ impl Record {
     pub fn as_upstream(&self, status: StatusCode) -> Upstream {
         let address = self.guard.as_ref().and_then(|guard| guard.authorization().endpoint);
         Upstream { status, address, duration: self.upstream }
+    }
+
+    /// `None` unless the request is logged in a custom format.
+    pub fn logged_upstreams(&mut self) -> Option<&mut LoggedUpstreams> {
+        Some(&mut self.log.as_mut()?.custom_fields.as_mut()?.upstreams)
+    }
+
+    /// Records that the client gets no response of the current backend. `status` is `None` if that is not at fault.
+    pub fn discard_upstream(&mut self, status: Option<StatusCode>) {
+        let (address, duration) =
+            (self.log.as_ref().and_then(|log| log.authorization.endpoint), self.upstream);
+        let Some(logged) = self.logged_upstreams() else { return };
+        let is_open = !std::mem::replace(&mut logged.is_discarded, true) && duration.is_some();
+        let own = status.filter(|_| is_open).map(|status| Upstream { status, address, duration });
+        logged.earlier.extend(own.into_iter().chain(logged.page.take()));
     }
 
     pub fn is_without_body(&self) -> bool {

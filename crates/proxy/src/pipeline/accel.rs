@@ -47,6 +47,8 @@ pub struct Accel {
     count: usize,
     /// For the variables of the target.
     upstreams: Upstreams,
+    /// For the access log, which has those of all namespaces.
+    pub logged: Vec<Upstream>,
     /// What the current request has got from the one before.
     inherited: Option<Arc<Inherited>>,
     /// The object whose limits have counted the request, and its slot there.
@@ -185,10 +187,10 @@ impl Accel {
         self.admission.take_if(|(counted_by, _)| counted_by == owner).map(|(_, slot)| slot)
     }
 
-    /// Adds the fields of the responses that redirected. A response of the gateway gets only their cookies, so that
+    /// Adds the fields of the responses that redirected. A refusal of the gateway gets only their cookies, so that
     /// it is neither cached nor saved like the file.
-    pub fn complete(&self, headers: &mut HeaderMap, is_from_backend: bool) {
-        for name in self.carried.keys().filter(|name| is_from_backend || *name == SET_COOKIE) {
+    pub fn complete(&self, headers: &mut HeaderMap, is_refusal: bool) {
+        for name in self.carried.keys().filter(|name| !is_refusal || *name == SET_COOKIE) {
             if name == CONTENT_TYPE && headers.contains_key(name) {
                 continue;
             }

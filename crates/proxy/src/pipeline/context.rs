@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::{HeaderValue, Request, Version};
 use portcullis_base::work::Allowance;
+use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::hosts::Route;
 
 use super::accel::Accel;
@@ -110,7 +111,7 @@ impl<'a> RequestContext<'a> {
     #[inline(never)]
     fn plan_configured_response(&mut self, request: &ClientRequest<'_>, forwarding: Option<&Arc<Route>>) {
         let (scripted, matched) = (self.scripted.as_deref(), self.record.route.as_ref());
-        let is_answered_by_host = scripted.is_some_and(|scripted| scripted.is_answered_by_host);
+        let is_answered_by_host = scripted.is_some_and(|it| it.is_answered_by_host || it.is_barred);
         let rules = match forwarding.or(matched).filter(|_| !is_answered_by_host) {
             Some(route) => route.policy.headers.clone(),
             None => self.connection.pipeline.worker.with_snapshot(|it| it.hosts.default_headers.clone()),
@@ -119,8 +120,12 @@ impl<'a> RequestContext<'a> {
         self.rules = ResponseRules::new(rules.as_deref(), scripted, request, route);
         let values = scripted::values_for_response(scripted, request, route);
         let logged = self.settings.logged.iter().filter(|(_, text)| !text.is_late());
-        let logged = logged.map(|(name, text)| (name.clone(), text.fill_bytes(&values)));
-        let logged: Vec<_> = logged.collect();
+        let of_owner = scripted.and_then(|it| it.of_owner.as_ref()).map(|(variables, _)| variables);
+        let value = |text: &RequestText| match text.fill_bytes(&values) {
+            own if own.is_empty() && of_owner.is_some() => text.fill_bytes(&values.for_host(of_owner)),
+            own => own,
+        };
+        let logged: Vec<_> = logged.map(|(name, text)| (name.clone(), value(text))).collect();
         if let Some(compression) = self.rules.as_ref().and_then(|rules| rules.compression.as_ref()) {
             self.coding = compression.choose(request.head()).filter(|_| self.connection.subrequest.is_none());
         }

@@ -130,13 +130,16 @@ impl Configured {
         if !fields::afford(count + identity, request.headers().len()) {
             return Box::default();
         }
-        let set = rules.clone().flat_map(|rules| &rules.request);
+        let set = rules.clone().flat_map(|rules| {
+            let values = scripted::values_in(scripted, rules, values);
+            rules.request.iter().map(move |(name, text)| (name.clone(), fields::filled(text, &values)))
+        });
         let input =
             rules.clone().flat_map(|rules| &rules.input).filter(|_| !request.head().body().is_end_stream());
         Box::new(Self {
             vouched: fields::vouched(policy, rules.clone(), &context.settings.settings),
             input: input.cloned().collect(),
-            set: set.map(|(name, text)| (name.clone(), fields::filled(text, &values))).collect(),
+            set: set.collect(),
             added: rules.flat_map(|rules| &rules.added).cloned().collect(),
         })
     }

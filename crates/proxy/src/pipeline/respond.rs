@@ -13,10 +13,12 @@ pub mod rules;
 mod substitutions;
 
 use std::mem;
+use std::time::Instant;
 
 use http::header::{SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
+use portcullis_settings::snippets::facts::Upstream;
 use portcullis_telemetry::reasons::Reason;
 
 use self::body::RecordedBody;
@@ -54,6 +56,9 @@ pub fn redirect(
     context: &mut RequestContext<'_>,
 ) -> Option<(Request<RequestBody>, Box<Accel>)> {
     let mut accel = context.accel.take()?;
+    if let Some(logged) = context.record.logged_upstreams() {
+        logged.earlier.splice(..0, mem::take(&mut accel.logged));
+    }
     // These clients cannot read the response to a GET.
     let is_stream = context.grpc.is_some()
         || context.is_extended_connect
@@ -73,15 +78,21 @@ pub fn redirect(
                 if context.settings.logs_response {
                     logged::record(None, context);
                 }
+                let upstream = context.record.as_upstream(response.status());
+                if let Some(logged) = context.record.logged_upstreams() {
+                    accel.logged = [&logged.earlier[..], &[upstream]].concat();
+                }
                 return Some((request, accel));
             }
             Err(refusal) => {
+                context.record.discard_upstream(Some(response.status()));
                 (context.is_from_backend, context.record.guard) = (false, None);
                 *response = refuse(*refusal, &HeaderMap::new(), context);
             }
         }
     }
-    accel.complete(response.headers_mut(), context.is_from_backend);
+    let is_refusal = !context.is_from_backend && !response.status().is_success();
+    accel.complete(response.headers_mut(), is_refusal);
     None
 }
 
@@ -93,6 +104,7 @@ pub fn to_extended_connect(response: &mut Unfinished, context: &mut RequestConte
     if status.is_success() {
         let message =
             format!("the response to the WebSocket handshake was {} instead of 101", status.as_u16());
+        context.record.discard_upstream(Some(status));
         context.is_from_backend = false;
         *response = refuse(*Refusal::new(Reason::WebSocketNotAccepted, message), &HeaderMap::new(), context);
     } else if status == StatusCode::MISDIRECTED_REQUEST {
@@ -106,6 +118,7 @@ pub fn to_extended_connect(response: &mut Unfinished, context: &mut RequestConte
 pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinished {
     tracing::debug!(client = %context.connection.peer, %error, "request failed");
     context.record.set_reason(error.reason.name());
+    context.record.discard_upstream(error.is_of_backend().then(|| error.status()));
     responses::failure(error.status(), &error.to_string(), context.grpc.as_ref()).map(ResponseBody::from)
 }
 
@@ -134,6 +147,7 @@ pub fn from_backend(
         headers.append(SET_COOKIE, cookie);
     }
     if context.allowance.is_exhausted() {
+        context.record.discard_upstream(Some(status));
         context.is_from_backend = false;
         *response = refuse(*Refusal::matching_limit(), &HeaderMap::new(), context);
     }
@@ -151,15 +165,22 @@ pub async fn replace(
     context.accel.iter_mut().for_each(|accel| accel.target = None);
     if is_from_backend {
         mem::replace(response.body_mut(), ResponseBody::Empty).discard(&connection.pipeline.worker.deadlines);
+        context.record.discard_upstream(Some(status));
         // The request no longer counts for its backend.
         context.record.guard = None;
     }
+    let sent = Instant::now();
     let page =
         page.request(status, is_from_backend, connection, context.settings.retries, &mut context.record);
     let mut page = match page.await {
         Some(mut page) => {
+            let upstream =
+                Upstream { duration: Some(sent.elapsed()), ..context.record.as_upstream(page.status()) };
             if let Some(rules) = &mut context.rules {
-                rules.keep_page(context.record.as_upstream(page.status()), page.headers());
+                rules.keep_page(upstream, page.headers());
+            }
+            if let Some(logged) = context.record.logged_upstreams() {
+                logged.page = Some(upstream);
             }
             from_backend(&mut page, None, context);
             page

@@ -50,6 +50,7 @@ pub fn select(
             request.apply_input_rules(
                 &rules.input,
                 scripted.map(|scripted| &scripted.assigned),
+                scripted.and_then(|scripted| scripted.owner_of(rules)),
                 &matched.route,
             );
         }
@@ -106,6 +107,9 @@ fn find(
     let route = route.map(|route| weighted::choose_early(route, request.headers(), &snapshot.clusters));
     let matched = view.rules.zip(route).or_else(|| matching::unmatched(view));
     context.record.route = matched.map(|(_, route)| route.clone());
+    if let Some((scripted, (host, route))) = context.scripted.as_deref_mut().zip(matched) {
+        guests::enter(view, host, route, scripted);
+    }
     if context.settings.settings.otlp_collector_host.is_some() {
         context.record.trace = trace::start(view, route.map(|route| &**route));
     }
@@ -113,7 +117,9 @@ fn find(
     let certificate = certificate.inspect_err(|_| {
         matched.iter().for_each(|(host, route)| guests::bar(host, route, &mut context.scripted))
     })?;
-    if let Some((_, route)) = matched.filter(|_| is_visitor) {
+    if let Some((host, route)) = matched.filter(|(_, route)| is_visitor && route.policy.cors.is_some())
+        && guests::may_answer(view, host, route, context.scripted.as_deref())
+    {
         context.cors = CrossOrigin::check(request, route)?;
     }
     answer.map_or(Ok(()), Err)?;

@@ -1,5 +1,7 @@
 //! The results of the snippets that ran for a request.
 
+use std::mem::take;
+use std::ptr;
 use std::sync::Arc;
 
 use http::Uri;
@@ -8,7 +10,7 @@ use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_settings::snippets::proxying::ProxyPass;
 use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
 use portcullis_settings::snippets::script::Course;
-use portcullis_settings::snippets::variables::Inherited;
+use portcullis_settings::snippets::variables::{Inherited, OwnerVariables};
 use portcullis_snapshot::hosts::Route;
 
 use super::receive::request::ClientRequest;
@@ -23,7 +25,10 @@ pub struct Scripted {
     pub implied: Option<HeaderRules>,
     /// The route in the snapshot, if the request has one that is derived from it.
     pub base: Option<Arc<Route>>,
+    /// The variables are those of the namespace of the current route.
     pub assigned: Assigned,
+    /// On the route of a guest: the variables of the host's snippet, and the fields of its `if` blocks.
+    pub of_owner: Option<(OwnerVariables, Vec<ResponseRule>)>,
     pub course: Course,
     /// Of the `if` blocks that were entered.
     pub fields: Vec<ResponseRule>,
@@ -44,6 +49,10 @@ pub struct Scripted {
     /// A snippet wrote the response, which error pages do not replace.
     pub has_own_body: bool,
 }
+
+/// The results that a namespace finds if a rewrite of another one leads to it.
+#[derive(Clone)]
+pub struct Checkpoint(Assigned, Vec<ResponseRule>);
 
 impl Scripted {
     /// The current path, in canonical form.
@@ -79,6 +88,43 @@ impl Scripted {
     pub fn leave_route(&mut self) {
         (self.locations, self.course, self.is_final) = Default::default();
     }
+
+    /// Sets the results of the owner aside. The guest starts with the variables of the `common` snippets.
+    pub fn enter_guest(&mut self, common: Vec<Arc<Snippet>>) {
+        let of_owner = OwnerVariables { assigned: take(&mut self.assigned), common };
+        let shared = of_owner.assigned.variables.iter().filter(|(name, _)| of_owner.shares(name));
+        self.assigned.variables = shared.cloned().collect();
+        self.assigned.target.clone_from(&of_owner.assigned.target);
+        self.of_owner = Some((of_owner, take(&mut self.fields)));
+    }
+
+    /// Must precede the snippet of the first route.
+    pub fn checkpoint(&self) -> Checkpoint {
+        match &self.of_owner {
+            Some((variables, fields)) => Checkpoint(variables.assigned.clone(), fields.clone()),
+            None => Checkpoint(self.assigned.clone(), self.fields.clone()),
+        }
+    }
+
+    /// Forgets the results of a namespace, except the target. No other one may read them, or be steered by them.
+    pub fn leave_namespace(&mut self, Checkpoint(assigned, fields): Checkpoint) {
+        self.assigned = Assigned { target: self.assigned.target.take(), ..assigned };
+        (self.fields, self.of_owner) = (fields, None);
+    }
+
+    /// The variables of the owner, if `rules` are those of the host and the route is a guest.
+    pub fn owner_of(&self, rules: &HeaderRules) -> Option<&OwnerVariables> {
+        let (variables, _) = self.of_owner.as_ref()?;
+        ptr::eq(&self.host.as_ref()?.headers, rules).then_some(variables)
+    }
+
+    /// `is_of_owner` if a rule of the host assigns the variable.
+    pub fn assign(&mut self, name: &str, value: Vec<u8>, is_of_owner: bool) {
+        match self.of_owner.as_mut().filter(|(variables, _)| is_of_owner && !variables.shares(name)) {
+            Some((variables, _)) => variables.assigned.set(name, value),
+            None => self.assigned.set(name, value),
+        }
+    }
 }
 
 /// The header rules of the host, then those of the route, then those of the locations.
@@ -102,6 +148,15 @@ pub fn values<'a>(
     let inherited = inherited(scripted, request, route);
     let (assigned, route) = (scripted.map(|scripted| &scripted.assigned), route.map(|route| route as _));
     RequestValues { assigned, route, inherited, ..request.values() }
+}
+
+/// `values` as `rules` read them, which are an item of [`header_rules`].
+pub fn values_in<'a>(
+    scripted: Option<&'a Scripted>,
+    rules: &HeaderRules,
+    values: RequestValues<'a>,
+) -> RequestValues<'a> {
+    values.for_host(scripted.and_then(|scripted| scripted.owner_of(rules)))
 }
 
 /// Like [`values`], where `route` has matched but the snippet of the host may have responded.

@@ -44,6 +44,11 @@ impl UpstreamError {
         }
     }
 
+    /// Whether a backend failed, as opposed to the client or the gateway.
+    pub fn is_of_backend(&self) -> bool {
+        matches!(self.status(), StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)
+    }
+
     /// Finds the error of the request body in the chain of sources.
     fn body_error(&self) -> Option<&RequestBodyError> {
         let mut source: Option<&(dyn Error + 'static)> = self.source.as_deref().map(|source| source as _);

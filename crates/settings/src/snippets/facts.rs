@@ -198,8 +198,15 @@ impl ResponseFact {
 }
 
 fn lines<'a>(fields: Option<&'a HeaderMap>, name: &HeaderName) -> Vec<&'a [u8]> {
-    let lines = fields.into_iter().flat_map(|fields| fields.get_all(name)).map(|line| line.as_bytes());
+    let fields = fields.filter(|fields| work::spend(10 * fields.len())).into_iter().flatten();
+    let lines = fields.filter(|(other, _)| is_read_as(other, name)).map(|(_, line)| line.as_bytes());
     lines.take_while(|line| work::spend(30 + line.len())).collect()
+}
+
+/// Whether the variable for `name` reads `field`: `_` in a variable stands for `-` and for itself.
+pub(super) fn is_read_as(field: &HeaderName, name: &HeaderName) -> bool {
+    let letters = field.as_str().bytes().map(|letter| if letter == b'_' { b'-' } else { letter });
+    field.as_str().len() == name.as_str().len() && letters.eq(name.as_str().bytes())
 }
 
 /// The value of the first of the `NAME=VALUE` pairs with this name, in any case.

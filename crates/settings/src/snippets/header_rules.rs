@@ -22,6 +22,8 @@ pub struct HeaderRules {
     /// Appended to the fields of the request.
     pub added: Vec<(HeaderName, HeaderValue)>,
     pub response: Vec<ResponseRule>,
+    /// `proxy_hide_header`: removed from the response of the backend, unless they are in `passed_accel`.
+    pub hidden: Vec<HeaderName>,
     /// Only for responses of the backend, before the other rules.
     pub replacements: Vec<Replacement>,
     /// `None` inherits those of the enclosing block.
@@ -83,7 +85,8 @@ impl HeaderRules {
         self.request.extend_from_slice(&other.request);
         self.added.extend_from_slice(&other.added);
         self.response.extend_from_slice(&other.response);
-        replacements::nest(&mut self.replacements, other.replacements.iter().cloned());
+        self.hidden.extend_from_slice(&other.hidden);
+        replacements::nest(&mut self.replacements, &other.replacements);
         if let Some(flags) = &other.cookie_flags {
             self.add_cookie_flags(flags.iter().cloned());
         }

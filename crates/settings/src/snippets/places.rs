@@ -6,7 +6,7 @@
 use super::error::Causes;
 use super::request_text::{unknown_variables, variable_names};
 
-use Place::{Body, Log, LoginResult, Request, ResponseField, SpanName};
+use Place::{Body, Log, LoginResult, Replacement, Request, ResponseField, SpanName};
 
 pub(super) const UNKNOWN: &str = "use one that docs/snippets.md lists, or assign it with `set`";
 
@@ -17,6 +17,8 @@ pub enum Place {
     /// `auth_request_set`.
     LoginResult,
     ResponseField,
+    /// `proxy_redirect` and `proxy_cookie_*`.
+    Replacement,
     /// `sub_filter`.
     Body,
     SpanName,
@@ -39,13 +41,13 @@ const GAPS: &[Gap] = &[
     },
     Gap {
         variables: "upstream_bytes_received",
-        places: &[LoginResult, ResponseField, Body, SpanName],
+        places: &[LoginResult, ResponseField, Replacement, Body, SpanName],
         instead: "it is 0 here; use it in the access log",
     },
     // The log has the canary in the field before, and each format that extends the default has this variable.
     Gap {
         variables: "proxy_alternative_upstream_name",
-        places: &[Request, LoginResult, ResponseField, Body, SpanName],
+        places: &[Request, LoginResult, ResponseField, Replacement, Body, SpanName],
         instead: "it is empty; `$proxy_upstream_name` names the canary",
     },
     Gap {
@@ -64,17 +66,30 @@ const GAPS: &[Gap] = &[
         places: &[LoginResult, ResponseField, Body, Log],
         instead: "it is empty, because the fields of the connection are written later; remove it",
     },
+    Gap {
+        variables: "sent_http_date",
+        places: &[ResponseField, Body, Log],
+        instead: "it is the field of the backend, but empty in nginx; use `$upstream_http_date`",
+    },
+    Gap {
+        variables: "sent_http_*",
+        places: &[Replacement],
+        instead: "it is empty here; use `$upstream_http_NAME`",
+    },
+    Gap {
+        variables: "upstream_http_connection upstream_http_keep_alive upstream_http_proxy_connection \
+                    upstream_http_transfer_encoding upstream_http_upgrade",
+        places: &[Request, LoginResult, ResponseField, Replacement, Body, Log],
+        instead: "the fields of the connection to a backend are not kept; remove it",
+    },
 ];
 
 impl Place {
     pub(super) fn of_directive(name: &str) -> Self {
         match name {
             "auth_request_set" => LoginResult,
-            "add_header"
-            | "more_set_headers"
-            | "proxy_redirect"
-            | "proxy_cookie_domain"
-            | "proxy_cookie_path" => ResponseField,
+            "add_header" | "more_set_headers" => ResponseField,
+            "proxy_redirect" | "proxy_cookie_domain" | "proxy_cookie_path" => Replacement,
             "sub_filter" => Body,
             _ => Request,
         }
@@ -98,7 +113,7 @@ impl Place {
             | "upstream-vhost"
             | "x-forwarded-prefix" => Request,
             "proxy-cookie-domain" | "proxy-cookie-path" | "proxy-redirect-from" | "proxy-redirect-to" => {
-                ResponseField
+                Replacement
             }
             "opentelemetry-operation-name" => SpanName,
             _ => return None,
@@ -196,6 +211,14 @@ mod tests {
             (Log, "$sent_http_connection"),
         ] {
             assert_eq!(names(place.gaps(text, &[])), expected, "{place:?}");
+        }
+        let text = "$sent_http_a $upstream_http_a $upstream_http_connection";
+        for (directive, expected) in [
+            ("proxy_redirect", "$sent_http_a $upstream_http_connection"),
+            ("proxy_cookie_path", "$sent_http_a $upstream_http_connection"),
+            ("add_header", "$upstream_http_connection"),
+        ] {
+            assert_eq!(names(Place::of_directive(directive).gaps(text, &[])), expected, "{directive}");
         }
         assert_eq!(names(Body.gaps("$bytes_sent", &["bytes_sent".into()])), "");
     }

@@ -1,8 +1,6 @@
 //! Replacements in the redirects and cookies of a backend that does not know its public URL: `proxy_redirect`,
 //! `proxy_cookie_domain` and `proxy_cookie_path` of nginx.
 
-use std::borrow::Borrow;
-
 use http::header::{Entry, LOCATION, REFRESH, SET_COOKIE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use portcullis_base::regex::{BoundedRegex, Bounds, Options};
@@ -18,6 +16,10 @@ pub enum ResponsePart {
     Redirect,
     CookieDomain,
     CookiePath,
+}
+
+impl ResponsePart {
+    pub const ALL: [Self; 3] = [Self::Redirect, Self::CookieDomain, Self::CookiePath];
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,22 +114,23 @@ impl Replacement {
 }
 
 /// Adds `inner`. As in nginx, they override the `outer` ones of their kind.
-pub fn nest<T: Borrow<Replacement>>(outer: &mut Vec<T>, inner: impl Iterator<Item = T> + Clone) {
-    for part in [ResponsePart::Redirect, ResponsePart::CookieDomain, ResponsePart::CookiePath] {
-        if inner.clone().any(|it| it.borrow().part == part) {
-            outer.retain(|it| it.borrow().part != part);
+pub(super) fn nest(outer: &mut Vec<Replacement>, inner: &[Replacement]) {
+    for part in ResponsePart::ALL {
+        if inner.iter().any(|it| it.part == part) {
+            outer.retain(|it| it.part != part);
         }
     }
-    outer.extend(inner);
+    outer.extend_from_slice(inner);
 }
 
 /// Applies the first matching replacement to each value. They must be results of [`Replacement::for_request`].
-pub fn apply(replacements: &[Replacement], headers: &mut HeaderMap) {
+/// Returns whether one matched `Location`.
+pub fn apply(replacements: &[Replacement], headers: &mut HeaderMap) -> bool {
     let replace = |part, value: &str| {
         let affordable = replacements.iter().take_while(|_| work::spend(20 + value.len() / 8));
         affordable.filter(|it| it.part == part).find_map(|it| it.replace(value))
     };
-    edit(headers, LOCATION, |url| replace(ResponsePart::Redirect, url));
+    let has_new_location = edit(headers, LOCATION, |url| replace(ResponsePart::Redirect, url));
     edit(headers, REFRESH, |refresh| {
         let (delay, url) =
             refresh.split_at_checked(refresh.to_ascii_lowercase().find("url=")? + "url=".len())?;
@@ -148,16 +151,20 @@ pub fn apply(replacements: &[Replacement], headers: &mut HeaderMap) {
             cookie + ";" + replace_attribute(attribute).as_deref().unwrap_or(attribute)
         }))
     });
+    has_new_location
 }
 
-pub(super) fn edit(headers: &mut HeaderMap, name: HeaderName, change: impl Fn(&str) -> Option<String>) {
-    let Entry::Occupied(values) = headers.entry(name) else { return };
+/// Returns whether a line was replaced.
+pub fn edit(headers: &mut HeaderMap, name: HeaderName, change: impl Fn(&str) -> Option<String>) -> bool {
+    let Entry::Occupied(values) = headers.entry(name) else { return false };
+    let mut is_changed = false;
     for value in values {
         let changed = str::from_utf8(value.as_bytes()).ok().and_then(&change);
         if let Some(changed) = changed.and_then(|changed| HeaderValue::try_from(changed).ok()) {
-            *value = changed;
+            (*value, is_changed) = (changed, true);
         }
     }
+    is_changed
 }
 
 #[cfg(test)]

@@ -257,6 +257,7 @@ mod tests {
             headers: &fields.iter().map(field).collect::<HeaderMap>(),
             has_underscores: text.contains("both"),
             assigned: None,
+            of_owner: None,
             connection: None,
             route: None,
             response: None,

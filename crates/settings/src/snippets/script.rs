@@ -6,6 +6,7 @@ use http::StatusCode;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 
+use super::facts::ResponseValues;
 use super::header_rules::ResponseRule;
 use super::locations::matches_path;
 use super::proxying::{ProxyPass, ServicePort};
@@ -169,7 +170,14 @@ impl Run<'_> {
                 self.steps(&branch.statements)
             }
             Statement::Return(reply) => {
-                let text = reply.text.as_ref().map(|text| self.fill(text));
+                let response =
+                    ResponseValues { status: Some(reply.status), ..self.request.response_so_far() };
+                let values = RequestValues {
+                    assigned: Some(self.assigned),
+                    response: Some(&response),
+                    ..self.request
+                };
+                let text = reply.text.as_ref().map(|text| text.fill(&values));
                 Some(ScriptOutcome::Reply { status: reply.status, text })
             }
             Statement::Rewrite(rewrite) => self.rewrite(rewrite),

@@ -37,6 +37,7 @@ fn outcome(snippet: &str) -> (String, Option<String>) {
         headers: &headers,
         has_underscores: false,
         assigned: None,
+        of_owner: None,
         connection: None,
         route: None,
         response: None,
@@ -75,8 +76,8 @@ fn directives_about_fields_become_rules() {
     let policy = text("default-src 'self'; img-src *");
     let headers = HeaderRules {
         request: vec![(name("x-tenant"), text("$host"))],
+        hidden: vec![name("x-powered-by")],
         response: vec![
-            ResponseRule::Remove(name("x-powered-by")),
             ResponseRule::Set(name("x-frame-options"), text("DENY")),
             ResponseRule::Set(name("x-robots-tag"), text("none")),
             ResponseRule::Add { name: name("content-security-policy"), value: policy, always: true },
@@ -93,6 +94,7 @@ fn scripts_run_as_in_nginx() {
     for (snippet, expected, target) in [
         ("return 301 https://new.test$request_uri;", "301 https://new.test/old/a?b=c", None),
         ("return https://new.test/;", "302 https://new.test/", None),
+        ("set $before $status; return 201 $before/$status;", "201 000/201", None),
         ("return 200 'ok\\n';", "200 ok\n", None),
         ("rewrite ^ https://new.test/ permanent;", "301 https://new.test/?b=c", None),
         ("rewrite ^ https://new.test$request_uri permanent;", "301 https://new.test/old/a?b=c", None),

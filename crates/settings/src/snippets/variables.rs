@@ -13,7 +13,10 @@ use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str,
 use portcullis_base::work;
 use zeroize::Zeroizing;
 
-use super::facts::{ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, Upstreams, first_value};
+use super::Snippet;
+use super::facts::{
+    ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, Upstreams, first_value, is_read_as,
+};
 
 /// Characters that `$escaped_request_uri` escapes.
 const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC
@@ -105,6 +108,8 @@ pub struct RequestValues<'a> {
     pub has_underscores: bool,
     /// Values assigned by the snippets of the host and the route.
     pub assigned: Option<&'a Assigned>,
+    /// Set for the rules of a host on the route of a guest, whose variables and groups they do not read.
+    pub of_owner: Option<&'a OwnerVariables>,
     pub connection: Option<&'a dyn Facts<ConnectionFact>>,
     pub route: Option<&'a dyn Facts<RouteFact>>,
     pub response: Option<&'a ResponseValues<'a>>,
@@ -113,10 +118,45 @@ pub struct RequestValues<'a> {
     pub is_rewrite_phase: bool,
 }
 
-impl RequestValues<'_> {
+impl<'a> RequestValues<'a> {
     #[must_use]
     pub fn in_rewrite_phase(self) -> Self {
         Self { is_rewrite_phase: true, ..self }
+    }
+
+    /// The values for the rules of the host. `of_owner` is set on the route of a guest.
+    #[must_use]
+    pub fn for_host(self, of_owner: Option<&'a OwnerVariables>) -> Self {
+        Self { of_owner, inherited: self.inherited.filter(|_| of_owner.is_none()), ..self }
+    }
+
+    pub(super) fn response_so_far(&self) -> ResponseValues<'a> {
+        let inherited = self.inherited.filter(|_| self.is_rewrite_phase);
+        let inherited = inherited.map(|it| ResponseValues { sent: Some(&it.sent), ..it.upstreams.values() });
+        self.response.copied().or(inherited).unwrap_or_default()
+    }
+
+    fn variable(&self, name: &str) -> Option<&'a [u8]> {
+        let of_owner = self.of_owner.filter(|it| !it.shares(name)).map(|it| &it.assigned);
+        of_owner.or(self.assigned)?.get(name)
+    }
+}
+
+/// What the snippet of a host has assigned, while the request is on a route of another namespace.
+#[derive(Debug)]
+pub struct OwnerVariables {
+    pub assigned: Assigned,
+    /// The snippets that both namespaces have, such as those of the settings.
+    pub common: Vec<Arc<Snippet>>,
+}
+
+impl OwnerVariables {
+    /// Whether the variable is one for both namespaces. The guest then has its current value.
+    pub fn shares(&self, name: &str) -> bool {
+        self.common.iter().any(|snippet| {
+            let variables = &snippet.variables;
+            work::spend(8 * variables.len()) && variables.iter().any(|it| it.eq_ignore_ascii_case(name))
+        })
     }
 }
 
@@ -254,8 +294,9 @@ impl Variable {
                 50 * request.headers.len()
             }
             Self::Own(name) => {
-                let inherited = request.inherited.map(|it| &it.assigned);
-                assigned.into_iter().chain(inherited).map(|it| it.search_cost(name)).sum()
+                let others =
+                    [request.inherited.map(|it| &it.assigned), request.of_owner.map(|it| &it.assigned)];
+                assigned.into_iter().chain(others.into_iter().flatten()).map(|it| it.search_cost(name)).sum()
             }
             Self::Route(fact) => assigned.map_or(0, |it| it.search_cost(fact.name())),
             Self::Connection(_) | Self::Response(_) => 500,
@@ -304,24 +345,20 @@ impl Variable {
             Self::Upgrade => text(if request.headers.contains_key(UPGRADE) { "upgrade" } else { "" }),
             Self::Constant(value) => text(value),
             Self::Connection(fact) => request.connection.into_iter().for_each(|it| it.write(*fact, out)),
-            Self::Route(fact) => match request.assigned.and_then(|it| it.get(fact.name())) {
+            Self::Route(fact) => match request.variable(fact.name()) {
                 Some(value) => out.extend_from_slice(value),
                 None => request.route.into_iter().for_each(|it| it.write(*fact, out)),
             },
-            Self::Response(fact) => {
-                let inherited = request.inherited.filter(|_| request.is_rewrite_phase);
-                let inherited =
-                    inherited.map(|it| ResponseValues { sent: Some(&it.sent), ..it.upstreams.values() });
-                fact.write(out, &request.response.copied().or(inherited).unwrap_or_default());
-            }
+            Self::Response(fact) => fact.write(out, &request.response_so_far()),
             Self::Own(name) => {
-                let own = request.assigned.and_then(|it| it.get(name));
+                let own = request.variable(name);
                 out.extend_from_slice(
                     own.or_else(|| request.inherited?.assigned.get(name)).unwrap_or_default(),
                 );
             }
             Self::Group(group) => {
-                text(request.assigned.and_then(|it| it.groups.get(*group)).map_or("", String::as_str));
+                let assigned = request.of_owner.map(|it| &it.assigned).or(request.assigned);
+                text(assigned.and_then(|it| it.groups.get(*group)).map_or("", String::as_str));
             }
         }
     }
@@ -354,8 +391,7 @@ pub fn decoded_path(path: &str) -> Cow<'_, str> {
 fn write_field(out: &mut Vec<u8>, name: &HeaderName, request: &RequestValues<'_>) {
     let mut lines: Vec<_> = request.headers.get_all(name).iter().map(|value| value.as_bytes()).collect();
     if request.has_underscores {
-        let is_alias = |other: &str| other.contains('_') && other.replace('_', "-") == name.as_str();
-        let aliases = request.headers.iter().filter(|(other, _)| is_alias(other.as_str()));
+        let aliases = request.headers.iter().filter(|(other, _)| *other != name && is_read_as(other, name));
         lines.extend(aliases.map(|(_, value)| value.as_bytes()));
     }
     out.extend(lines.join(if name == COOKIE { &b"; "[..] } else { b", " }));

@@ -52,8 +52,12 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Status code for `temporal-redirect`.
     "temporal-redirect-code": STATUS => |stated, status| stated.redirects.temporary_status = Some(status),
         Ignored, "302", "307";
-    /// Sends the path of `permanent-redirect` and `temporal-redirect` without adding scheme and host.
-    "relative-redirects": SWITCH => |stated, on| stated.redirects.relative = on,
+    /// Sends the path of `permanent-redirect`, `temporal-redirect` and `proxy-redirect-to` without adding scheme and
+    /// host.
+    "relative-redirects": SWITCH => |stated, on| {
+            stated.redirects.relative = on;
+            stated.route.policy.completes_location = on.then_some(false);
+        },
         Ignored, "`false`", "true";
     /// Redirects requests for `/` to this path (302) if the Ingress serves `/`.
     "app-root": PATH => |stated, path| stated.redirects.app_root = Some(path),

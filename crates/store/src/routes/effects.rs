@@ -325,6 +325,7 @@ impl RouteDefaults {
             policy: RoutePolicy {
                 buffers_body: settings.proxy_request_buffering.map_or(is_nginx, |stated| stated.0),
                 follows_accel: is_nginx,
+                completes_location: is_nginx,
                 ..RoutePolicy::new(settings)
             },
             redirect_to_https: settings.ssl_redirect,

@@ -1,9 +1,11 @@
 //! Access log lines in a user-defined format (`log-format-upstream`), escaped like those of nginx.
 
 use std::io::Write;
+use std::time::Duration;
 
 use http::{HeaderName, HeaderValue};
 use portcullis_settings::log_line::{LogLineFormat, Piece, Variable};
+use portcullis_settings::snippets::facts::Upstream;
 use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
@@ -35,8 +37,10 @@ pub struct Details<'a> {
     pub variables: &'a [(Box<str>, Vec<u8>)],
     pub user: &'a [u8],
     pub received: u64,
-    /// Seconds until the endpoint responded, if it did.
-    pub upstream: Option<f64>,
+    /// The backends that failed or redirected, or whose response was replaced.
+    pub earlier_upstreams: &'a [Upstream],
+    /// The backend whose response the client got.
+    pub upstream: Option<Upstream>,
     /// Service and port of the backend.
     pub service: Option<(&'a str, &'a str)>,
     pub forwarded_for: Option<&'a HeaderValue>,
@@ -81,7 +85,8 @@ impl Line<'_> {
         let (path, query) = entry.path.split_once('?').unwrap_or((entry.path, ""));
         let (namespace, ingress) = entry.ingress.split_once('/').unwrap_or_default();
         let (service, port) = details.service.unwrap_or_default();
-        let seconds = |out: &mut Vec<u8>, seconds: f64| write!(out, "{seconds:.3}");
+        let seconds = |out: &mut Vec<u8>, time: Duration| write!(out, "{:.3}", time.as_secs_f64());
+        let upstreams = details.earlier_upstreams.iter().chain(&details.upstream);
         match variable {
             Variable::Client => write!(self.out, "{}", entry.client),
             Variable::User => self.text(details.user),
@@ -109,7 +114,7 @@ impl Line<'_> {
             Variable::Status => write!(self.out, "{}", entry.status.as_u16()),
             Variable::Sent => write!(self.out, "{}", entry.bytes),
             Variable::Received => write!(self.out, "{}", details.received),
-            Variable::Duration => seconds(self.out, entry.duration.as_secs_f64()),
+            Variable::Duration => seconds(self.out, entry.duration),
             Variable::RequestId => self.text(entry.request_id.as_bytes()),
             Variable::ForwardedFor => {
                 if let Some(before) = details.forwarded_for {
@@ -118,15 +123,21 @@ impl Line<'_> {
                 }
                 write!(self.out, "{}", entry.client)
             }
-            Variable::Endpoint => self.text(entry.upstream.as_bytes()),
-            Variable::EndpointStatus if details.upstream.is_some() => {
-                write!(self.out, "{}", entry.status.as_u16())
+            // It is also known if the client left before the response.
+            Variable::Endpoint if details.earlier_upstreams.is_empty() && !entry.upstream.is_empty() => {
+                self.text(entry.upstream.as_bytes())
             }
-            Variable::EndpointSent if details.upstream.is_some() => write!(self.out, "{}", entry.bytes),
-            Variable::EndpointDuration => match details.upstream {
-                Some(duration) => seconds(self.out, duration),
-                None => self.text(b""),
-            },
+            Variable::Endpoint => {
+                self.list(upstreams.filter_map(|it| it.address), |out, it| write!(out, "{it}"))
+            }
+            Variable::EndpointStatus => {
+                self.list(upstreams, |out, it| out.write_all(it.status.as_str().as_bytes()))
+            }
+            Variable::EndpointSent => {
+                let earlier = details.earlier_upstreams.iter().map(|_| 0);
+                self.list(earlier.chain(details.upstream.map(|_| entry.bytes)), |out, it| write!(out, "{it}"))
+            }
+            Variable::EndpointDuration => self.list(upstreams.filter_map(|it| it.duration), seconds),
             Variable::Backend if details.service.is_some() => {
                 write!(self.out, "{namespace}-{service}-{port}")
             }
@@ -134,11 +145,22 @@ impl Line<'_> {
             Variable::Ingress => self.text(ingress.as_bytes()),
             Variable::Service => self.text(service.as_bytes()),
             Variable::Port => self.text(port.as_bytes()),
-            Variable::EndpointStatus
-            | Variable::EndpointSent
-            | Variable::Backend
-            | Variable::AlternativeBackend => self.text(b""),
+            Variable::Backend | Variable::AlternativeBackend => self.text(b""),
         }
+    }
+
+    /// Writes one value for each backend.
+    fn list<T>(
+        &mut self,
+        mut values: impl Iterator<Item = T>,
+        write: impl Fn(&mut Vec<u8>, T) -> std::io::Result<()>,
+    ) -> std::io::Result<()> {
+        let Some(first) = values.next() else { return self.text(b"") };
+        write(self.out, first)?;
+        values.try_for_each(|value| {
+            self.out.extend_from_slice(b" : ");
+            write(self.out, value)
+        })
     }
 
     fn now(&mut self, format: &[BorrowedFormatItem<'_>]) -> std::io::Result<()> {
@@ -170,8 +192,6 @@ impl Line<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use http::header::REFERER;
     use portcullis_settings::field::Unit;
     use portcullis_settings::value::Scalar;
@@ -191,7 +211,11 @@ mod tests {
         let details = Details {
             fields: &fields,
             received: 5,
-            upstream: Some(0.25),
+            upstream: Some(Upstream {
+                status: entry().status,
+                address: None,
+                duration: Some(Duration::from_millis(250)),
+            }),
             service: Some(("web", "80")),
             ..Details::default()
         };

@@ -1,12 +1,13 @@
 //! The conditions under which a known difference affects an Ingress. Each returns a request that shows it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use http::StatusCode;
+use http::{HeaderName, StatusCode};
 use portcullis_base::names::HostPattern;
 use portcullis_compile::is_served;
 use portcullis_settings::Settings;
+use portcullis_settings::snippets::Snippet;
 use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_snapshot::hosts::{BackendProtocol, HttpsRedirect, RouteAction};
 use portcullis_snapshot::paths::PathMatch;
@@ -43,6 +44,12 @@ impl Case<'_> {
 
     fn annotation(&self, name: &str) -> Option<&str> {
         annotation(self.ingress, name)
+    }
+
+    /// Whether the value of an annotation contains one of `texts`, in any case.
+    fn mentions(&self, texts: &[&str]) -> bool {
+        let mut values = self.ingress.metadata.annotations.values().map(|it| it.to_ascii_lowercase());
+        values.any(|value| texts.iter().any(|text| value.contains(text)))
     }
 
     /// A route on a host whose served Ingresses, the oldest first, satisfy `are_affected`.
@@ -206,6 +213,86 @@ pub fn server_header_rules(case: &Case<'_>) -> Option<String> {
             .snippet
             .as_ref()
             .is_some_and(|it| !it.headers.request.is_empty() || hides && adds(&it.headers))
+    })
+}
+
+pub fn field_lists_add_up(case: &Case<'_>) -> Option<String> {
+    let of_settings: Vec<HeaderName> =
+        case.settings.hide_headers.iter().filter_map(|it| it.parse().ok()).collect();
+    let drops = |outer: &[HeaderName], inner: &[HeaderName]| {
+        let inner: HashSet<_> = inner.iter().collect();
+        !inner.is_empty() && outer.iter().any(|name| !inner.contains(name))
+    };
+    let ignores =
+        case.annotation("configuration-snippet").is_some_and(|it| it.contains("proxy_ignore_headers"));
+    let none = HeaderRules::default();
+    // The routes of an Ingress on one host have the same rules.
+    let mut hosts = case.routes.chunk_by(|a, b| a.host.pattern == b.host.pattern).filter_map(<[_]>::first);
+    let is_affected = |it: &&Served<'_>| {
+        let host = it.host.snippet.as_ref().map_or(&none, |snippet| &snippet.headers);
+        let route = it.route.policy.headers.as_deref().unwrap_or(&none);
+        drops(&of_settings, if route.hidden.is_empty() { &host.hidden } else { &route.hidden })
+            || drops(&host.hidden, &route.hidden)
+            || drops(&host.passed_accel, &route.passed_accel)
+            || ignores && host.ignores_accel_redirect && !route.ignores_accel_redirect
+    };
+    hosts.find(is_affected).map(Served::own_url)
+}
+
+pub fn fields_before_replacement(case: &Case<'_>) -> Option<String> {
+    case.when(case.mentions(&[
+        "upstream_http_location",
+        "upstream_http_refresh",
+        "upstream_http_set_cookie",
+    ]))?;
+    let replaces = |rules: &HeaderRules| !rules.replacements.is_empty();
+    case.find(|it| {
+        it.route.policy.headers.as_deref().is_some_and(replaces)
+            || it.host.snippet.as_ref().is_some_and(|snippet| replaces(&snippet.headers))
+    })
+}
+
+pub fn variables_of_owner(case: &Case<'_>) -> Option<String> {
+    let has_patterns = |snippet: &Snippet| {
+        let mut has_any = false;
+        snippet.visit_patterns(&mut |_| has_any = true);
+        has_any
+    };
+    let snippets =
+        ["server-snippet", "configuration-snippet", "auth-snippet"].map(|name| case.annotation(name));
+    let texts = snippets.into_iter().flatten();
+    let lower = |name: &str| name.to_ascii_lowercase();
+    let mut assigned: HashSet<_> =
+        texts.clone().flat_map(Snippet::variables_in).map(|it| lower(&it)).collect();
+    case.settings.snippet_variables().iter().for_each(|name| _ = assigned.remove(&lower(name)));
+    let mut variables = texts.flat_map(|text| text.split('$').skip(1));
+    let lacks_groups = variables.any(|it| it.starts_with(|first: char| first.is_ascii_digit()))
+        && !case.set.effects.snippet.as_deref().is_some_and(has_patterns);
+    case.when(lacks_groups || !assigned.is_empty())?;
+    case.find(|it| {
+        let Some(host) = it.host.snippet.as_ref().filter(|_| it.host.is_guest(it.route)) else {
+            return false;
+        };
+        let common =
+            it.host.owner.as_ref().and_then(|owner| owner.common_snippets.get(&it.route.ingress.namespace));
+        let is_shared = |name| common.into_iter().flatten().any(|snippet| snippet.variables.contains(name));
+        lacks_groups && has_patterns(host)
+            || host.variables.iter().any(|name| assigned.contains(&lower(name)) && !is_shared(name))
+    })
+}
+
+pub fn owner_refuses_first(case: &Case<'_>) -> Option<String> {
+    let effects = &case.set.effects;
+    let sets_fields = effects.policy.response_fields.is_some()
+        || effects.snippet.as_ref().is_some_and(|it| !it.headers.response.is_empty());
+    case.find(|&Served { host, route, .. }| {
+        let redirects = matches!(route.action, RouteAction::Redirect(_))
+            || route.rewrite.as_ref().is_some_and(|it| it.redirect.is_some());
+        let denies = host.binds(route) && host.snippet.as_ref().is_some_and(|it| !it.access.is_empty());
+        let requires_tls =
+            host.is_guest(route) && host.client_auth.as_ref().is_some_and(|it| it.requires_tls());
+        denies && (redirects || sets_fields)
+            || (denies || requires_tls) && (route.policy.cors.is_some() || route.policy.snippet.is_some())
     })
 }
 

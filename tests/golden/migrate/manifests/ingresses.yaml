@@ -415,3 +415,50 @@ spec:
     http:
       paths:
       - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: fields
+  annotations:
+    nginx.ingress.kubernetes.io/server-snippet: proxy_hide_header X-One;
+    nginx.ingress.kubernetes.io/configuration-snippet: proxy_hide_header X-Two; add_header X-From $upstream_http_location;
+    nginx.ingress.kubernetes.io/proxy-redirect-from: http://
+    nginx.ingress.kubernetes.io/proxy-redirect-to: https://
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: fields.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: owner
+  annotations:
+    nginx.ingress.kubernetes.io/server-snippet: set $team shop; allow 10.0.0.0/8; deny all;
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: shared.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: guest
+  namespace: guests
+  annotations:
+    nginx.ingress.kubernetes.io/configuration-snippet: auth_request_set $team $upstream_http_x_team;
+    nginx.ingress.kubernetes.io/permanent-redirect: https://blog.example.com/
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: shared.example.com
+    http:
+      paths:
+      - { path: /blog, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }

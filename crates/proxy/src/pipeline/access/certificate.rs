@@ -108,6 +108,13 @@ pub fn check_unencrypted(
     auth.map(|auth| unverified(auth, route).map(Box::new)).transpose()
 }
 
+/// Whether the request came over plain HTTP, and can therefore only get a redirect or a refusal.
+pub fn requires_tls_instead(view: &RouteView<'_>, host: &Host, route: &Route) -> bool {
+    host.client_auth.as_ref().is_some_and(|auth| auth.requires_tls())
+        && is_unencrypted(view)
+        && route.policy.redirect != HttpsRedirect::Exempt
+}
+
 fn unverified(auth: &ClientAuth, route: &Route) -> Result<CertificateFields, Box<Refusal>> {
     let harmless =
         route.policy.redirect == HttpsRedirect::Exempt || matches!(route.action, RouteAction::Redirect(_));

@@ -44,7 +44,8 @@ pub async fn check(
     auth: &ExternalAuth,
     context: &mut RequestContext<'_>,
 ) -> RuleOutcome {
-    let response = match run_snippet(request, &matched.route, auth, &mut context.scripted) {
+    let of_snippet = run_snippet(request, &matched.route, auth, &mut context.scripted);
+    let response = match of_snippet {
         Some(status) => {
             Refusal::check_work().map(|()| Rc::new(LoginResponse { status, headers: HeaderMap::new() }))
         }
@@ -63,7 +64,16 @@ pub async fn check(
         let cookies = LoginCookies { lines: lines(&SET_COOKIE), for_all_statuses: auth.always_set_cookie };
         context.login_cookies = Some(Box::new(cookies));
     }
-    assign_variables(request, &matched.route, auth, (*status, headers), &mut context.scripted);
+    // nginx reads the variables in the subrequest, whose response is that of the service.
+    let service = of_snippet.is_none().then_some(Upstream { status: *status, address: None, duration: None });
+    let response = ResponseValues {
+        status: Some(*status),
+        sent: Some(headers),
+        upstreams: service.as_slice(),
+        upstream_fields: Some(headers),
+        ..ResponseValues::default()
+    };
+    assign_variables(request, &matched.route, auth, &response, &mut context.scripted);
     let values = scripted::values(context.scripted.as_deref(), request, Some(&matched.route));
     match *status {
         status if status.is_success() => {
@@ -101,7 +111,7 @@ fn run_snippet(
     if let ScriptOutcome::Reply { status, .. } = outcome { Some(status) } else { None }
 }
 
-/// From the cache, or else from the service.
+/// From the cache, or else from the service. If that does not respond, the status is 502 or 504.
 async fn response_for(
     request: &ClientRequest<'_>,
     matched: &Matched,
@@ -124,23 +134,34 @@ async fn response_for(
         return Err(misconfigured(Fault::Loop));
     }
     let (receiver, outgoing) = subrequest_for(request, matched, auth, &url, &values)?;
-    let head = receiver.send(outgoing, request.visitor().settings.retries).await.map_err(|error| {
-        // The query can contain credentials of the client.
-        let (host, path) = (url.host().unwrap_or_default(), url.path());
-        tracing::debug!(client = %connection.peer, host, path, %error, "authentication service failed");
-        match error {
-            SubrequestError::Upstream(UpstreamError { reason: FailureReason::Exhausted(budget), .. }) => {
-                Refusal::new(budget.reason(), "too many requests wait for the authentication service")
-            }
-            _ => unavailable(),
+    let head = match receiver.send(outgoing, request.visitor().settings.retries).await {
+        Ok(head) => head,
+        Err(error) => {
+            // The query can contain credentials of the client.
+            let (host, path) = (url.host().unwrap_or_default(), url.path());
+            tracing::debug!(client = %connection.peer, host, path, %error, "authentication service failed");
+            return Ok(Rc::new(LoginResponse { status: status_for(&error)?, headers: HeaderMap::new() }));
         }
-    })?;
+    };
     Refusal::check_work()?;
     let response = Rc::new(LoginResponse { status: head.status, headers: head.headers });
     if let Some((key, rules)) = key.zip(auth.cache.as_ref()) {
         cache.put(key, rules, &response, request.headers(), deadlines.now());
     }
     Ok(response)
+}
+
+/// The status that stands for a missing response. No status of these allows, challenges or denies.
+fn status_for(error: &SubrequestError) -> Result<StatusCode, Box<Refusal>> {
+    match error {
+        SubrequestError::Upstream(UpstreamError { reason: FailureReason::Exhausted(budget), .. }) => {
+            Err(Refusal::new(budget.reason(), "too many requests wait for the authentication service"))
+        }
+        SubrequestError::Upstream(error) if error.status() == StatusCode::GATEWAY_TIMEOUT => {
+            Ok(error.status())
+        }
+        SubrequestError::Upstream(_) | SubrequestError::Fault(_) => Ok(StatusCode::BAD_GATEWAY),
+    }
 }
 
 /// Fails if the configuration gives the subrequest no receiver. Sends nothing.
@@ -221,7 +242,7 @@ fn assign_variables(
     request: &ClientRequest<'_>,
     route: &Arc<Route>,
     auth: &ExternalAuth,
-    (status, fields): (StatusCode, &HeaderMap),
+    response: &ResponseValues<'_>,
     scripted: &mut Option<Box<Scripted>>,
 ) {
     // In `auth-snippet`, nginx only declares the variables.
@@ -230,19 +251,16 @@ fn assign_variables(
     let rules = of_login
         .into_iter()
         .chain(scripted::header_rules(scripted.as_deref(), route.policy.headers.as_deref()));
-    let variables = rules.flat_map(|rules| &rules.login_variables).take_while(|_| work::spend(RULE_COST));
-    // nginx reads them in the subrequest, whose response is that of the service.
-    let response = ResponseValues {
-        status: Some(status),
-        sent: Some(fields),
-        upstreams: &[Upstream { status, address: None, duration: None }],
-        upstream_fields: Some(fields),
-        ..ResponseValues::default()
-    };
-    for (name, text) in variables.cloned().collect::<Vec<_>>() {
-        let values = scripted::values(scripted.as_deref(), request, Some(route));
-        let value = text.fill_bytes(&RequestValues { response: Some(&response), ..values });
-        scripted.get_or_insert_default().assigned.set(&name, value);
+    let variables = rules.flat_map(|rules| {
+        let is_of_owner = scripted.as_ref().is_some_and(|it| it.owner_of(rules).is_some());
+        rules.login_variables.iter().map(move |variable| (variable.clone(), is_of_owner))
+    });
+    for ((name, text), is_of_owner) in variables.take_while(|_| work::spend(RULE_COST)).collect::<Vec<_>>() {
+        let scripted = scripted.get_or_insert_default();
+        let of_owner = scripted.of_owner.as_ref().filter(|_| is_of_owner).map(|(variables, _)| variables);
+        let values = scripted::values(Some(scripted), request, Some(route)).for_host(of_owner);
+        let value = text.fill_bytes(&RequestValues { response: Some(response), ..values });
+        scripted.assign(&name, value, is_of_owner);
     }
 }
 

@@ -12,7 +12,7 @@ use portcullis_base::names::canonical_host;
 use portcullis_base::work;
 use portcullis_settings::snippets::header_rules::InputRule;
 use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
-use portcullis_settings::snippets::variables::Inherited;
+use portcullis_settings::snippets::variables::{Inherited, OwnerVariables};
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::redirects::RequestedUrl;
 
@@ -88,6 +88,7 @@ impl<'a> ClientRequest<'a> {
             headers: self.headers(),
             has_underscores: self.visitor.settings.settings.enable_underscores_in_headers,
             assigned: None,
+            of_owner: None,
             connection: Some(self),
             route: None,
             response: None,
@@ -125,6 +126,14 @@ impl<'a> ClientRequest<'a> {
         (self.host().map(Cow::Borrowed), self.visitor.authority.and_then(port))
     }
 
+    /// The start of the URL of the client, up to the path.
+    pub fn origin_url(&self) -> String {
+        let (host, port) = self.origin();
+        let scheme = if self.visitor.is_https() { "https" } else { "http" };
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        format!("{scheme}://{}{port}", host.unwrap_or_default())
+    }
+
     /// The header for a subrequest.
     pub fn copy_fields(&self) -> OutgoingFields {
         let mut headers = self.headers().clone();
@@ -148,7 +157,13 @@ impl<'a> ClientRequest<'a> {
     }
 
     /// Runs `more_set_input_headers`, which nginx applies to the request of the client before its access phase.
-    pub fn apply_input_rules(&mut self, rules: &[InputRule], assigned: Option<&Assigned>, route: &Route) {
+    pub fn apply_input_rules(
+        &mut self,
+        rules: &[InputRule],
+        assigned: Option<&Assigned>,
+        of_owner: Option<&OwnerVariables>,
+        route: &Route,
+    ) {
         if rules.is_empty() || !fields::afford(rules.len(), self.headers().len()) {
             return;
         }
@@ -157,7 +172,7 @@ impl<'a> ClientRequest<'a> {
                 InputRule::Set(name, text) if fields::is_configurable(name) => {
                     let inherited = self.inherited_by(&route.ingress.namespace);
                     let values = RequestValues { assigned, route: Some(route), inherited, ..self.values() };
-                    Some(name).zip(fields::filled(text, &values.in_rewrite_phase()))
+                    Some(name).zip(fields::filled(text, &values.for_host(of_owner).in_rewrite_phase()))
                 }
                 _ => None,
             };

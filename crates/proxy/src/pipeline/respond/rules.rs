@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http::header::LOCATION;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use portcullis_base::work;
 use portcullis_settings::snippets::cookie_flags::{self, CookieFlags};
 use portcullis_settings::snippets::facts::{ResponseValues, Upstream, Upstreams};
 use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
-use portcullis_settings::snippets::replacements::{self, Replacement};
+use portcullis_settings::snippets::replacements::{self, Replacement, ResponsePart};
 use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_settings::snippets::variables::OwnerVariables;
 use portcullis_snapshot::hosts::Route;
 
 use super::compression::Compression;
@@ -30,7 +32,12 @@ const MAX_BACKEND_FIELDS: usize = 256;
 /// With the variables replaced for one request.
 pub struct ResponseRules {
     rules: Vec<(ResponseRule, Value)>,
+    /// Fields of the backend that are removed.
+    hidden: Vec<HeaderName>,
     replacements: Vec<Replacement>,
+    /// Precedes a path that a rule puts into `Location`.
+    origin: Option<String>,
+    has_new_location: bool,
     cookie_flags: Option<Arc<Vec<CookieFlags>>>,
     substitutions: Option<Substitutions>,
     /// Replaces that of the settings.
@@ -60,11 +67,12 @@ impl ResponseRules {
         }
         let layers = scripted::header_rules(scripted, of_route);
         let values = scripted::values_for_response(scripted, request, route);
-        let fill = |rule: &ResponseRule| match rule {
+        let fill = |(rule, of_owner): (&ResponseRule, _)| match rule {
             ResponseRule::Set(name, text)
             | ResponseRule::Append(name, text)
             | ResponseRule::Add { name, value: text, .. } => {
                 let value = || {
+                    let values = values.for_host(of_owner);
                     text.until_response(&values)
                         .map_or_else(|| Value::Known(filled(text, &values)), Value::Late)
                 };
@@ -83,17 +91,32 @@ impl ResponseRules {
             let both = matches!((&later.0, &earlier.0), (ResponseRule::Expires(_), ResponseRule::Expires(_)));
             both.then(|| std::mem::swap(later, earlier)).is_some()
         });
-        let mut replacements: Vec<&Replacement> = Vec::new();
-        for inner in layers.clone() {
-            replacements::nest(&mut replacements, inner.replacements.iter());
+        let values_in = |layer| scripted::values_in(scripted, layer, values);
+        // As in nginx, the replacements of a block override those of their kind around it.
+        let mut replacements = Vec::new();
+        for part in ResponsePart::ALL {
+            let has_part = |layer: &&HeaderRules| layer.replacements.iter().any(|it| it.part == part);
+            let Some(layer) = layers.clone().filter(has_part).last() else { continue };
+            let own =
+                layer.replacements.iter().filter(|it| it.part == part).take_while(|_| work::spend(RULE_COST));
+            replacements.extend(own.map(|it| it.for_request(&values_in(layer))));
         }
-        let replacements = replacements.iter().take_while(|_| work::spend(RULE_COST));
+        let sets_location = replacements.iter().any(|it| it.part == ResponsePart::Redirect)
+            || rules.iter().any(|(rule, _)| matches!(rule, ResponseRule::Set(name, _) if name == LOCATION));
+        let completes_location = sets_location && route.is_some_and(|route| route.policy.completes_location);
+        let hidden = layers.clone().flat_map(|layer| &layer.hidden).take_while(|_| work::spend(RULE_COST));
+        let is_passed = |name| layers.clone().any(|layer| layer.passed_accel.contains(name));
         let bodies = layers.clone().map(|layer| &layer.body);
+        let substituting = layers.clone().filter(|layer| !layer.body.substitutions.is_empty()).last();
         let mut all = Self {
             rules,
-            replacements: replacements.map(|it| it.for_request(&values)).collect(),
-            cookie_flags: layers.filter_map(|layer| layer.cookie_flags.as_ref()).last().cloned(),
-            substitutions: Substitutions::new(bodies.clone(), &values),
+            hidden: hidden.filter(|name| !is_passed(name)).cloned().collect(),
+            replacements,
+            origin: completes_location.then(|| request.origin_url()),
+            has_new_location: false,
+            cookie_flags: layers.clone().filter_map(|layer| layer.cookie_flags.as_ref()).last().cloned(),
+            substitutions: substituting
+                .and_then(|layer| Substitutions::new(bodies.clone(), &values_in(layer))),
             compression: Compression::of_snippets(&request.visitor().settings.settings, bodies),
             reads_response: false,
             upstreams: Upstreams::default(),
@@ -105,8 +128,10 @@ impl ResponseRules {
         if let Some(inherited) = values.inherited.filter(|_| all.reads_response) {
             all.upstreams = inherited.upstreams.clone();
         }
-        let changes_head =
-            !all.rules.is_empty() || !all.replacements.is_empty() || all.cookie_flags.is_some();
+        let changes_head = !all.rules.is_empty()
+            || !all.hidden.is_empty()
+            || !all.replacements.is_empty()
+            || all.cookie_flags.is_some();
         let changes_body = all.substitutions.is_some() || all.compression.is_some();
         (changes_head || changes_body || all.reads_response).then(|| Box::new(all))
     }
@@ -119,7 +144,7 @@ impl ResponseRules {
         guard: &ExchangeGuard,
         sent: Instant,
     ) {
-        if self.reads_response {
+        if self.reads_response && head.map_or_else(UpstreamError::is_of_backend, |_| true) {
             let (status, fields) = head
                 .map_or_else(|error| (error.status(), HeaderMap::new()), |(status, it)| (status, it.clone()));
             let (address, duration) = (guard.authorization().endpoint, Some(sent.elapsed()));
@@ -130,7 +155,7 @@ impl ResponseRules {
     /// The same for an error page.
     pub fn keep_page(&mut self, upstream: Upstream, fields: &HeaderMap) {
         if self.reads_response {
-            self.upstreams.push(Upstream { duration: None, ..upstream }, fields.clone());
+            self.upstreams.push(upstream, fields.clone());
         }
     }
 
@@ -139,9 +164,9 @@ impl ResponseRules {
             let response = response_values(&self.upstreams, None, record);
             self.replacements.iter_mut().for_each(|it| it.set_response(&response));
         }
-        if !self.replacements.is_empty() {
-            replacements::apply(&self.replacements, headers);
-        }
+        self.hidden.iter().for_each(|name| _ = headers.remove(name));
+        self.has_new_location =
+            !self.replacements.is_empty() && replacements::apply(&self.replacements, headers);
         if let Some(flags) = &self.cookie_flags {
             cookie_flags::apply(flags, headers);
         }
@@ -163,7 +188,10 @@ impl ResponseRules {
                 }
             };
             match (rule, value) {
-                (ResponseRule::Set(name, _), Some(value)) => _ = headers.insert(name, value),
+                (ResponseRule::Set(name, _), Some(value)) => {
+                    self.has_new_location |= name == LOCATION;
+                    headers.insert(name, value);
+                }
                 (ResponseRule::Add { name, always, .. }, Some(value)) if *always || is_usual(status) => {
                     headers.append(name, value);
                 }
@@ -175,6 +203,11 @@ impl ResponseRules {
                     remove_all(headers, |name| name.as_str().starts_with(&**start))
                 }
             }
+        }
+        if let Some(origin) = self.origin.as_ref().filter(|_| self.has_new_location) {
+            replacements::edit(headers, LOCATION, |url| {
+                url.starts_with('/').then(|| format!("{origin}{url}"))
+            });
         }
         if let Some(substitutions) = self.substitutions.take() {
             substitutions.apply(response, response_values(&self.upstreams, None, record));
@@ -192,22 +225,33 @@ fn response_values<'a>(
     ResponseValues { status, sent, duration: record.started().elapsed(), ..upstreams.values() }
 }
 
-/// As in nginx, `add_header` in a `location` or `if` replaces those around it.
+/// As in nginx, `add_header` in a `location` or `if` replaces those around it. On the route of a guest, the rules of the
+/// host come with the variables of the owner.
 fn in_force<'a>(
     layers: impl Iterator<Item = &'a HeaderRules> + Clone,
     scripted: Option<&'a Scripted>,
-) -> impl Iterator<Item = &'a ResponseRule> {
+) -> impl Iterator<Item = (&'a ResponseRule, Option<&'a OwnerVariables>)> {
     let (locations, entered) = scripted.map_or((&[][..], &[][..]), |it| (&it.locations, &it.fields));
     let adds = |rules: &[ResponseRule]| rules.iter().any(ResponseRule::is_added);
+    let (of_owner, entered_by_owner) = match scripted.and_then(|it| it.of_owner.as_ref()) {
+        Some((variables, fields)) => (Some(variables), &fields[..]),
+        None => (None, &[][..]),
+    };
+    let is_replaced = adds(entered);
     let first_adding = match locations.iter().rposition(|block| adds(&block.headers.response)) {
-        _ if adds(entered) => usize::MAX,
+        _ if is_replaced || adds(entered_by_owner) => usize::MAX,
         Some(at) => layers.clone().count() - locations.len() + at,
         None => 0,
     };
     let of_layer = move |(at, layer): (usize, &'a HeaderRules)| {
-        layer.response.iter().filter(move |rule| at >= first_adding || !rule.is_added())
+        let of_owner = scripted.and_then(|it| it.owner_of(layer));
+        let rules = layer.response.iter().filter(move |rule| at >= first_adding || !rule.is_added());
+        rules.map(move |rule| (rule, of_owner))
     };
-    layers.enumerate().flat_map(of_layer).chain(entered)
+    let entered_by_owner = entered_by_owner.iter().filter(move |rule| !is_replaced || !rule.is_added());
+    (layers.enumerate().flat_map(of_layer))
+        .chain(entered_by_owner.map(move |rule| (rule, of_owner)))
+        .chain(entered.iter().map(|rule| (rule, None)))
 }
 
 /// Statuses for which nginx adds headers without `always`.

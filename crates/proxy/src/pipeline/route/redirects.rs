@@ -37,6 +37,9 @@ pub fn follow(
         }
         _ => return Ok(()),
     };
+    if scripted.is_some_and(|scripted| scripted.is_barred) {
+        return Err(Refusal::address_denied());
+    }
     Err(Refusal::ready(
         responses::redirect(status, location.map_err(Refusal::bad_request)?),
         Reason::Redirect,

@@ -50,9 +50,6 @@ pub fn at_host<'a>(
     scripted.is_final = false;
     let answer = outcome.and_then(|_| in_locations_of_host(view, host, &mut route, scripted)).err();
     scripted.is_answered_by_host = answer.is_some();
-    scripted.is_barred = route.is_some_and(|route| {
-        if answer.is_some() { host.binds(route) } else { guests::is_denied(view, host, route) }
-    });
     (view.rules.and(route), answer)
 }
 
@@ -111,6 +108,7 @@ fn in_routes<'a>(
     context: &mut RequestContext<'_>,
 ) -> Result<Arc<Route>, Box<Refusal>> {
     let request = view.request;
+    let of_host = context.scripted.get_or_insert_default().checkpoint();
     for _ in 0..MAX_REWRITES {
         let Some(snippet) = &route.policy.snippet else { return Ok(route.clone()) };
         closed::check_settings(context.settings, route)?;
@@ -119,7 +117,10 @@ fn in_routes<'a>(
         if scripted.is_barred {
             return Err(Refusal::address_denied());
         }
-        let variables = scripted.assigned.variables.clone();
+        // The caller redirects or refuses the request.
+        if guests::lacks_certificate(view, host, route) {
+            return Ok(route.clone());
+        }
         if locations::run_route(request, route, snippet, scripted)? == Step::Stays {
             let is_of_host = host.location_route.as_ref().is_some_and(|it| Arc::ptr_eq(it, route));
             let route = forwarding::route_for(request, route, is_of_host, scripted)?;
@@ -137,15 +138,18 @@ fn in_routes<'a>(
             if guests::evades_statements(host, route) {
                 return Err(Refusal::no_route());
             }
-            // No namespace may pass the conditions of another with its variables.
-            scripted.assigned.variables = variables;
+            scripted.leave_namespace(of_host.clone());
         }
         in_locations_of_host(view, host, &mut next, scripted).inspect_err(|_| {
             (scripted.is_answered_by_host, scripted.is_barred) = (true, host.binds(route))
         })?;
-        route = next.or_else(|| matching::covering(view, host)).ok_or_else(Refusal::no_route)?;
-        route = weighted::choose_early(route, view.request.headers(), &view.snapshot.clusters);
-        scripted.is_barred = guests::is_denied(view, host, route);
+        let Some(next) = next.or_else(|| matching::covering(view, host)) else {
+            // The rules of the last route would read the variables of another namespace.
+            scripted.is_answered_by_host = leaves_namespace;
+            return Err(Refusal::no_route());
+        };
+        route = weighted::choose_early(next, view.request.headers(), &view.snapshot.clusters);
+        guests::enter(view, host, route, scripted);
         context.record.route = Some(route.clone());
     }
     Err(rewrite_loop())

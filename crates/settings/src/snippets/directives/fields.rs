@@ -53,10 +53,7 @@ impl Reader<'_> {
     pub(super) fn backend_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let headers = &mut self.snippet.headers;
         match (name, arguments) {
-            // The field of the backend is removed before others are set.
-            ("proxy_hide_header", [name]) => {
-                headers.response.insert(0, ResponseRule::Remove(name.parse().ok()?))
-            }
+            ("proxy_hide_header", [name]) => headers.hidden.push(name.parse().ok()?),
             ("proxy_pass_header", [name]) if is_accel(name) => headers.pass_accel(&name.parse().ok()?),
             ("proxy_ignore_headers", fields) if fields.iter().any(|field| is_accel(field)) => {
                 headers.ignores_accel_redirect |=

@@ -1,6 +1,6 @@
 //! Runs the statements of a block, and turns a `return` into a response.
 
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Response, StatusCode};
 use portcullis_base::work;
 use portcullis_settings::snippets::Snippet;
@@ -45,8 +45,15 @@ pub fn run(
         ScriptOutcome::Continue { stays } => stays,
         ScriptOutcome::Reply { status, text } => {
             scripted.has_own_body = text.is_some();
-            let inherited = || scripted.host.as_ref()?.media_type.as_deref();
-            return Err(reply(request, status, text, block.media_type.as_deref().or_else(inherited)));
+            // As in nginx, the type of a response with `X-Accel-Redirect` precedes `default_type`.
+            let of_backend = inherited.and_then(|it| it.sent.get(CONTENT_TYPE)?.to_str().ok());
+            let of_host = || scripted.host.as_ref()?.media_type.as_deref();
+            return Err(reply(
+                request,
+                status,
+                text,
+                of_backend.or(block.media_type.as_deref()).or_else(of_host),
+            ));
         }
     };
     Refusal::check_work()?;
@@ -88,7 +95,10 @@ fn reply(
             // Pages start with a tag; variables cannot turn a plain text into one.
             let usual = if text.starts_with('<') { "text/html" } else { "text/plain" };
             let media_type = HeaderValue::from_str(media_type.unwrap_or(usual));
+            let length = text.len();
             let mut response = Response::new(text.into());
+            // For `$sent_http_content_length`.
+            response.headers_mut().insert(CONTENT_LENGTH, length.into());
             response.headers_mut().extend(media_type.ok().map(|media_type| (CONTENT_TYPE, media_type)));
             response
         }
@@ -99,14 +109,7 @@ fn reply(
 
 /// A redirect to a URL, or to a path of the same host.
 pub fn redirect(request: &ClientRequest<'_>, status: StatusCode, location: String) -> Box<Refusal> {
-    let location = if location.starts_with('/') {
-        let (host, port) = request.origin();
-        let scheme = if request.visitor().is_https() { "https" } else { "http" };
-        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
-        format!("{scheme}://{}{port}{location}", host.unwrap_or_default())
-    } else {
-        location
-    };
+    let location = if location.starts_with('/') { request.origin_url() + &location } else { location };
     match HeaderValue::try_from(location) {
         Ok(location) => Refusal::ready(responses::redirect(status, location), Reason::Redirect),
         Err(_) => Refusal::bad_request("the redirect location is invalid"),
