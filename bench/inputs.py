@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Measures CPU time and peak memory for each kind of input: at its usual size, at ten times that, and at the worst
-size up to 1.5 MB. Prints a Markdown table."""
+"""Measures time and peak memory for each kind of input: at its usual size, at ten times that, and at the worst size
+up to 1.5 MB. Prints a Markdown table."""
 
 import argparse
 import json
@@ -19,7 +19,8 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 from harness import system
-from harness.inputs import KINDS, SETTINGS, config_map
+from harness.inputs import KINDS, SETTINGS
+from harness.objects import config_map, ingress, path, rule
 from harness.system import BenchError
 
 LARGEST_OBJECT = 1_500_000
@@ -32,28 +33,36 @@ COMMANDS = {
     "convert": "migrate new --to gateway-api",
     "diff": "diff old new",
     "policy": "policy explain --file new --workload a/p --labels app=x",
-    "serve": "serve --settings settings.json --manifests new --state-dir state --bind-address 127.0.0.1 --workers 1",
+    "serve": "serve --settings settings.json --manifests served --state-dir state --bind-address 127.0.0.1 --workers 1",
 }
+
+
+@dataclass(frozen=True, order=True)
+class Duration:
+    """In seconds."""
+
+    cpu: float
+    wall: float
 
 
 @dataclass(frozen=True)
 class Cost:
     n: int
-    seconds: float
+    duration: Duration
     mebibytes: float
     is_refused: bool
     is_killed: bool
 
     def cells(self) -> str:
         over = "over " if self.is_killed else ""
-        return f"{self.n:,} | {over}{self.seconds * 1000:,.0f} | {over}{self.mebibytes:,.0f}"
+        return f"{self.n:,} | {over}{self.duration.cpu * 1000:,.0f} | {over}{self.mebibytes:,.0f}"
 
 
 def write(index: int, n: int, folder: Path) -> None:
     for name, size in [("old", 1), ("new", n)]:
         (folder / name).mkdir(exist_ok=True)
         (folder / name / "input.yaml").write_text(KINDS[index].text(size))
-        (folder / name / "headers.json").write_text(json.dumps(config_map("all", {})))
+        (folder / name / "headers.json").write_text(json.dumps(config_map("all", {"x-all": "1"})))
 
 
 def largest(index: int) -> int:
@@ -67,10 +76,10 @@ def largest(index: int) -> int:
     return low
 
 
-def admin_status(port: int, path: str) -> int | None:
+def admin_status(port: int, target: str) -> int | None:
     connection = HTTPConnection("127.0.0.1", port, timeout=60)
     try:
-        connection.request("GET", path)
+        connection.request("GET", target)
         response = connection.getresponse()
         while response.read(1 << 16):
             pass
@@ -79,6 +88,44 @@ def admin_status(port: int, path: str) -> int | None:
         return None
     finally:
         connection.close()
+
+
+@dataclass(frozen=True)
+class Gateway:
+    supervisor: subprocess.Popen[bytes]
+    admin_port: int
+    manifests: Path
+    cpu_limit: float
+
+    def pids(self) -> list[int]:
+        return system.descendants(self.supervisor.pid)
+
+    def peak_kib(self) -> int:
+        statuses = "".join(Path(f"/proc/{pid}/status").read_text() for pid in self.pids())
+        return max(map(int, re.findall(r"VmHWM:\s+(\d+)", statuses)), default=0)
+
+    def add(self, file: Path) -> Duration:
+        """Adds a file, then an Ingress of another namespace. Returns the time until that Ingress is served."""
+        host = f"after-{file.stem}.example"
+        other = file.with_name("other")
+        other.write_text(json.dumps(ingress([rule([path("/")], host)], name=file.stem, namespace="other")))
+        start = self.now()
+        file.rename(self.manifests / file.name)
+        other.rename(self.manifests / f"{host}.json")
+        return self.wait_for(f"/api/v1/host?name={host}", start=start)
+
+    def wait_for(self, target: str, statuses: tuple[int, ...] = (200,), start: Duration | None = None) -> Duration:
+        start = start or self.now()
+        while True:
+            is_done, now = admin_status(self.admin_port, target) in statuses, self.now()
+            if is_done:
+                return Duration(now.cpu - start.cpu, now.wall - start.wall)
+            if now.cpu > self.cpu_limit or now.wall - start.wall > 60 or self.supervisor.poll() is not None:
+                raise TimeoutError
+            time.sleep(0.02)
+
+    def now(self) -> Duration:
+        return Duration(system.cpu_seconds(self.pids()), time.monotonic())
 
 
 class Runner:
@@ -103,51 +150,42 @@ class Runner:
         arguments, log = COMMANDS[self.command].split(), self.folder / "log"
         with log.open("wb") as output:
             run = self.serve if self.command == "serve" else self.run
-            seconds, kibibytes, is_killed = run(arguments, output.fileno())
+            duration, kibibytes, is_killed = run(arguments, output.fileno())
         with log.open("rb") as lines:
             is_refused = any(REFUSAL.search(line) for line in iter(lambda: lines.readline(1 << 16), b""))
-        return Cost(n, seconds, kibibytes / 1024, is_refused, is_killed)
+        return Cost(n, duration, kibibytes / 1024, is_refused, is_killed)
 
     def start(self, arguments: list[str], output: int) -> subprocess.Popen[bytes]:
         limits = ["prlimit", f"--data={MEMORY_CAP}", f"--cpu={self.seconds}", "--core=0"]
         command = [*limits, str(self.program), *arguments]
-        return subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output, start_new_session=True)
+        return subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output, process_group=0)
 
-    def run(self, arguments: list[str], output: int) -> tuple[float, int, bool]:
-        process = self.start(arguments, output)
-        _, status, used = os.wait4(process.pid, 0)
-        return used.ru_utime + used.ru_stime, used.ru_maxrss, os.WIFSIGNALED(status)
+    def run(self, arguments: list[str], output: int) -> tuple[Duration, int, bool]:
+        start = time.monotonic()
+        _, status, used = os.wait4(self.start(arguments, output).pid, 0)
+        return Duration(used.ru_utime + used.ru_stime, time.monotonic() - start), used.ru_maxrss, os.WIFSIGNALED(status)
 
-    def serve(self, arguments: list[str], output: int) -> tuple[float, int, bool]:
-        """Starts the gateway, has it compile all hosts again, and reads the lists of its admin API."""
+    def serve(self, arguments: list[str], output: int) -> tuple[Duration, int, bool]:
+        """Adds the input to a running gateway, has it compile all hosts again, and reads the lists of its admin API.
+        The duration is that of the longest of these steps."""
         ports = dict(zip(["http", "https", "admin"], system.free_ports(3), strict=True))
+        (self.folder / "served").mkdir()
         process = self.start(arguments + [f"--{name}-port={port}" for name, port in ports.items()], output)
+        gateway = Gateway(process, ports["admin"], self.folder / "served", self.seconds)
         try:
-            while admin_status(ports["admin"], "/readyz") != 200:
-                if process.poll() is not None:
-                    return self.seconds, 0, True
-                if system.cpu_seconds(system.session(process.pid)) > self.seconds:
-                    break
-                time.sleep(0.1)
-            (self.folder / "new" / "headers.json").write_text(json.dumps(config_map("all", {"x-all": "1"})))
-            self.wait_until_idle(process.pid)
-            statuses = [admin_status(ports["admin"], f"/api/v1/{name}") for name in ADMIN_LISTS]
-            pids = system.session(process.pid)
-            peaks = (re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text()) for pid in pids)
-            seconds, peak = system.cpu_seconds(pids), max(int(it) for found in peaks for it in found)
-            return seconds, peak, None in statuses or seconds > self.seconds
+            gateway.wait_for("/readyz")
+            steps = [gateway.add(self.folder / "new" / name) for name in ["input.yaml", "headers.json"]]
+            steps += [gateway.wait_for(f"/api/v1/{name}", (200, 404)) for name in ADMIN_LISTS]
+            return max(steps), gateway.peak_kib(), False
+        except TimeoutError:
+            return Duration(self.seconds, self.seconds), gateway.peak_kib(), True
         finally:
-            with suppress(ProcessLookupError):
-                for pid in system.session(process.pid):
+            for pid in gateway.pids():
+                with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             process.wait()
-            shutil.rmtree(self.folder / "state", ignore_errors=True)
-
-    def wait_until_idle(self, leader: int) -> None:
-        before, now = -1.0, system.cpu_seconds(system.session(leader))
-        while before + 0.01 < now < self.seconds:
-            time.sleep(0.5)
-            before, now = now, system.cpu_seconds(system.session(leader))
+            for name in ["state", "served"]:
+                shutil.rmtree(self.folder / name, ignore_errors=True)
 
 
 def main() -> None:
@@ -158,8 +196,8 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=10, help="CPU time after which a run is killed")
     options = parser.parse_args()
     options.program = options.program or system.program("portcullis")
-    print("| Input | usual n | ms | MiB | 10 × n | ms | MiB | worst n | ms | MiB | refused at n |")
-    print("| --- |" + " --: |" * 10)
+    print("| Input | usual n | ms | MiB | 10 × n | ms | MiB | worst n | ms | MiB | wall ms | refused at n |")
+    print("| --- |" + " --: |" * 11)
     with tempfile.TemporaryDirectory() as folder, ProcessPoolExecutor(1) as generator:
         runner = Runner(options, Path(folder), generator)
         for index, kind in enumerate(KINDS):
@@ -167,9 +205,10 @@ def main() -> None:
                 continue
             costs = runner.row(index)
             # Relative to the goal of 1 s and 128 MiB.
-            worst = max(costs, key=lambda cost: max(cost.seconds, cost.mebibytes / 128))
+            worst = max(costs, key=lambda cost: max(cost.duration.cpu, cost.mebibytes / 128))
             refused = min((cost.n for cost in costs if cost.is_refused), default=None)
-            cells = [kind.name, *(cost.cells() for cost in [*costs[:2], worst]), f"{refused:,}" if refused else "–"]
+            cells = [kind.name, *(cost.cells() for cost in [*costs[:2], worst]), f"{worst.duration.wall * 1000:,.0f}"]
+            cells.append(f"{refused:,}" if refused else "–")
             print("|", " | ".join(cells), "|", flush=True)
 
 

@@ -55,6 +55,16 @@ def session(leader: int) -> list[int]:
     return members
 
 
+def descendants(root: int) -> list[int]:
+    """Includes `root`."""
+    members = [root]
+    for pid in members:
+        with suppress(OSError):
+            for children in Path(f"/proc/{pid}/task").glob("*/children"):
+                members.extend(map(int, children.read_text().split()))
+    return members
+
+
 def cpu_seconds(pids: list[int]) -> float:
     """User and system time. The resolution is a nanosecond, except for children that have exited."""
     total = 0.0

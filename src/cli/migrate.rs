@@ -131,13 +131,13 @@ impl MigrateArgs {
         let input = if self.cluster {
             Input::Cluster(portcullis_kube::connect(self.kubeconfig.as_deref()).await?)
         } else {
-            Input::folders(self.paths.clone())
+            Input::Folders(self.paths.clone())
         };
         let (class, controller) = (self.ingress_class.clone(), self.controller_class.clone());
         let installation = Installation::read(&input, values, class, controller).await?;
         let policies = match &input {
             Input::Cluster(api) => policies::in_cluster(api).await,
-            Input::Folders { .. } => Vec::new(),
+            Input::Folders(_) => Vec::new(),
         };
         let mut examined = installation.examine(input).await?;
         examined.diagnostics.extend(policies);

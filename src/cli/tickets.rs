@@ -120,7 +120,7 @@ impl RotateArgs {
     /// Replaces the file atomically.
     fn rotate_file(&self, file: &Path) -> Result<Secret, TicketsError> {
         let failed = |source| TicketsError::File { file: file.to_owned(), source };
-        let before = match std::fs::read_to_string(file) {
+        let before = match portcullis_base::text::read_to_string(file) {
             Ok(text) => {
                 // By way of JSON: a YAML decoder for this type takes long to compile.
                 let json: serde_json::Value = serde_saphyr::from_str(&text).unwrap_or_default();

@@ -122,6 +122,6 @@ fn is_closed(store: &Store, policies: &Policies, strict: &ObjectName, cluster: &
             None => policies.transport(&cluster.key.service.namespace, &BTreeMap::new()),
         };
         transport.base.is_some_and(|base| base.metadata.name == *strict)
-            && transport.ports().all(|(_, port, _)| port != address.port())
+            && !transport.has_own_mode(address.port())
     })
 }

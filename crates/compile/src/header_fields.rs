@@ -13,7 +13,7 @@ use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_store::Store;
 
 /// Limits for a ConfigMap in an annotation: each object that refers to it has a copy.
-const MAX_FIELDS: usize = 100;
+pub const MAX_FIELDS: usize = 100;
 const MAX_BYTES: usize = 32 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -65,6 +65,7 @@ use certificates::StapleWaits;
 use classes::Classes;
 pub use clusters::not_ready::not_ready_endpoints;
 pub use clusters::of_settings as backends_of_settings;
+pub use header_fields::MAX_FIELDS as MAX_HEADER_FIELDS;
 use hosts::Hosts;
 use hosts::policies::PolicyDefaults;
 use inherited_certificates::InheritedCertificates;

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use portcullis_base::document::Element;
-use portcullis_store::manifest::documents;
+use portcullis_store::manifest::documents_if;
 use tokio::sync::mpsc::Sender;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, sleep_until};
@@ -55,15 +55,16 @@ impl Directory {
         tree.take_batch().unwrap_or_default()
     }
 
-    /// Passes the objects of all manifests to `visit`, also those of unknown kinds. Skips what [`read`](Self::read)
-    /// reports as invalid.
-    pub fn visit(roots: Vec<PathBuf>, visit: &mut dyn FnMut(&Element<'_>)) {
+    /// Passes the objects of all documents that contain one of `words` to `visit`, also those of unknown kinds. Skips
+    /// what [`read`](Self::read) reports as invalid.
+    pub fn visit(roots: Vec<PathBuf>, words: &[&str], visit: &mut dyn FnMut(&Element<'_>)) {
         let mut places = Tree::new(roots, "").list();
         places.sort();
         for place in places.iter().filter(|place| place.unit.key.is_none()) {
             let Ok((content, _)) = read::read_file(&place.unit.path) else { continue };
             let Ok(text) = str::from_utf8(&content) else { continue };
-            for mut document in documents(text).filter_map(|document| document.content.ok()) {
+            let is_relevant = |_, text: &str| words.iter().any(|word| text.contains(word)).then_some(());
+            for mut document in documents_if(text, is_relevant).filter_map(|document| document.content.ok()) {
                 document.items_at(["items"]).iter().chain([&document]).for_each(&mut *visit);
                 document.wipe();
             }

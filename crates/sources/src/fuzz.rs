@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use crate::acme::dns::message::Response;
 use crate::directory::content::decode_manifest;
+use crate::refusals;
 use crate::revocation::renewal_info::{self, RenewalInfo};
 
 /// A signature must cover the records that precede it.
@@ -19,6 +20,8 @@ pub fn dns_response(bytes: &[u8]) {
 
 /// Encoding a valid policy and decoding it again must return the same policy.
 pub fn manifests(bytes: &[u8]) {
+    // As after a crash of the parser.
+    refusals::stand_ins_of_text(&String::from_utf8_lossy(bytes), true);
     for defined in decode_manifest(bytes, &RandomState::new()).objects {
         if let Object::ReadyPolicy(ReadyPolicy { policy, .. }) = defined.object {
             let written = policy_document::to_value(&policy);

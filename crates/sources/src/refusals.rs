@@ -99,22 +99,17 @@ pub(crate) fn content_of_text(text: &str) -> Content {
     Content::of(text.as_bytes().get(..1024), |digest| text.hash(digest))
 }
 
-/// The stand-ins for a document that is not parsed. If a generation died in the parser, routes have none, and an
-/// Ingress has no annotations.
+/// The stand-ins for a document that is not parsed. If a generation died in the parser, no part of it runs again.
 pub(crate) fn stand_ins_of_text(text: &str, has_crashed: bool) -> Vec<Object> {
     let mut documents = outline::policies(text);
-    if !has_crashed {
-        documents.extend(unexpanded::routes(text));
-    }
+    documents.extend(unexpanded::routes(text, has_crashed));
     let of_document = |kind, document: &Value| stand_in(kind, &Element::deserialize(document).ok()?);
     let ingress = outline::ingress(text).and_then(|(mut document, hosts)| {
-        if !has_crashed {
-            for (key, value) in unexpanded::annotations(text) {
-                // The outline's own annotation stays.
-                let entry = &mut document["metadata"]["annotations"][key];
-                if entry.is_null() {
-                    *entry = value;
-                }
+        for (key, value) in unexpanded::annotations(text, has_crashed) {
+            // The outline's own annotation stays.
+            let entry = &mut document["metadata"]["annotations"][key];
+            if entry.is_null() {
+                *entry = value;
             }
         }
         let object = of_document(Kind::Ingress, &document)?;

@@ -120,7 +120,7 @@ fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) 
 }
 
 fn parse_yaml<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Result<Element<'a>, ManifestError> {
-    let mut options = expansion.options(chunk.len());
+    let mut options = expansion.options(chunk.as_bytes());
     // A snippet would quote the text.
     options.with_snippet = false;
     serde_saphyr::from_str_with_options(chunk, options).map_err(|error| fault(line, chunk, &error))
@@ -146,9 +146,8 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
         | Error::AliasExpansionLimitExceeded { .. }
         | Error::AliasReplayCounterOverflow { .. } => ("TooComplex", expansion::TOO_LARGE),
         Error::NonFiniteFloat { .. } => ("InvalidYaml", "a number is infinite or not a number"),
-        _ => match tab_near(chunk, within) {
-            Some(line) => {
-                let problem = "the line is indented with a tab: YAML requires spaces";
+        _ => match mistake_near(chunk, within) {
+            Some((line, problem)) => {
                 return ManifestError { line: first + line - 1, reason: "InvalidYaml", problem };
             }
             None => ("InvalidYaml", "invalid YAML: check indentation, quotes and tabs"),
@@ -157,8 +156,33 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
     ManifestError { line: first + within - 1, reason, problem }
 }
 
-/// The parser reports a tab either in its own line or at the value before it.
-fn tab_near(chunk: &str, reported: u64) -> Option<u64> {
-    let mut near = (1..).zip(chunk.lines()).skip_while(|(number, _)| *number < reported).take(2);
-    near.find(|(_, line)| line.trim_start_matches(' ').starts_with('\t')).map(|(number, _)| number)
+/// Typical results of copying. The parser reports them in their own line or in one next to it.
+fn mistake_near(chunk: &str, reported: u64) -> Option<(u64, &'static str)> {
+    let problem = |line: &str| match line.trim_start_matches(' ') {
+        line if line.starts_with('\t') => Some("the line is indented with a tab: YAML requires spaces"),
+        line if line.starts_with('\u{a0}') || line.contains(":\u{a0}") => {
+            Some("the line has a no-break space (U+00A0): replace it with a space")
+        }
+        line if line.starts_with("```") => Some("the line is a Markdown code fence: remove it"),
+        _ => None,
+    };
+    let mut near = (1..=reported + 1).zip(chunk.lines()).skip_while(|(number, _)| number + 1 < reported);
+    near.find_map(|(number, line)| Some((number, problem(line)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invisible_and_copied_mistakes_are_named() {
+        for (text, start) in [
+            ("a:\n\tb: 1\n", "line 2: the line is indented with a tab"),
+            ("a:\u{a0}1\nb: 2\n", "line 1: the line has a no-break space"),
+            ("```yaml\na: 1\n```\n", "line 1: the line is a Markdown code fence"),
+        ] {
+            let error = documents(text).find_map(|document| document.content.err()).unwrap().to_string();
+            assert!(error.starts_with(start), "{error}");
+        }
+    }
 }

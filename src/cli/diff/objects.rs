@@ -106,7 +106,7 @@ impl Folder {
     }
 
     fn add_documents(&mut self, file: &Path, bytes: &[u8]) -> Result<(), DiffError> {
-        let mut options = Expansion::default().options(bytes.len());
+        let mut options = Expansion::default().options(bytes);
         (options.strict_booleans, options.with_snippet) = (true, false);
         let documents: Vec<Json> =
             serde_saphyr::from_slice_multiple_with_options(bytes, options).map_err(|error| {

@@ -58,7 +58,7 @@ impl Values {
         let Some(document) = documents(&text).next() else { return Ok(Self::default()) };
         // This parser never quotes the file in its errors, but does not keep decimal numbers.
         document.content.with_context(context)?;
-        match serde_saphyr::from_str_with_options(&text, Expansion::default().options(text.len())) {
+        match serde_saphyr::from_str_with_options(&text, Expansion::default().options(text.as_bytes())) {
             Ok(values @ Value::Object(_)) => Ok(Self(values)),
             _ => bail!("{}: expected one YAML mapping, as from `helm get values --output yaml`", context()),
         }

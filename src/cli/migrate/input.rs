@@ -16,7 +16,7 @@ use portcullis_sources::directory::Directory;
 use portcullis_sources::directory::content::decode_manifest;
 use portcullis_sources::kubernetes::{Kubernetes, read_config_map};
 use portcullis_store::objects::Object;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -26,43 +26,39 @@ use super::controller::{Controller, strings};
 const RETRY_TIME: Duration = Duration::from_secs(15);
 
 pub(super) enum Input {
-    Folders {
-        paths: Vec<PathBuf>,
-        /// Deployments, DaemonSets and ConfigMaps.
-        installation: Vec<Value>,
-    },
+    Folders(Vec<PathBuf>),
     Cluster(Api),
 }
 
 impl Input {
-    pub fn folders(paths: Vec<PathBuf>) -> Self {
-        let mut installation = Vec::new();
-        Directory::visit(paths.clone(), &mut |object| {
-            if matches!(object.get_str("kind"), Some("Deployment" | "DaemonSet" | "ConfigMap")) {
-                installation.extend(serde_json::to_value(object));
-            }
-        });
-        Self::Folders { paths, installation }
-    }
-
     pub async fn controller(&self, class: Option<&str>) -> anyhow::Result<Option<Controller>> {
         match self {
-            Self::Folders { installation, .. } => Controller::find(installation, class),
+            Self::Folders(paths) => {
+                let (kinds, mut workloads) = (["Deployment", "DaemonSet"], Vec::new());
+                Directory::visit(paths.clone(), &kinds, &mut |object| {
+                    if object.get_str("kind").is_some_and(|kind| kinds.contains(&kind)) {
+                        workloads.extend(serde_json::to_value(object));
+                    }
+                });
+                Controller::find(&workloads, class)
+            }
             Self::Cluster(api) => Controller::find(&workloads(api).await?, class),
         }
     }
 
     pub async fn config_map(&self, name: &ObjectName) -> anyhow::Result<Option<BTreeMap<String, String>>> {
         match self {
-            Self::Folders { installation, .. } => {
-                let is_it = |object: &&Value| {
-                    let metadata = &object["metadata"];
-                    let namespace = metadata["namespace"].as_str().unwrap_or("default");
-                    object["kind"] == "ConfigMap"
-                        && metadata["name"] == *name.name
-                        && *namespace == *name.namespace
-                };
-                Ok(installation.iter().find(is_it).map(|object| strings(&object["data"])))
+            Self::Folders(paths) => {
+                let mut data = None;
+                Directory::visit(paths.clone(), &[&name.name], &mut |object| {
+                    if object.get_str("kind") == Some("ConfigMap")
+                        && object.text_at(["metadata", "name"]) == Some(&*name.name)
+                        && object.text_at(["metadata", "namespace"]).unwrap_or("default") == &*name.namespace
+                    {
+                        data.get_or_insert_with(|| strings(&json!(object.get("data"))));
+                    }
+                });
+                Ok(data)
             }
             Self::Cluster(api) => {
                 let found = read_config_map(api, name).await;
@@ -74,7 +70,7 @@ impl Input {
     /// Returns the objects that a gateway with these settings would read.
     pub async fn objects(self, settings: &Settings) -> anyhow::Result<Batch> {
         match self {
-            Self::Folders { paths, .. } => {
+            Self::Folders(paths) => {
                 Ok(Directory { roots: paths, pem_namespace: settings.pem_namespace.clone() }.read())
             }
             Self::Cluster(api) => list_once(api, settings).await,

@@ -67,7 +67,7 @@ impl Installation {
     /// Compiles the objects of the input as the gateway of this installation would.
     pub async fn examine(&self, input: Input) -> anyhow::Result<Examined> {
         let (mut settings, mut of_chart) = (self.settings.clone(), Vec::new());
-        if let Input::Folders { .. } = input {
+        if let Input::Folders(_) = input {
             // The default class is rarely among the manifests.
             settings.watch_ingress_without_class = true;
             of_chart = self.values.objects(&mut settings);

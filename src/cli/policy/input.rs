@@ -237,7 +237,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let json = || serde_json::Deserializer::from_str(text).into_iter().collect::<Result<Vec<Value>, _>>();
     let yaml = || {
-        let mut options = Expansion::default().options(text.len());
+        let mut options = Expansion::default().options(text.as_bytes());
         options.strict_booleans = true;
         serde_saphyr::from_multiple_with_options(text, options)
     };

@@ -12,7 +12,7 @@ use portcullis_store::budget::{MAX_ROUTES, OVER_BUDGET, closed_on_all_paths};
 use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey, ParentRef};
 
 use super::assessments::{ConditionResult, GatewayProblem};
-use super::fan_out::{Copies, FREE_LISTENERS, MAX_NAMESPACE_ROUTES};
+use super::fan_out::{Copies, FREE_HOSTNAMES, FREE_LISTENERS, MAX_NAMESPACE_ROUTES};
 use super::listeners::CheckedListener;
 use super::parents::Parent;
 use super::state::{Attachment, Dirty, GatewayState};
@@ -21,8 +21,11 @@ pub(super) type ByHost = BTreeMap<HostPattern, Vec<Arc<Attachment>>>;
 
 /// The number of routes that a host on a listener counts as.
 const HOST_WEIGHT: usize = 2;
-/// More would exceed [`MAX_ROUTES`] even with a single match each.
-const MAX_ATTACHMENTS: usize = MAX_ROUTES / (1 + HOST_WEIGHT);
+/// What a hostname adds to that in the sums of a namespace and a file. Other routes may not share its host.
+const HOSTNAME_WEIGHT: usize = 3;
+/// Pairs of hostname and listener of a route, and of the routes that are closed together. The Gateway API allows 1,024
+/// for each Gateway.
+const MAX_ATTACHMENTS: usize = 5000;
 /// Limit for parentRefs times listeners times hostnames. The Gateway API allows 32,768.
 const MAX_COMBINATIONS: usize = 1_000_000;
 
@@ -37,22 +40,27 @@ impl GatewayState {
         }
         let mut routes: Vec<_> = dirty.routes.iter().filter_map(|key| store.gateways().route(key)).collect();
         routes.sort_by_key(|route| route.owner.age_order());
-        let (mut added, mut closed, mut closed_of_files) = (ByHost::new(), HashSet::new(), HashMap::new());
+        let (mut added, mut closed_of_namespaces, mut closed_of_files) =
+            (ByHost::new(), HashMap::new(), HashMap::new());
         let mut unattached = HashMap::new();
         for route in routes {
             let _mark = mark(route.owner.kind, &route.owner.name, Blame::Full);
             let (key, mut new) = (route.key(), self.attachments(store, route));
             let (is_refused, file) = (self.fan_out.refuses(&key), self.fan_out.full_file(&key));
-            if file.is_some() || new.len() > MAX_ATTACHMENTS {
-                unattached.insert(key.clone(), route);
-            }
+            let mut is_incomplete = file.is_some() || new.len() > MAX_ATTACHMENTS;
             let place = |it: &Attachment| (Arc::as_ptr(&it.listener), it.hostname.clone());
             if let Some(file) = file {
                 let closed: &mut HashSet<_> = closed_of_files.entry(file).or_default();
                 new.retain(|it| closed.len() < MAX_ATTACHMENTS && closed.insert(place(it)));
             } else if is_refused {
                 // The oldest one closes a host for its whole namespace.
-                new.retain(|it| closed.insert((key.1.namespace.clone(), place(it))));
+                let closed: &mut HashSet<_> =
+                    closed_of_namespaces.entry(key.1.namespace.clone()).or_default();
+                new.retain(|it| closed.len() < MAX_ATTACHMENTS && closed.insert(place(it)));
+                is_incomplete |= closed.len() == MAX_ATTACHMENTS;
+            }
+            if is_incomplete {
+                unattached.insert(key.clone(), route);
             }
             if new.is_empty() {
                 continue;
@@ -98,12 +106,17 @@ impl GatewayState {
         let closed = attachments.len() * (1 + HOST_WEIGHT);
         let served =
             if self.is_too_large(route, &attachments) { closed } else { copies(route, &attachments) };
-        (attachments.len() > FREE_LISTENERS * route.hostnames().len()).then_some(Copies { served, closed })
+        let hostnames = route.hostnames().len();
+        let of_hosts = HOSTNAME_WEIGHT * hostnames.min(attachments.len());
+        let is_free = attachments.len() <= FREE_LISTENERS * hostnames.min(FREE_HOSTNAMES);
+        (!is_free).then_some(Copies { served: served + of_hosts, closed: closed + of_hosts })
     }
 
     /// Whether the route exceeds a limit by itself.
     fn is_too_large(&self, route: &GatewayRoute, attachments: &[Attachment]) -> bool {
-        copies(route, attachments) > MAX_ROUTES || self.excess_of_combinations(route).is_some()
+        attachments.len() > MAX_ATTACHMENTS
+            || copies(route, attachments) > MAX_ROUTES
+            || self.excess_of_combinations(route).is_some()
     }
 
     fn excess_of_combinations(&self, route: &GatewayRoute) -> Option<GatewayProblem> {
@@ -165,17 +178,17 @@ impl GatewayState {
     pub(super) fn oversize(&self, route: &GatewayRoute) -> Option<GatewayProblem> {
         if self.fan_out.refuses(&route.key()) {
             let message = format!(
-                "The routes of its namespace that attach to more than {FREE_LISTENERS} listeners exceed the limit of \
- {MAX_NAMESPACE_ROUTES} routes (matches times listeners), so its hosts get 503 for that namespace. Select listeners by \
- sectionName or by hostnames."
+                "The routes of its namespace with more than {FREE_LISTENERS} listeners or {FREE_HOSTNAMES} hostnames exceed \
+ the limit of {MAX_NAMESPACE_ROUTES} routes (matches times listeners times hostnames), so its hosts get 503 for that \
+ namespace. Select listeners by sectionName, or use a wildcard instead of many names."
             );
             return Some(GatewayProblem::new(OVER_BUDGET, message));
         }
         if let Some(file) = self.fan_out.full_file(&route.key()) {
             let message = format!(
-                "With this route, those of its file that attach to more than {FREE_LISTENERS} listeners exceed the limit \
- of {} routes (matches times listeners), so its hosts get 503 for its namespace. Select listeners by sectionName or by \
- hostnames, or split the file.",
+                "With this route, those of its file with more than {FREE_LISTENERS} listeners or {FREE_HOSTNAMES} \
+ hostnames exceed the limit of {} routes (matches times listeners times hostnames), so its hosts get 503 for its \
+ namespace. Select listeners by sectionName, or split the file.",
                 file.limit(MAX_NAMESPACE_ROUTES)
             );
             return Some(GatewayProblem::new(OVER_BUDGET, message));
@@ -188,8 +201,9 @@ impl GatewayState {
             .first()
             .filter(|it| it.is_oversized && !is_large_and_refused(route))?;
         let message = format!(
-            "Its matches times backends times hostnames times listeners exceed the limit of {MAX_ROUTES} routes, so the \
- routes of its namespace get 503 on its hosts. Select listeners by sectionName, or split the route."
+            "Its matches times backends times hostnames times listeners exceed the limit of {MAX_ROUTES} routes, or its \
+ hostnames times listeners that of {MAX_ATTACHMENTS}, so the routes of its namespace get 503 on its hosts. Select \
+ listeners by sectionName, or split the route."
         );
         Some(GatewayProblem::new(OVER_BUDGET, message))
     }

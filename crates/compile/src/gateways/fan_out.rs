@@ -1,4 +1,4 @@
-//! The sums, for each namespace and each file, of the routes that are copied to many listeners.
+//! The sums, for each namespace and each file, of the routes that are copied to many listeners or hostnames.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -10,7 +10,9 @@ use portcullis_store::routes::gateway::ObjectKey;
 
 /// A hostname on up to this many listeners costs nothing, so a namespace can have any number of such routes.
 pub(super) const FREE_LISTENERS: usize = 4;
-pub(super) const MAX_NAMESPACE_ROUTES: usize = 75_000;
+/// That holds for as many hostnames of a route as the Gateway API allows.
+pub(super) const FREE_HOSTNAMES: usize = 16;
+pub(super) const MAX_NAMESPACE_ROUTES: usize = 60_000;
 
 #[derive(Clone, Default)]
 pub(super) struct FanOut {

@@ -31,7 +31,10 @@ impl Unattached {
                 _ => _ = self.hostnames.remove(&entry),
             }
         }
-        for entry in route.iter().flat_map(|new| new.hostnames()).map(entry) {
+        // In order, most insertions find their nodes in the cache.
+        let mut added: Vec<_> = route.iter().flat_map(|new| new.hostnames()).map(entry).collect();
+        added.sort_unstable_by(|(_, one), (_, other)| one.cmp(other));
+        for entry in added {
             *self.hostnames.entry(entry).or_default() += 1;
         }
         true

@@ -25,7 +25,26 @@ pub(super) struct Levels {
     mesh: Option<PeerAuthentication>,
     namespaces: BTreeMap<Arc<str>, PeerAuthentication>,
     /// Objects with a selector, the oldest first.
-    selecting: BTreeMap<Arc<str>, Vec<PeerAuthentication>>,
+    selecting: BTreeMap<Arc<str>, Vec<Selecting>>,
+}
+
+/// An object with a summary of its ports, so that they are not read for each workload.
+#[derive(Clone, Debug)]
+struct Selecting {
+    object: PeerAuthentication,
+    has_strict_port: bool,
+    has_plaintext_port: bool,
+}
+
+impl Selecting {
+    fn new(object: &PeerAuthentication) -> Self {
+        let has = |modes: &[MtlsMode]| object.ports.values().any(|mode| modes.contains(mode));
+        Self {
+            object: object.clone(),
+            has_strict_port: has(&[MtlsMode::Strict]),
+            has_plaintext_port: has(&[MtlsMode::Permissive, MtlsMode::Disable]),
+        }
+    }
 }
 
 impl Levels {
@@ -51,7 +70,7 @@ impl Levels {
             (true, true) => self.mesh.get_or_insert_with(|| pa.clone()),
             (false, true) => self.namespaces.entry(namespace.clone()).or_insert_with(|| pa.clone()),
             (false, false) => {
-                self.selecting.entry(namespace.clone()).or_default().push(pa.clone());
+                self.selecting.entry(namespace.clone()).or_default().push(Selecting::new(pa));
                 return None;
             }
             (true, false) => {
@@ -69,7 +88,7 @@ impl Levels {
 
     pub fn transport(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Transport<'_> {
         let own = self.selecting.get(namespace).into_iter().flatten();
-        self.resolve(namespace, own.clone().find(|pa| selects(&pa.selector, labels)))
+        self.resolve(namespace, own.clone().find(|it| selects(&it.object.selector, labels)))
     }
 
     /// Namespaces with a PeerAuthentication for the whole namespace.
@@ -88,11 +107,15 @@ impl Levels {
         strict.into_iter().chain(converted)
     }
 
-    fn resolve<'a>(&'a self, namespace: &str, selected: Option<&'a PeerAuthentication>) -> Transport<'a> {
+    fn resolve<'a>(&'a self, namespace: &str, selecting: Option<&'a Selecting>) -> Transport<'a> {
+        let selected = selecting.map(|it| &it.object);
         let set = |pa: &&PeerAuthentication| pa.mode != MtlsMode::Unset;
         let parent = self.namespaces.get(namespace).filter(set).or(self.mesh.as_ref().filter(set));
         let base = selected.filter(set).or(parent);
-        Transport { static_strict: &self.static_strict, selected, parent, base }
+        let strict = base.is_some_and(is_strict);
+        let has_exceptions =
+            selecting.is_some_and(|it| if strict { it.has_plaintext_port } else { it.has_strict_port });
+        Transport { static_strict: &self.static_strict, selected, parent, base, has_exceptions }
     }
 }
 
@@ -106,6 +129,8 @@ pub struct Transport<'a> {
     parent: Option<&'a PeerAuthentication>,
     /// The object with the mode for all other ports; `None` is PERMISSIVE.
     pub base: Option<&'a PeerAuthentication>,
+    /// Whether the mode of a port differs from the others.
+    has_exceptions: bool,
 }
 
 impl Transport<'_> {
@@ -123,6 +148,10 @@ impl Transport<'_> {
         ports.filter(|(_, _, mode)| *mode != MtlsMode::Unset)
     }
 
+    pub(crate) fn has_own_mode(&self, port: u16) -> bool {
+        self.selected.and_then(|pa| pa.ports.get(&port)).is_some_and(|mode| *mode != MtlsMode::Unset)
+    }
+
     /// Ports whose mode differs from the others.
     fn exceptions(&self) -> impl Iterator<Item = u16> {
         let strict = self.strict();
@@ -133,9 +162,10 @@ impl Transport<'_> {
 
     /// Reference of the workload: its own policy if a port differs, otherwise the static policy if it is strict.
     pub(super) fn key(&self) -> Option<ObjectName> {
-        match self.exceptions().next() {
-            Some(_) => self.converted_name(),
-            None => self.strict().then(|| self.static_strict.clone()),
+        if self.has_exceptions {
+            self.converted_name()
+        } else {
+            self.strict().then(|| self.static_strict.clone())
         }
     }
 

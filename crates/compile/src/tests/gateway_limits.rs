@@ -88,7 +88,7 @@ fn a_route_with_too_many_combinations_closes_only_the_listeners_that_it_selects(
 #[test]
 fn hostnames_beyond_the_limit_for_attachments_close_the_wider_routes_of_their_namespace() {
     let mut world = with_listeners(["*.test".into()].into_iter());
-    let hostnames: Vec<_> = hosts(17_000).chain(["last.shop.test".into()]).collect();
+    let hostnames: Vec<_> = hosts(5100).chain(["last.shop.test".into()]).collect();
     let narrow = |name, hostname: &str| route(name, &[hostname.into()], &parents(1), 1);
     world.apply([
         narrow("a/wider", "*.shop.test"),
@@ -102,6 +102,24 @@ fn hostnames_beyond_the_limit_for_attachments_close_the_wider_routes_of_their_na
     world.apply([route("a/large", &hostnames, &parents(1), 1)]);
     assert_eq!(statuses(&world), [503, 302, 302]);
     world.delete(Kind::HttpRoute, "a", "large");
+    assert_eq!(statuses(&world), [302; 3]);
+}
+
+#[test]
+fn long_lists_of_hostnames_are_added_up_for_a_namespace() {
+    let mut world = with_listeners(["*.test".into()].into_iter());
+    let with_names = |name: &str, count| {
+        let hostnames: Vec<_> = hosts(count).map(|host| format!("{name}.{host}")).collect();
+        route(&format!("a/{name}"), &hostnames, &parents(1), 1)
+    };
+    let wider = route("a/wider", &["*.h3999.test".into()], &parents(1), 1);
+    world.apply([with_names("x", 4000), with_names("y", 4000), with_names("usual", 16), wider]);
+    let statuses =
+        |world: &World| ["x.h0.test", "z.h3999.test", "usual.h0.test"].map(|host| status(world, host, "/a"));
+    assert_eq!(statuses(&world), [302; 3]);
+    world.apply([with_names("z", 4000)]);
+    assert_eq!((statuses(&world), refusals(&world, "limit of 60000")), ([503, 503, 302], 3));
+    world.delete(Kind::HttpRoute, "a", "z");
     assert_eq!(statuses(&world), [302; 3]);
 }
 

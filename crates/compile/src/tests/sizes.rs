@@ -221,10 +221,10 @@ fn a_route_with_too_many_copies_is_closed() {
 
 #[test]
 fn the_copies_of_the_routes_of_a_namespace_on_many_listeners_are_added_up() {
-    // Each counts as 64 times 352 routes.
+    // Each counts as 64 times 282 routes.
     let route = |name: &str| {
         let matches: Value =
-            (0..350).map(|it| json!({ "path": { "value": format!("/{name}{it}") } })).collect();
+            (0..280).map(|it| json!({ "path": { "value": format!("/{name}{it}") } })).collect();
         let rule = json!({ "matches": matches, "backendRefs": [{ "name": "web", "port": 80 }] });
         let spec = json!({ "parentRefs": [{ "name": "web" }], "rules": [rule] });
         gateways::decoded(Kind::HttpRoute, &json!({ "metadata": { "name": name }, "spec": spec }))
@@ -251,7 +251,16 @@ fn redirected_hosts_count_as_routes() {
         let ingress = ingress.annotation("portcullis.dev/from-to-www-redirect", "true");
         reporting(&World::new([ingress.object()]), "OverBudget").len()
     };
-    assert_eq!([2000, 16_667].map(refusals), [0, 1]);
+    assert_eq!([2000, 10_001].map(refusals), [0, 1]);
+}
+
+#[test]
+fn aliases_count_as_hosts() {
+    let refusals = |count| {
+        let web = with_paths("web", 1).annotation(ALIAS, &aliases(count));
+        reporting(&World::new([web.object()]), "OverBudget").len()
+    };
+    assert_eq!([2000, 10_001].map(refusals), [0, 1]);
 }
 
 #[test]
@@ -261,14 +270,14 @@ fn too_many_hosts_without_paths_are_closed_together() {
         Ingress { rules: (0..hosts).map(rule).collect(), ..ingress("bare").default_service("bare") }.object()
     };
     let wider = ingress("wider").path("*.test", "/", "wider").path("h1.test", "/own", "wider");
-    let mut world = World::new([bare(16_667), wider.object()]);
+    let mut world = World::new([bare(10_001), wider.object()]);
     let served = |world: &World| {
         [("h0.test", "/"), ("h1.test", "/"), ("h1.test", "/own"), ("x.test", "/")]
             .map(|(host, path)| world.serves(host, path))
     };
     assert_eq!(served(&world), ["503 object", "503 object", "a/wider:80", "a/wider:80"]);
     assert_eq!(reporting(&world, "OverBudget"), ["bare"]);
-    let [first, last] = ["h0.test", "h16666.test"].map(|host| world.route(host, "/").unwrap());
+    let [first, last] = ["h0.test", "h10000.test"].map(|host| world.route(host, "/").unwrap());
     assert!(Arc::ptr_eq(first, last));
     world.apply([bare(10_000)]);
     assert_eq!(served(&world), ["a/bare:80", "a/bare:80", "a/wider:80", "a/wider:80"]);

@@ -132,7 +132,7 @@ fn no_host_of_a_refused_ingress_is_left_out() {
     assert_eq!(hosts(&replacement(Kind::Ingress, &with_spec(json!({ "rules": rules })))), 30_000);
 }
 
-/// Name, parents and hostnames of each stand-in.
+/// Name, parents and hostnames of each stand-in, which are the same with and without the parser.
 fn closed_routes(text: &str) -> Vec<String> {
     let describe = |object: Object| {
         let Object::GatewayRoute(object) = object else { panic!("{object:?}") };
@@ -142,7 +142,27 @@ fn closed_routes(text: &str) -> Vec<String> {
         let all: Vec<_> = parents.chain(route.hosts.iter().map(ToString::to_string)).collect();
         format!("{}: {}", route.owner.name, all.join(", "))
     };
-    stand_ins_of_text(text, false).into_iter().map(describe).collect()
+    let [parsed, after_crash]: [Vec<_>; 2] = [false, true]
+        .map(|has_crashed| stand_ins_of_text(text, has_crashed).into_iter().map(describe).collect());
+    assert_eq!(parsed, after_crash);
+    parsed
+}
+
+#[test]
+fn a_route_is_closed_however_deep_its_rules_are_nested() {
+    let rules = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
+    let yaml = format!(
+        "kind: HTTPRoute\nmetadata:\n  labels:\n    name: label\n  name: web\n  namespace: shop\nspec:\n  \
+         rules: {rules}\n  parentRefs:\n  - name: edge\n    namespace: admin\n  hostnames:\n  - a.test\n"
+    );
+    let spec = format!(
+        r#""rules":{rules},"parentRefs":[{{"name":"edge","namespace":"admin"}}],"hostnames":["a.test"]"#
+    );
+    let json =
+        format!(r#"{{"kind":"HTTPRoute","metadata":{{"name":"web","namespace":"shop"}},"spec":{{{spec}}}}}"#);
+    for text in [yaml, json] {
+        assert_eq!(closed_routes(&text), ["shop/web: admin/edge None, a.test"]);
+    }
 }
 
 #[test]

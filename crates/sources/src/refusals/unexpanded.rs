@@ -1,5 +1,6 @@
-//! What a `TooComplex` document covers. It is read without expanding aliases: an alias is one more reference to its
-//! node.
+//! What a refused text covers. It is read without expanding aliases: an alias is one more reference to its node.
+
+mod lenient;
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -25,6 +26,13 @@ enum Node<'a> {
     Map(Vec<usize>),
 }
 
+impl<'a> Node<'a> {
+    /// A scalar without quotes.
+    fn plain(text: Cow<'a, str>) -> Self {
+        if ["", "~", "null"].contains(&&*text) { Self::Null } else { Self::Text(text) }
+    }
+}
+
 struct Graph<'a> {
     /// The root is the first. There can be cycles.
     nodes: Vec<Node<'a>>,
@@ -33,9 +41,11 @@ struct Graph<'a> {
 }
 
 /// The routes of a document or a `List`, without their rules. Each closes the paths of its namespace on its hostnames.
-pub(crate) fn routes(text: &str) -> Vec<(Kind, Value)> {
-    let mentions_route = Kind::routes().any(|kind| text.contains(kind.as_str()));
-    let Some(graph) = mentions_route.then(|| Graph::parse(text)).flatten() else { return Vec::new() };
+pub(super) fn routes(text: &str, has_crashed: bool) -> Vec<(Kind, Value)> {
+    if !Kind::routes().any(|kind| text.contains(kind.as_str())) {
+        return Vec::new();
+    }
+    let graph = Graph::read(text, has_crashed);
     let (mut routes, mut pending, mut seen) = (Vec::new(), vec![(0, None)], HashSet::new());
     while let Some((node, implied)) = pending.pop() {
         let Some(name) = graph.text_at(node, "kind").or(implied).filter(|_| seen.insert(node)) else {
@@ -54,14 +64,20 @@ pub(crate) fn routes(text: &str) -> Vec<(Kind, Value)> {
 }
 
 /// The annotations of a single object. Those of an Ingress can restrict other objects of its hosts.
-pub(super) fn annotations(text: &str) -> Map<String, Value> {
-    let graph = text.contains("annotations").then(|| Graph::parse(text)).flatten();
+pub(super) fn annotations(text: &str, has_crashed: bool) -> Map<String, Value> {
+    let graph = text.contains("annotations").then(|| Graph::read(text, has_crashed));
     graph.and_then(|graph| Some(graph.annotations(graph.get(0, "metadata")?, ""))).unwrap_or_default()
 }
 
 impl<'a> Graph<'a> {
-    /// `None` if the text is not valid YAML.
-    fn parse(text: &'a str) -> Option<Self> {
+    fn read(text: &'a str, has_crashed: bool) -> Self {
+        let nodes =
+            (!has_crashed).then(|| Self::parse(text)).flatten().unwrap_or_else(|| lenient::nodes(text));
+        Self { nodes, allowance: Cell::new(Some(ALLOWANCE * text.len() + (1 << 20))) }
+    }
+
+    /// `None` if the text is not valid YAML, or too deeply nested.
+    fn parse(text: &'a str) -> Option<Vec<Node<'a>>> {
         let (mut nodes, mut open, mut anchors) = (Vec::new(), Vec::<usize>::new(), HashMap::new());
         for event in Parser::new_from_str(text) {
             let parent = open.last().copied();
@@ -73,9 +89,7 @@ impl<'a> Graph<'a> {
                 position
             };
             let child = match event.ok()?.0 {
-                Event::Scalar(text, ScalarStyle::Plain, anchor, _) if ["", "~", "null"].contains(&&*text) => {
-                    add(Node::Null, anchor)
-                }
+                Event::Scalar(text, ScalarStyle::Plain, anchor, _) => add(Node::plain(text), anchor),
                 Event::Scalar(text, _, anchor, _) => add(Node::Text(text), anchor),
                 Event::SequenceStart(_, anchor, _) => add(Node::List(Vec::new()), anchor),
                 Event::MappingStart(_, anchor, _) => add(Node::Map(Vec::new()), anchor),
@@ -91,7 +105,7 @@ impl<'a> Graph<'a> {
                 children.push(child);
             }
         }
-        Some(Self { nodes, allowance: Cell::new(Some(ALLOWANCE * text.len() + (1 << 20))) })
+        Some(nodes)
     }
 
     fn route(&self, node: usize) -> Option<Value> {

@@ -44,7 +44,7 @@ impl Measure {
                 namespace: Some(75_000),
                 unit: (
                     1,
-                    "routes (paths times aliases, 3 for each host that is redirected or has no paths, or matches times hostnames times backends)",
+                    "routes (paths plus 4 for each alias, 5 for each host that is redirected or has no paths, or matches times hostnames times backends)",
                 ),
                 field: "spec.rules",
                 repair: "Use a wildcard instead of many names, or fewer paths.",

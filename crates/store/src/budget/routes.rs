@@ -13,8 +13,9 @@ pub const MAX_ROUTES: usize = 50_000;
 
 /// Objects with fewer copies cost nothing, so a namespace can have any number of them.
 const FREE_COPIES: usize = 50;
-/// A host that is redirected or has no paths takes a few bytes to write. It has a route, and costs twice as much itself.
-const HOST_WEIGHT: usize = 3;
+/// An alias, or a host that is redirected or has no paths, takes a few bytes to write. It counts as this many routes
+/// besides its own.
+const HOST_WEIGHT: usize = 4;
 /// A route counts once more for each this many bytes of its path, conditions and filters.
 const BYTES_PER_ROUTE: usize = 256;
 /// Memory of a header field or condition, besides its text.
@@ -63,9 +64,13 @@ fn match_size(matched: &RuleMatch) -> usize {
 /// The routes of the aliases, and of the hosts that are redirected or have no paths.
 pub(super) fn copies_of_ingress(set: &RouteSet) -> usize {
     let rules = set.named_hosts().next().map_or(&[][..], |host| set.rules_of(host));
-    let of_aliases = set.host_effects.aliases.len() * rules.iter().map(Rule::weight).sum::<usize>();
-    let without_paths = set.hosts.iter().filter(|host| host.rules.is_empty()).count();
-    charged(of_aliases + HOST_WEIGHT * (without_paths + set.host_effects.redirected.len()))
+    let aliases = set.host_effects.aliases.len();
+    let others =
+        set.hosts.iter().filter(|host| host.rules.is_empty()).count() + set.host_effects.redirected.len();
+    match charged(aliases * rules.iter().map(Rule::weight).sum::<usize>().max(1) + others) {
+        0 => 0,
+        copies => copies + HOST_WEIGHT * (aliases + others),
+    }
 }
 
 /// The routes beyond one for each match and hostname.

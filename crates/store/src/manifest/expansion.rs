@@ -30,10 +30,10 @@ struct Size {
 }
 
 impl Expansion {
-    /// Options for parsing the next `length` bytes of the file. Their growth counts even if they are invalid.
-    pub fn options(&self, length: usize) -> Options {
+    /// Options for parsing the next `text` of the file. Its growth counts even if it is invalid.
+    pub fn options(&self, text: &[u8]) -> Options {
         // An escape such as `\L` takes two bytes and stands for three.
-        let written = Size { values: length / BYTES_PER_VALUE, bytes: 2 * length };
+        let written = Size { values: written_values(text), bytes: 2 * text.len() };
         let (total, before) = (self.0.clone(), self.0.get());
         let mut budget = Budget::default();
         budget.max_nodes = written.values + MAX_VALUES.saturating_sub(before.values);
@@ -61,6 +61,16 @@ impl Expansion {
     }
 }
 
+/// An upper estimate: each value has an indicator.
+fn written_values(text: &[u8]) -> usize {
+    let values = |byte: &u8| match byte {
+        b':' => 2,
+        b',' | b'-' | b'[' | b'{' => 1,
+        _ => 0,
+    };
+    (1 + text.iter().map(values).sum::<usize>()).min(text.len() / BYTES_PER_VALUE)
+}
+
 #[cfg(test)]
 mod tests {
     use crate::manifest::documents;
@@ -84,6 +94,13 @@ mod tests {
             let file = format!("{large}---\n{large}---\nkind: Service\nmetadata: {{name: web}}\n");
             assert_eq!(problems(&file), [None, Some(super::TOO_LARGE), None]);
         }
+    }
+
+    #[test]
+    fn long_values_make_no_room_for_aliases() {
+        let text =
+            format!("- {}\n- &a [{}]\n{}", "x".repeat(100_000), "x,".repeat(500), "- *a\n".repeat(510));
+        assert_eq!(problems(&text), [Some(super::TOO_LARGE)]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::{HeaderName, StatusCode};
 use portcullis_base::names::HostPattern;
-use portcullis_compile::is_served;
+use portcullis_compile::{MAX_HEADER_FIELDS, is_served};
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::Snippet;
 use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
@@ -145,7 +145,7 @@ pub fn variables_of_client(case: &Case<'_>) -> Option<String> {
 
 pub fn custom_header_variables(case: &Case<'_>) -> Option<String> {
     let fields = case.store.config_map(case.set.effects.policy.response_fields.as_ref()?)?;
-    case.when(fields.data.values().any(|value| value.contains('$')))
+    case.when(fields.data.len() <= MAX_HEADER_FIELDS && fields.data.values().any(|value| value.contains('$')))
 }
 
 pub fn verified_without_secret(case: &Case<'_>) -> Option<String> {

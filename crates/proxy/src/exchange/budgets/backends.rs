@@ -12,9 +12,11 @@ const HELD_PER_FREE: usize = 16;
 /// This fraction of the slots is not free in that sense. It is for backends with few requests, so that it lasts however
 /// many others hang.
 const RESERVE: usize = 8;
-/// Few is up to this fraction of the free slots.
+/// Few is up to this fraction of the free slots that the namespace may still take.
 const FEW: usize = 16;
 const HELD_PER_FREE_IF_FEW: usize = 12;
+/// A backend that does not hang may have as many requests as it recently finished, up to this number.
+const FEW_IF_FINISHING: usize = 8;
 /// Up to this many slots are not worth dividing.
 const UNDIVIDED: usize = 32;
 
@@ -25,13 +27,16 @@ pub struct Backends {
     total: Rc<Cell<usize>>,
 }
 
+#[derive(Default)]
 pub struct Backend {
     requests: Cell<usize>,
     of_namespace: Rc<Cell<usize>>,
     total: Rc<Cell<usize>>,
     held: Cell<usize>,
+    /// Requests that ended since the last sweep, and between the last two.
+    finished: Cell<usize>,
+    finished_before: Cell<usize>,
     /// Since the last sweep.
-    is_used: Cell<bool>,
     is_refused: Cell<bool>,
 }
 
@@ -57,9 +62,7 @@ impl Backends {
     fn add(&self, key: &Arc<ClusterKey>) -> Rc<Backend> {
         let of_namespace =
             self.namespaces.borrow_mut().entry(key.service.namespace.clone()).or_default().clone();
-        let (requests, held, is_used, is_refused) = Default::default();
-        let backend =
-            Rc::new(Backend { requests, of_namespace, total: self.total.clone(), held, is_used, is_refused });
+        let backend = Rc::new(Backend { of_namespace, total: self.total.clone(), ..Backend::default() });
         self.backends.borrow_mut().insert(key.clone(), backend.clone());
         backend
     }
@@ -76,7 +79,8 @@ impl Backends {
             if backend.is_refused.take() {
                 report(key, backend.requests());
             }
-            backend.is_used.take() || backend.requests() > 0
+            backend.finished_before.set(backend.finished.take());
+            backend.recently_finished() > 0 || backend.requests() > 0
         });
         self.namespaces.borrow_mut().retain(|_, count| Rc::strong_count(count) > 1);
     }
@@ -92,8 +96,13 @@ impl Backend {
     pub fn has_room(&self, free: usize, slots: usize) -> bool {
         let (own, of_namespace) = (self.requests.get(), self.of_namespace.get());
         own + of_namespace < free.saturating_sub(slots / RESERVE) * HELD_PER_FREE
-            || own <= free / FEW && of_namespace < free * HELD_PER_FREE_IF_FEW
+            || own * FEW + of_namespace / HELD_PER_FREE_IF_FEW < free
+            || own < self.recently_finished().min(FEW_IF_FINISHING) && of_namespace < free * HELD_PER_FREE
             || slots <= UNDIVIDED && of_namespace < 4 * UNDIVIDED
+    }
+
+    fn recently_finished(&self) -> usize {
+        self.finished.get() + self.finished_before.get()
     }
 
     /// Estimated bytes, as of the last survey under memory pressure.
@@ -107,7 +116,6 @@ impl Backend {
 
     #[inline]
     pub fn enter(self: Rc<Self>) -> InFlight {
-        self.is_used.set(true);
         self.counts().into_iter().for_each(|count| count.set(count.get() + 1));
         InFlight(self)
     }
@@ -119,6 +127,7 @@ impl Backend {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
+        self.0.finished.set(self.0.finished.get() + 1);
         self.0.counts().into_iter().for_each(|count| count.set(count.get() - 1));
     }
 }

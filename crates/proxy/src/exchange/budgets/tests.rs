@@ -64,6 +64,22 @@ fn hung_backends_leave_room_for_a_healthy_one() {
 }
 
 #[test]
+fn a_backend_that_answers_has_a_reserve_beside_sixteen_that_hang() {
+    let budgets = &with_files(1024);
+    let fill = |name: String| {
+        let key = backend("a", &name);
+        from_fn(move || request(budgets, &key))
+    };
+    let _hung: Vec<_> = (0..16).flat_map(|number| fill(number.to_string())).collect();
+    let healthy = backend("a", "healthy");
+    assert_eq!(streams(budgets, &healthy).len(), 1);
+    (0..8).for_each(|_| drop(budgets.admit(&healthy, MAX_CONNECTIONS).ok().unwrap()));
+    budgets.sweep();
+    assert_eq!(streams(budgets, &healthy).len(), 8);
+    assert_eq!(fill("0".into()).count(), 0);
+}
+
+#[test]
 fn a_namespace_with_many_hung_backends_leaves_room_for_others() {
     let budgets = with_files(4096);
     let held: Vec<_> =
@@ -89,6 +105,7 @@ fn a_refused_backend_is_reported_and_an_unused_one_forgotten() {
     assert_eq!(budgets.stats.overload.backend().as_deref(), Some("a/hung"));
     assert_eq!(budgets.stats.overload.total(Shedding::BackendLimit), 1);
     drop(held);
+    budgets.sweep();
     budgets.sweep();
     assert!(budgets.is_empty() && budgets.backends.total() == 0);
 }

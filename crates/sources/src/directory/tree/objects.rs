@@ -46,11 +46,12 @@ impl Tree {
                 self.keep(place, stamps, content.diagnostics)
             };
         }
-        let is_new = |stand_in: &content::Defined| {
-            let id = stand_in.id();
-            before.iter().all(|(known, _)| *known != id) && content.objects.iter().all(|it| it.id() != id)
-        };
-        let stand_ins: Vec<_> = std::mem::take(&mut content.stand_ins).into_iter().filter(is_new).collect();
+        let mut stand_ins = std::mem::take(&mut content.stand_ins);
+        if !stand_ins.is_empty() {
+            let present: AHashSet<_> =
+                ids(&before).cloned().chain(content.objects.iter().map(content::Defined::id)).collect();
+            stand_ins.retain(|stand_in| !present.contains(&stand_in.id()));
+        }
         let defined: Vec<_> =
             content.objects.iter().chain(&stand_ins).map(|defined| (defined.id(), defined.digest)).collect();
         let kept: AHashSet<_> = defined.iter().map(|(id, _)| id).collect();

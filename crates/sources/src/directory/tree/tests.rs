@@ -220,6 +220,19 @@ fn the_last_good_version_outlives_a_crash_of_the_parser() {
 }
 
 #[test]
+fn a_route_that_crashed_the_parser_is_closed() {
+    let folder = tempfile::tempdir().unwrap();
+    let route = "apiVersion: gateway.networking.k8s.io/v1\nkind: HTTPRoute\nmetadata: {name: parsed}\n\
+                 spec: {parentRefs: [{name: edge}], hostnames: [a.test]}";
+    let text = route.to_owned() + &" ".repeat(content::MIN_REFUSED_TEXT);
+    fs::write(folder.path().join("a.yaml"), &text).unwrap();
+    crate::refusals::tests::refuse_text(&text);
+    let mut tree = Tree::new(vec![folder.path().into()], "pem");
+    tree.scan(Instant::now());
+    assert!(matches!(&*tree.take_batch().unwrap().events, [Event::Close(Object::GatewayRoute(_))]));
+}
+
+#[test]
 fn a_retry_does_not_parse_the_same_invalid_manifest_again() {
     let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
     let path = folder.path().join("a.json");
