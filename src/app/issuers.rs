@@ -16,13 +16,14 @@ use portcullis_base::names::domains::is_for_development;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::Binding;
+use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
 use portcullis_compile::issuance::{Requester, issued_secret};
 use portcullis_sources::acme::{self, AcmeTask, Issued, Solver, Storage, Subject, Wanted};
 use portcullis_sources::local_ca::{self, CurrentCa, LocalCa};
 use portcullis_store::objects::{Kind, Metadata, Object, Secret};
 use portcullis_store::{Changes, Event, Store};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::Control;
@@ -50,6 +51,7 @@ pub(super) struct Issuers {
 
 struct Acme {
     hosts: watch::Sender<Wanted>,
+    revoked: mpsc::UnboundedSender<[u8; 32]>,
     issued: watch::Receiver<Issued>,
     /// `None` without the setting `acme-dns`.
     dns: Option<Rc<Solver>>,
@@ -132,7 +134,9 @@ impl Control {
         let storage = acme::is_enabled(settings).then(|| Storage::new(settings, api).map_err(report));
         let Some(Ok(storage)) = storage else { return Ok(None) };
         let hosts = watch::Sender::default();
-        let task = AcmeTask::restore(settings, storage, self.pod.lease_holder(), hosts.subscribe()).await;
+        let (revoked, inbox) = mpsc::unbounded_channel();
+        let task =
+            AcmeTask::restore(settings, storage, self.pod.lease_holder(), hosts.subscribe(), inbox).await;
         if let Some(error) = task.storage_error().filter(|_| self.handover.takes_over) {
             bail!("ACME: {error}");
         }
@@ -140,6 +144,7 @@ impl Control {
         let issued = task.issued();
         issuers.acme = Some(Acme {
             hosts,
+            revoked,
             issued: issued.clone(),
             dns: settings.acme_dns.as_ref().map(|_| task.solver()),
             addresses: settings.acme_addresses.clone(),
@@ -178,6 +183,14 @@ impl Issuers {
     pub async fn stop(self) {
         if let Some(task) = self.acme.and_then(|acme| acme.running) {
             let _ = tokio::time::timeout(STOP_TIMEOUT, task).await;
+        }
+    }
+
+    /// Has a certificate replaced if ACME issued it.
+    pub fn replace_if_revoked(&self, fingerprint: [u8; 32], verdict: Verdict) {
+        if let (Some(acme), Verdict::Revoked) = (&self.acme, verdict) {
+            // The task runs until the process exits.
+            let _ = acme.revoked.send(fingerprint);
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use portcullis_admin::monitor::affected::Affected;
 use portcullis_base::clock::now;
 use portcullis_base::names::HostPattern;
+use portcullis_certs::revocation::Verdict;
 use portcullis_compile::compile;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
@@ -40,9 +41,11 @@ impl Control {
             Event::Staple(status) => {
                 self.handover.successor_state.record_ocsp_status(status);
                 self.revocation.follow_ocsp(status);
+                self.issuers.replace_if_revoked(status.fingerprint, Verdict::of(Some(status), None));
             }
             Event::Revocation(leaf, Some(status)) => {
-                self.handover.successor_state.record_crl_status(*leaf, status)
+                self.handover.successor_state.record_crl_status(*leaf, status);
+                self.issuers.replace_if_revoked(*leaf, Verdict::of(None, Some(status)));
             }
             _ => {}
         }

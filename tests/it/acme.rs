@@ -1,15 +1,14 @@
 //! ACME against Pebble, and against a CA that fails on request.
 
-mod scripted_ca;
-
 mod names;
+mod scripted_ca;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use portcullis::testing::backend::{Backend, refusing_address};
+use portcullis::testing::backend::{After, Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::eventually;
 use portcullis::testing::pebble::{Pebble, served};
@@ -276,18 +275,27 @@ fn errors_of_the_ca_cost_neither_a_certificate_nor_the_exemption_of_a_renewal() 
     ca.state.lock().unwrap().errors = vec![("/certificate", 503, "serverInternal")];
     let setup = Setup::new().setting(&ca.settings()).setting("state-dir: state");
     let gateway = setup.ingress(&ingress("a.example")).start();
-    let wait_until_served = |number: usize| {
-        eventually("a certificate", || {
-            let served = gateway.tls_client("a.example").wire.certificate().to_vec();
-            ca.state.lock().unwrap().issued.get(number).is_some_and(|issued| **issued.der() == served)
-        });
-    };
     reported(&gateway, "as scripted");
-    wait_until_served(0);
+    ca.wait_until_served(&gateway, "a.example", 0);
 
     ca.state.lock().unwrap().errors =
         vec![("/new-order", 500, "serverInternal"), ("/new-order", 409, "alreadyReplaced")];
     gateway.restart();
-    wait_until_served(1);
+    ca.wait_until_served(&gateway, "a.example", 1);
     assert_eq!(ca.state.lock().unwrap().replaces, [false, true, true, false]);
+}
+
+#[test]
+fn a_certificate_of_the_gateway_is_replaced_when_its_crl_lists_it() {
+    let ca = ScriptedCa::start();
+    let list = ca.state.lock().unwrap().issuer.revocation_list(&[1]);
+    let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{list}", list.len());
+    let lists = Backend::answering(response, After::Close);
+    ca.state.lock().unwrap().crl_url = Some(format!("http://{}/1.crl", lists.address()));
+    let settings = "state-dir: state\nocsp-allowed-cidrs: [127.0.0.0/8]";
+    let gateway =
+        Setup::new().setting(&ca.settings()).setting(settings).ingress(&ingress("a.example")).start();
+    ca.wait_until_served(&gateway, "a.example", 1);
+    eventually("the verdict", || gateway.admin("/api/v1/certificates").contains(r#""verdict":"good""#));
+    assert_eq!(ca.state.lock().unwrap().issued.len(), 2);
 }

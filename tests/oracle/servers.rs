@@ -70,6 +70,8 @@ impl Server {
             .args(["--bind-address", "127.0.0.1", "--workers", "1"])
             .env("PORTCULLIS_SSL_REDIRECT", "false");
         command.args(["--controller-class", manifests::CONTROLLER]);
+        // The retries of ingress-nginx are in its Lua balancer, which the nginx of the test lacks.
+        command.args(["--proxy-next-upstream-tries", "1"]);
         for (name, address) in [("http", http), ("https", https), ("admin", admin)] {
             command.arg(format!("--{name}-port={}", address.port()));
         }

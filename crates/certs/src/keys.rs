@@ -32,7 +32,7 @@ pub use chain::serial;
 pub use client_keys::ClientKeys;
 pub use contents::{FileContents, KeyId};
 pub use error::{GenerateError, KeyPairError, KeyPairWarning, Part, PemProblem};
-use name::NameId;
+pub(crate) use name::NameId;
 use private::{KeyDer, PrivateKey};
 
 /// Maximum size of `tls.crt` and of `tls.key`, in bytes.

@@ -44,4 +44,4 @@ pub use forced::renew;
 pub use renewal::default_renewal;
 pub use storage::Storage;
 pub use subject::{Request, Subject, Wanted};
-pub use task::{AcmeTask, Issued, Revoked};
+pub use task::{AcmeTask, Issued};

@@ -5,9 +5,12 @@ use std::sync::{Arc, Mutex};
 use data_encoding::BASE64URL_NOPAD;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
-use rcgen::{CertificateParams, CertificateSigningRequestParams, Issuer, KeyPair};
+use portcullis::testing::eventually;
+use rcgen::{CertificateSigningRequestParams, CrlDistributionPoint};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
+
+use crate::gateway::Gateway;
 
 pub struct ScriptedCa {
     server: Backend,
@@ -15,12 +18,15 @@ pub struct ScriptedCa {
     pub state: Arc<Mutex<State>>,
 }
 
-#[derive(Default)]
 pub struct State {
+    pub issuer: Authority,
+    /// With a CRL, the CA offers no renewal information.
+    pub crl_url: Option<String>,
     /// Path, status and error type. Each is the response to one request.
     pub errors: Vec<(&'static str, u16, &'static str)>,
     /// For each request for an order, whether it had `replaces`.
     pub replaces: Vec<bool>,
+    /// Serial numbers count from 1.
     pub issued: Vec<rcgen::Certificate>,
 }
 
@@ -28,7 +34,9 @@ impl ScriptedCa {
     pub fn start() -> Self {
         let (authority, roots) = (Authority::new("scripted"), NamedTempFile::new().unwrap());
         std::fs::write(&roots, authority.pem()).unwrap();
-        let state = Arc::<Mutex<State>>::default();
+        let (issuer, (crl_url, errors, replaces, issued)) =
+            (authority.intermediate("issuer"), Default::default());
+        let state = Arc::new(Mutex::new(State { issuer, crl_url, errors, replaces, issued }));
         let shared = state.clone();
         let server = Backend::secured(&authority.leaf(&["localhost"]).issue(), move |request, wire| {
             let base = format!("https://{}", request.fields.get("host").unwrap());
@@ -39,6 +47,14 @@ impl ScriptedCa {
             After::Close
         });
         Self { server, roots, state }
+    }
+
+    /// Waits until `gateway` presents the certificate with this index.
+    pub fn wait_until_served(&self, gateway: &Gateway, host: &str, index: usize) {
+        eventually("a certificate", || {
+            let served = gateway.tls_client(host).wire.certificate().to_vec();
+            self.state.lock().unwrap().issued.get(index).is_some_and(|issued| **issued.der() == served)
+        });
     }
 
     pub fn settings(&self) -> String {
@@ -70,7 +86,7 @@ impl State {
         let body = match path {
             "/" => json!({
                 "newNonce": url("nonce"), "newAccount": url("account"), "newOrder": url("new-order"),
-                "renewalInfo": url("ari"),
+                "renewalInfo": self.crl_url.is_none().then(|| url("ari")),
             }),
             "/nonce" | "/account" => return (200, String::new()),
             "/new-order" => order("ready"),
@@ -79,7 +95,7 @@ impl State {
                 order("valid")
             }
             "/order" => order("valid"),
-            "/certificate" => return (200, self.issued.last().unwrap().pem()),
+            "/certificate" => return (200, self.issued.last().unwrap().pem() + self.issuer.chain_pem()),
             _ => {
                 json!({ "suggestedWindow": { "start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z" } })
             }
@@ -92,7 +108,9 @@ impl State {
         let now = time::OffsetDateTime::now_utc();
         (request.params.not_before, request.params.not_after) = (now, now + time::Duration::days(90));
         request.params.use_authority_key_identifier_extension = true;
-        let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate().unwrap());
-        self.issued.push(request.signed_by(&issuer).unwrap());
+        request.params.serial_number = Some((self.issued.len() as u64 + 1).into());
+        let points = self.crl_url.iter().map(|url| CrlDistributionPoint { uris: vec![url.clone()] });
+        request.params.crl_distribution_points = points.collect();
+        self.issued.push(self.issuer.sign_request(&request));
     }
 }

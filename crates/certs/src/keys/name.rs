@@ -8,7 +8,7 @@ use super::sha256;
 /// Equal for names that differ only in string types, case, insignificant spaces, or the order within a relative
 /// distinguished name. Unicode is not normalized, which OpenSSL does not do either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct NameId([u8; 32]);
+pub(crate) struct NameId([u8; 32]);
 
 impl NameId {
     pub fn of(name: &X509Name<'_>) -> Self {

@@ -232,6 +232,10 @@ fn issuers_are_found_by_the_meaning_of_their_names() {
         let ca = named(subject.clone()).self_signed(&ca_key).unwrap().pem();
         let pair = parse(&format!("{leaf}{ca}"), &key.serialize_pem()).unwrap();
         assert_eq!([pair.issuer().is_some(), alone.lacks_issuer_of(&pair)], [is_issuer; 2], "{subject:?}");
+        assert_eq!(
+            crate::ocsp::certificate::OcspFacts::read(&pair.certified.cert).issuer.is_some(),
+            is_issuer
+        );
     }
 }
 

@@ -7,6 +7,7 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::signed::Signed;
+use crate::keys::NameId;
 
 /// id-ad-ocsp, the access method of a responder URL (RFC 5280, section 4.2.2.1).
 const AD_OCSP: &str = "1.3.6.1.5.5.7.48.1";
@@ -83,10 +84,10 @@ fn find_issuer<'a>(
     parsed: &X509Certificate<'_>,
     others: &'a [CertificateDer<'static>],
 ) -> Option<&'a CertificateDer<'static>> {
-    let signed = Signed::read(leaf).ok()?;
+    let (signed, issuer) = (Signed::read(leaf).ok()?, NameId::of(parsed.issuer()));
     others.iter().find(|candidate| {
         X509Certificate::from_der(candidate)
-            .is_ok_and(|(_, candidate)| candidate.subject().as_raw() == parsed.issuer().as_raw())
+            .is_ok_and(|(_, candidate)| NameId::of(candidate.subject()) == issuer)
             && signed.verify(candidate).is_ok()
     })
 }

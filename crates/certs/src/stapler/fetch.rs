@@ -102,8 +102,9 @@ impl HttpFetch {
             return Ok(exchange(connection.stream, request, MAX_RESPONSE).await?);
         }
         let host = target.host();
-        let stream =
-            https::connect(connection.stream, &host, std::slice::from_ref(&order.issuer)).await.map_err(FetchError::Tls)?;
+        let stream = https::connect(connection.stream, &host, std::slice::from_ref(&order.issuer))
+            .await
+            .map_err(FetchError::Tls)?;
         Ok(exchange(stream, request, MAX_RESPONSE).await?)
     }
 }

@@ -56,6 +56,10 @@ impl Authority {
         Leaf { authority: self, params, algorithm: Algorithm::EcdsaP256 }
     }
 
+    pub fn sign_request(&self, request: &rcgen::CertificateSigningRequestParams) -> rcgen::Certificate {
+        request.signed_by(&self.issuer).expect("a leaf")
+    }
+
     /// Returns a CRL in PEM.
     pub fn revocation_list(&self, serials: &[u64]) -> String {
         let now = OffsetDateTime::now_utc();

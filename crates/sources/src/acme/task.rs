@@ -11,7 +11,7 @@ use portcullis_base::names::HostName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
 use portcullis_snapshot::challenges::Challenges;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -26,9 +26,6 @@ use super::subject::{Subject, Wanted};
 
 /// The longest sleep: a change of the clock and the first handshake for a host send no event.
 const TICK: Duration = Duration::from_secs(1);
-
-/// Fingerprints of revoked certificates. Those that ACME has issued are replaced at once.
-pub type Revoked = BTreeSet<[u8; 32]>;
 
 #[derive(Default)]
 pub struct Issued {
@@ -51,7 +48,8 @@ pub struct AcmeTask {
     on_demand: bool,
     /// Hosts whose first certificate is ordered at their first handshake.
     waiting: BTreeSet<HostName>,
-    revoked: watch::Sender<Revoked>,
+    /// Fingerprints of revoked certificates. Those that ACME has issued are replaced at once.
+    revoked: mpsc::UnboundedReceiver<[u8; 32]>,
     clock: Clock,
     jobs: JoinSet<Report>,
     challenges: Arc<Challenges>,
@@ -65,6 +63,7 @@ impl AcmeTask {
         storage: Storage,
         holder: String,
         wanted: watch::Receiver<Wanted>,
+        revoked: mpsc::UnboundedReceiver<[u8; 32]>,
     ) -> Self {
         let (accounts, invalid_accounts) = match Accounts::load(settings) {
             Ok(accounts) => (accounts, None),
@@ -86,7 +85,7 @@ impl AcmeTask {
             wanted: Rc::default(),
             on_demand: settings.acme_on_demand,
             waiting: BTreeSet::new(),
-            revoked: watch::Sender::default(),
+            revoked,
             clock: Clock::read(),
             jobs: JoinSet::new(),
             challenges: Arc::default(),
@@ -111,10 +110,6 @@ impl AcmeTask {
 
     pub fn issued(&self) -> watch::Receiver<Issued> {
         self.issued.subscribe()
-    }
-
-    pub fn revoked(&self) -> watch::Sender<Revoked> {
-        self.revoked.clone()
     }
 
     /// Runs until the sender of the wanted names is dropped, then releases its leases.
@@ -145,8 +140,6 @@ impl AcmeTask {
     }
 
     async fn reconcile(&mut self) {
-        let mut revoked = self.revoked.subscribe();
-        revoked.mark_changed();
         self.follow_requests();
         loop {
             let sleep = self.start_jobs();
@@ -156,8 +149,9 @@ impl AcmeTask {
                     Ok(()) => self.follow_requests(),
                     Err(_) => return,
                 },
-                _ = revoked.changed() => {
-                    let revoked = revoked.borrow_and_update();
+                Some(first) = self.revoked.recv() => {
+                    let others = std::iter::from_fn(|| self.revoked.try_recv().ok());
+                    let revoked: BTreeSet<_> = others.chain([first]).collect();
                     self.planner.reject(|fingerprint| revoked.contains(&fingerprint.0));
                 }
                 Some(Ok(finished)) = self.jobs.join_next() => report = Some(finished),
