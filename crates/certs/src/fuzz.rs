@@ -59,7 +59,7 @@ pub fn revocation_list(bytes: &[u8]) {
         let (ca, url) = (Authority::new("fuzz"), "http://crl.example/");
         let list = UnsignedList::new(&ca, NOW, NOW + 1).revoke(1, 1).revoke(2, 6).shard(url, |_| ()).sign();
         let message = Signed::read(&list).expect("a CRL").message.to_vec();
-        (Scope { url: url.into(), issuer: ca.der(), issuer_name: [].into() }, message)
+        (Scope { url: url.into(), issuer: ca.der(), aliases: Vec::new() }, message)
     });
     let serials = [[1].into()].into();
     assert!(crl::verify(bytes, scope, &serials, NOW).is_err(), "invalid signature accepted");

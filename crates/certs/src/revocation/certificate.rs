@@ -5,7 +5,11 @@ use std::time::Duration;
 use data_encoding::BASE64URL_NOPAD;
 use rustls_pki_types::{TrustAnchor, UnixTime};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage};
-use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtension};
+use x509_cert::der::{Decode, Encode};
+use x509_cert::ext::pkix::CrlDistributionPoints;
+use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
+use x509_parser::extensions::{ParsedExtension, X509Extension};
+use x509_parser::oid_registry::OID_X509_EXT_CRL_DISTRIBUTION_POINTS;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::keys::KeyPair;
@@ -18,12 +22,12 @@ const MAX_IDENTIFIER: usize = 64;
 pub struct RevocationFacts {
     /// Contents of the DER INTEGER.
     pub serial: Box<[u8]>,
-    /// In DER.
-    pub issuer_name: Box<[u8]>,
     pub issuer_organization: String,
     pub issuer_common_name: String,
     /// The first HTTP URL of a CRL that the issuer itself signs for all reasons.
     pub crl_url: Option<String>,
+    /// The other names of its distribution point, in DER.
+    pub crl_aliases: Vec<Vec<u8>>,
     /// The last segment of the URL for renewal information (RFC 9773, section 4.1).
     pub ari_id: Option<String>,
 }
@@ -31,10 +35,9 @@ pub struct RevocationFacts {
 impl RevocationFacts {
     pub fn read(leaf: &[u8]) -> Option<Self> {
         let (_, leaf) = X509Certificate::from_der(leaf).ok()?;
-        let issuer = leaf.issuer();
+        let (issuer, (crl_url, crl_aliases)) = (leaf.issuer(), crl_point(&leaf).unzip());
         Some(Self {
             serial: leaf.raw_serial().into(),
-            issuer_name: issuer.as_raw().into(),
             issuer_organization: issuer
                 .iter_organization()
                 .find_map(|it| it.as_str().ok())
@@ -45,25 +48,29 @@ impl RevocationFacts {
                 .find_map(|it| it.as_str().ok())
                 .unwrap_or("")
                 .into(),
-            crl_url: crl_url(&leaf).map(str::to_owned),
+            crl_url,
+            crl_aliases: crl_aliases.unwrap_or_default(),
             ari_id: ari_id(&leaf),
         })
     }
 }
 
-fn crl_url<'a>(leaf: &'a X509Certificate<'_>) -> Option<&'a str> {
-    let points = leaf.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::CRLDistributionPoints(points) => Some(points),
-        _ => None,
-    })?;
-    let complete = points.iter().filter(|point| point.reasons.is_none() && point.crl_issuer.is_none());
-    let mut names = complete.flat_map(|point| match &point.distribution_point {
-        Some(DistributionPointName::FullName(names)) => names.as_slice(),
-        _ => &[],
-    });
-    names.find_map(|name| match name {
-        GeneralName::URI(url) if is_http(url) => Some(*url),
-        _ => None,
+/// The first HTTP URL, and the other names of its distribution point in DER.
+fn crl_point(leaf: &X509Certificate<'_>) -> Option<(String, Vec<Vec<u8>>)> {
+    let is_points = |it: &&X509Extension<'_>| it.oid == OID_X509_EXT_CRL_DISTRIBUTION_POINTS;
+    let points = CrlDistributionPoints::from_der(leaf.extensions().iter().find(is_points)?.value).ok()?;
+    let mut complete =
+        points.0.into_iter().filter(|point| point.reasons.is_none() && point.crl_issuer.is_none());
+    complete.find_map(|point| {
+        let Some(DistributionPointName::FullName(mut names)) = point.distribution_point else { return None };
+        let (index, url) = names.iter().enumerate().find_map(|(index, name)| match name {
+            GeneralName::UniformResourceIdentifier(url) if is_http(url.as_str()) => {
+                Some((index, url.to_string()))
+            }
+            _ => None,
+        })?;
+        names.remove(index);
+        Some((url, names.iter().filter_map(|name| name.to_der().ok()).collect()))
     })
 }
 

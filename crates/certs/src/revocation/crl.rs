@@ -8,14 +8,14 @@ use std::collections::{HashMap, HashSet};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
-use x509_cert::der::{self, Decode, Reader, SliceReader, Tag, TagNumber, Tagged};
-use x509_cert::ext::Extensions;
+use x509_cert::der::{self, Decode, Encode, Reader, SliceReader, Tag, TagNumber, Tagged};
 use x509_cert::ext::pkix::IssuingDistributionPoint;
 use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
 use x509_cert::time::Time;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 
 use super::Revocation;
+use crate::keys::NameId;
 use crate::ocsp::signed::{SignatureFault, Signed, contents};
 
 const REASON_CODE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.21");
@@ -25,8 +25,8 @@ const ISSUING_DISTRIBUTION_POINT: ObjectIdentifier = ObjectIdentifier::new_unwra
 const REMOVE_FROM_CRL: u8 = 8;
 /// Tolerance for `thisUpdate`, in seconds.
 const CLOCK_SKEW: i64 = 300;
-/// For the extensions of the list or of one entry, in bytes.
-const MAX_EXTENSIONS: usize = 16 * 1024;
+/// For the name of the issuer, and the extensions of the list or of one entry, in bytes.
+const MAX_PART: usize = 16 * 1024;
 
 /// The list that a certificate refers to. Certificates with equal scopes share a download.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -34,8 +34,8 @@ pub struct Scope {
     /// As written in the certificate.
     pub url: String,
     pub issuer: CertificateDer<'static>,
-    /// The issuer field of the certificate, whose encoding may differ from the subject of `issuer`.
-    pub issuer_name: Box<[u8]>,
+    /// The other names of the same distribution point, in DER.
+    pub aliases: Vec<Vec<u8>>,
 }
 
 /// The part of a valid list that concerns the requested serial numbers. Times are in Unix seconds.
@@ -109,7 +109,7 @@ pub(crate) fn read(
     let entries = optional(&mut fields, Tag::Sequence)?.unwrap_or_default();
     let extensions =
         optional(&mut fields, Tag::ContextSpecific { constructed: true, number: TagNumber::N0 })?;
-    check_extensions(fields.finish(extensions)?.unwrap_or_default(), &scope.url)?;
+    check_extensions(fields.finish(extensions)?.unwrap_or_default(), scope)?;
     if this_update > now.saturating_add(CLOCK_SKEW) {
         return Err(CrlError::NotYetValid);
     }
@@ -120,21 +120,26 @@ pub(crate) fn read(
 }
 
 fn check_issuer(name: &[u8], scope: &Scope) -> Result<(), CrlError> {
+    if name.len() > MAX_PART {
+        return Err(CrlError::Malformed);
+    }
     let (_, issuer) = X509Certificate::from_der(&scope.issuer).map_err(|_| CrlError::WrongIssuer)?;
-    if name != issuer.subject().as_raw() && name != &*scope.issuer_name {
+    let name = X509Name::from_der(name).map_err(|_| CrlError::Malformed)?.1;
+    if NameId::of(&name) != NameId::of(issuer.subject()) {
         return Err(CrlError::WrongIssuer);
     }
     let may_sign = issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign()));
     if may_sign { Ok(()) } else { Err(CrlError::NotCrlSigner) }
 }
 
-fn check_extensions(der: &[u8], url: &str) -> Result<(), CrlError> {
-    for extension in extensions(der)? {
-        if extension.extn_id == ISSUING_DISTRIBUTION_POINT {
-            if !covers(&IssuingDistributionPoint::from_der(extension.extn_value.as_bytes())?, url) {
+fn check_extensions(der: &[u8], scope: &Scope) -> Result<(), CrlError> {
+    let mut extensions = extensions(der)?;
+    while let Some(Extension { id, is_critical, value }) = Extension::read(&mut extensions)? {
+        if id == ISSUING_DISTRIBUTION_POINT.as_bytes() {
+            if !covers(&IssuingDistributionPoint::from_der(value)?, scope) {
                 return Err(CrlError::WrongScope);
             }
-        } else if extension.critical || extension.extn_id == DELTA_CRL_INDICATOR {
+        } else if is_critical || id == DELTA_CRL_INDICATOR.as_bytes() {
             return Err(CrlError::Unsupported);
         }
     }
@@ -142,11 +147,13 @@ fn check_extensions(der: &[u8], url: &str) -> Result<(), CrlError> {
 }
 
 /// CAs shard their lists. Another shard has a valid signature too, and would hide the revocation.
-fn covers(point: &IssuingDistributionPoint, url: &str) -> bool {
-    let is_url =
-        |name: &GeneralName| matches!(name, GeneralName::UniformResourceIdentifier(it) if it.as_str() == url);
+fn covers(point: &IssuingDistributionPoint, scope: &Scope) -> bool {
+    let is_of_scope = |name: &GeneralName| match name {
+        GeneralName::UniformResourceIdentifier(url) if url.as_str() == scope.url => true,
+        other => other.to_der().is_ok_and(|der| scope.aliases.contains(&der)),
+    };
     let is_named = match &point.distribution_point {
-        Some(DistributionPointName::FullName(names)) => names.iter().any(is_url),
+        Some(DistributionPointName::FullName(names)) => names.iter().any(is_of_scope),
         Some(DistributionPointName::NameRelativeToCRLIssuer(_)) => false,
         None => true,
     };
@@ -158,23 +165,52 @@ fn find(entries: &[u8], serials: &HashSet<Box<[u8]>>) -> Result<HashMap<Box<[u8]
     let (mut entries, mut revoked) = (SliceReader::new(entries)?, HashMap::new());
     while !entries.is_finished() {
         let mut entry = SliceReader::new(required(&mut entries, Tag::Sequence)?)?;
-        let Some(serial) = serials.get(required(&mut entry, Tag::Integer)?) else { continue };
-        let at = seconds(entry.decode()?);
-        let extensions = extensions(entry.read_slice(entry.remaining_len())?)?;
-        let reason = extensions.iter().find(|extension| extension.extn_id == REASON_CODE);
-        let reason = reason.and_then(|reason| reason.extn_value.as_bytes().last().copied()).unwrap_or(0);
-        if reason != REMOVE_FROM_CRL {
-            revoked.insert(serial.clone(), Revocation { at, reason });
+        let (serial, time) = (required(&mut entry, Tag::Integer)?, entry.tlv_bytes()?);
+        let reason = reason(entry.read_slice(entry.remaining_len())?)?;
+        if let Some(serial) = serials.get(serial).filter(|_| reason != REMOVE_FROM_CRL) {
+            revoked.insert(serial.clone(), Revocation { at: seconds(Time::from_der(time)?), reason });
         }
     }
     Ok(revoked)
 }
 
-fn extensions(der: &[u8]) -> Result<Extensions, CrlError> {
+/// An unknown critical extension of one entry invalidates the whole list (section 5.3).
+fn reason(der: &[u8]) -> Result<u8, CrlError> {
+    let (mut extensions, mut reason) = (extensions(der)?, None);
+    while let Some(Extension { id, is_critical, value }) = Extension::read(&mut extensions)? {
+        if id == REASON_CODE.as_bytes() {
+            reason = value.last().copied();
+        } else if is_critical {
+            return Err(CrlError::Unsupported);
+        }
+    }
+    Ok(reason.unwrap_or(0))
+}
+
+fn extensions(der: &[u8]) -> Result<SliceReader<'_>, CrlError> {
     match der.len() {
-        0 => Ok(Extensions::new()),
-        1..=MAX_EXTENSIONS => Ok(Extensions::from_der(der)?),
+        0 => Ok(SliceReader::new(der)?),
+        1..=MAX_PART => Ok(SliceReader::new(contents(der, Tag::Sequence)?)?),
         _ => Err(CrlError::Malformed),
+    }
+}
+
+struct Extension<'a> {
+    id: &'a [u8],
+    is_critical: bool,
+    value: &'a [u8],
+}
+
+impl<'a> Extension<'a> {
+    /// `None` after the last one.
+    fn read(extensions: &mut SliceReader<'a>) -> der::Result<Option<Self>> {
+        if extensions.is_finished() {
+            return Ok(None);
+        }
+        let mut fields = SliceReader::new(required(extensions, Tag::Sequence)?)?;
+        let id = required(&mut fields, Tag::ObjectIdentifier)?;
+        let is_critical = optional(&mut fields, Tag::Boolean)?.is_some_and(|flag| flag != [0]);
+        Ok(Some(Self { id, is_critical, value: required(&mut fields, Tag::OctetString)? }))
     }
 }
 

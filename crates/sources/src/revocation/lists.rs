@@ -98,7 +98,7 @@ impl Lists {
             Some(issuer) => self.start(Scope {
                 url: url.into(),
                 issuer: issuer.clone(),
-                issuer_name: facts.issuer_name.clone(),
+                aliases: facts.crl_aliases.clone(),
             }),
             None => {
                 Err("the chain lacks the issuer, which signs the CRL: add its certificate to the Secret"

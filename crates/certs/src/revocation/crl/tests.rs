@@ -6,11 +6,16 @@ use crate::revocation::testing::UnsignedList;
 use crate::testing::certificates::Authority;
 
 const URL: &str = "http://crl.example/7.crl";
+const ALIAS: &str = "ldap://ca";
 const NOW: i64 = 1_800_000_000;
 
 /// The reasons for the serial numbers 1 and 128.
 fn reasons(issuer: &Authority, body: &[u8], now: i64) -> Result<[Option<u8>; 2], CrlError> {
-    let scope = Scope { url: URL.into(), issuer: issuer.der(), issuer_name: [].into() };
+    let scope = Scope {
+        url: URL.into(),
+        issuer: issuer.der(),
+        aliases: vec![[b"\x86\x09", ALIAS.as_bytes()].concat()],
+    };
     let serials: [Box<[u8]>; 2] = [[1].into(), [0, 128].into()];
     let excerpt = verify(body, &scope, &serials.clone().into(), now)?;
     assert!(excerpt.revoked.keys().all(|serial| serials.contains(serial)));
@@ -24,6 +29,13 @@ fn finds_only_the_requested_serial_numbers() {
     assert_eq!(reasons(&ca, &list().sign(), NOW), Ok([None, None]));
     let shard = list().revoke(2, 4).revoke(128, 1).revoke(1, REMOVE_FROM_CRL).shard(URL, |_| ());
     assert_eq!(reasons(&ca, &shard.sign(), NOW), Ok([None, Some(1)]));
+}
+
+#[test]
+fn issuer_and_distribution_point_may_have_equivalent_names() {
+    let (ca, shouting) = (Authority::new("issuing ca"), Authority::new("ISSUING  CA"));
+    let list = UnsignedList { signer: &ca, ..UnsignedList::new(&shouting, NOW, NOW + 1) };
+    assert_eq!(reasons(&ca, &list.revoke(1, 4).shard(ALIAS, |_| ()).sign(), NOW), Ok([Some(4), None]));
 }
 
 #[test]
@@ -44,6 +56,11 @@ fn rejects_lists_that_could_hide_a_revocation() {
     let list = || UnsignedList::new(&ca, NOW, NOW + 1);
     let mut endless = list();
     endless.fields.next_update = None;
+    let mut indirect = list().revoke(9, 1);
+    let extension =
+        &mut indirect.fields.revoked_certificates.as_mut().unwrap()[0].crl_entry_extensions.as_mut().unwrap()
+            [0];
+    (extension.extn_id, extension.critical) = ("2.5.29.29".parse().unwrap(), true);
     for (list, error) in [
         (UnsignedList { signer: &namesake, ..list() }, CrlError::WrongIssuer),
         (UnsignedList { signer: &ca, ..UnsignedList::new(&other, NOW, NOW + 1) }, CrlError::WrongIssuer),
@@ -53,9 +70,10 @@ fn rejects_lists_that_could_hide_a_revocation() {
         (list().shard(URL, |point| point.only_some_reasons = Some(Default::default())), CrlError::WrongScope),
         (list().extension("2.5.29.27", false, vec![2, 1, 1]), CrlError::Unsupported),
         (list().extension("1.2.3.4", true, vec![5, 0]), CrlError::Unsupported),
-        (list().extension("1.2.3.4", false, vec![0; MAX_EXTENSIONS]), CrlError::Malformed),
+        (list().extension("1.2.3.4", false, vec![0; MAX_PART]), CrlError::Malformed),
         (UnsignedList::new(&ca, NOW - 1, NOW), CrlError::Expired),
         (UnsignedList::new(&ca, NOW + CLOCK_SKEW + 1, NOW + 3600), CrlError::NotYetValid),
+        (indirect, CrlError::Unsupported),
         (endless, CrlError::NoNextUpdate),
     ] {
         assert_eq!(reasons(&ca, &list.sign(), NOW), Err(error));
@@ -66,7 +84,8 @@ fn rejects_lists_that_could_hide_a_revocation() {
 #[test]
 fn the_issuer_must_be_allowed_to_sign_lists() {
     let check = |issuer: CertificateDer<'static>| {
-        check_issuer(b"name", &Scope { url: URL.into(), issuer, issuer_name: (*b"name").into() })
+        let name = X509Certificate::from_der(&issuer).unwrap().1.subject().as_raw().to_vec();
+        check_issuer(&name, &Scope { url: URL.into(), issuer, aliases: Vec::new() })
     };
     assert_eq!(check(Ca::new("without key usage").der), Ok(()));
     let mut params = rcgen::CertificateParams::default();
