@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::site::{Plan, eventually, ingress};
 
 /// Labels added by Prometheus.
-const ADDED: &[&str] = &["pod", "job", "instance", "le"];
+const ADDED: &[&str] = &["pod", "job", "instance", "le", "exported_namespace"];
 
 /// Returns type and labels of all metrics in docs/metrics.md.
 fn metrics() -> BTreeMap<String, (String, BTreeSet<String>)> {

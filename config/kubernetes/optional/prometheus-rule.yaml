@@ -1,4 +1,5 @@
 # Alerts for the Prometheus Operator. Without it, use the content of spec as a rule file.
+# If the target has a label namespace, Prometheus renames that of the object to exported_namespace.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -11,39 +12,47 @@ spec:
     - alert: PortcullisCertificateExpires
       # The last quarter of the lifetime, and at most 10 days. ACME clients renew when a third is left.
       expr: |
-        min by (host, namespace, secret_name) (
-          min by (host, namespace, secret_name, identifier) (nginx_ingress_controller_ssl_expire_time_seconds) - time()
-            < max by (host, namespace, secret_name, identifier) (clamp_max(portcullis_certificate_lifetime_seconds / 4, 10 * 86400))
+        min by (host, namespace, exported_namespace, secret_name) (
+          min by (host, namespace, exported_namespace, secret_name, identifier) (nginx_ingress_controller_ssl_expire_time_seconds) - time()
+            < max by (host, namespace, exported_namespace, secret_name, identifier) (clamp_max(portcullis_certificate_lifetime_seconds / 4, 10 * 86400))
         )
       for: 5m
       labels: { severity: warning }
       annotations:
         summary: "The certificate of {{ $labels.host }} expires in {{ $value | humanizeDuration }}"
-        description: "Secret {{ $labels.namespace }}/{{ $labels.secret_name }} should have been renewed already."
+        description: "Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} should have been renewed already."
     - alert: PortcullisCertificateExpired
-      expr: min by (host, namespace, secret_name) (nginx_ingress_controller_ssl_expire_time_seconds) - time() < 0
+      expr: min by (host, namespace, exported_namespace, secret_name) (nginx_ingress_controller_ssl_expire_time_seconds) - time() < 0
       labels: { severity: critical }
       annotations:
         summary: "The certificate of {{ $labels.host }} has expired"
-        description: "Clients reject the certificate in Secret {{ $labels.namespace }}/{{ $labels.secret_name }}."
+        description: "Clients reject the certificate in Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }}."
+    - alert: PortcullisIntermediateExpires
+      expr: |
+        min by (namespace, exported_namespace, secret_name) (portcullis_certificate_intermediate_expire_time_seconds - time()
+          < clamp_max(portcullis_certificate_lifetime_seconds / 4, 10 * 86400))
+      labels: { severity: warning }
+      annotations:
+        summary: "An intermediate certificate in Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} expires before its leaf"
+        description: "Clients then reject the chain. Replace it with the current one of the CA."
     - alert: PortcullisCertificateRevoked
-      expr: max by (namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="revoked"})
+      expr: max by (namespace, exported_namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="revoked"})
       labels: { severity: critical }
       annotations:
-        summary: "The certificate in Secret {{ $labels.namespace }}/{{ $labels.secret_name }} is revoked"
+        summary: "The certificate in Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} is revoked"
         description: "Clients that check revocation reject it. Replace it; for the reason, run `portcullis certs --revocation`."
     - alert: PortcullisRevocationAnnounced
-      expr: max by (namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="revocation_announced"})
+      expr: max by (namespace, exported_namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="revocation_announced"})
       labels: { severity: critical }
       annotations:
-        summary: "The CA requests an early renewal of Secret {{ $labels.namespace }}/{{ $labels.secret_name }}"
+        summary: "The CA requests an early renewal of Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }}"
         description: "It has revoked the certificate or is about to. Force a renewal in its ACME client."
     - alert: PortcullisRenewalOverdue
-      expr: max by (namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="renewal_overdue"})
+      expr: max by (namespace, exported_namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="renewal_overdue"})
       for: 15m
       labels: { severity: warning }
       annotations:
-        summary: "Secret {{ $labels.namespace }}/{{ $labels.secret_name }} was not renewed in the window that its CA suggests"
+        summary: "Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} was not renewed in the window that its CA suggests"
         description: "Check its ACME client."
     - alert: PortcullisRevocationUnknown
       expr: min(portcullis_revocation_certificates{verdict="unknown"}) > 0
@@ -99,12 +108,12 @@ spec:
         summary: "Certificates that require OCSP stapling are served without a staple"
     - alert: PortcullisServerErrors
       expr: |
-        sum by (namespace, ingress) (rate(nginx_ingress_controller_requests{status=~"5.."}[5m]))
-          / sum by (namespace, ingress) (rate(nginx_ingress_controller_requests[5m])) > 0.05
+        sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests{status=~"5.."}[5m]))
+          / sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests[5m])) > 0.05
       for: 10m
       labels: { severity: warning }
       annotations:
-        summary: "{{ $value | humanizePercentage }} of the requests to Ingress {{ $labels.namespace }}/{{ $labels.ingress }} fail"
+        summary: "{{ $value | humanizePercentage }} of the requests to Ingress {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.ingress }} fail"
     - alert: PortcullisShedsLoad
       expr: increase(portcullis_load_shed_total{action=~"request_refused|connection_closed|backend_limit"}[5m]) > 0
       labels: { severity: warning }

@@ -101,6 +101,10 @@ fn certificates(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
     for row in &rows {
         expire.add(&row.labels(), row.not_after);
     }
+    let mut intermediate = out.family(&family::INTERMEDIATE_EXPIRE_TIME);
+    for row in rows.iter().filter(|row| row.accepted_until < row.not_after) {
+        intermediate.add(&row.labels(), row.accepted_until);
+    }
     let mut lifetime = out.family(&family::LIFETIME);
     for row in &rows {
         lifetime.add(&row.labels(), row.not_after.saturating_sub(row.not_before));
@@ -220,6 +224,7 @@ struct Row<'a> {
     algorithm: &'static str,
     not_before: i64,
     not_after: i64,
+    accepted_until: i64,
 }
 
 fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>> {
@@ -227,7 +232,12 @@ fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>>
     let pair = &certificate.pair;
     let (namespace, secret) = certificate.secret.as_ref().map_or(("", ""), |s| (&*s.namespace, &*s.name));
     let issuer = Issuer::of(pair.leaf());
-    let hosts: BTreeSet<_> = hosts.iter().map(host_label).chain(default.then(|| "_".to_owned())).collect();
+    let mut hosts: BTreeSet<_> =
+        hosts.iter().map(host_label).chain(default.then(|| "_".to_owned())).collect();
+    // The certificate of a listener without routes.
+    if hosts.is_empty() {
+        hosts.insert(String::new());
+    }
     hosts.into_iter().map(move |host| Row {
         namespace,
         class,
@@ -239,6 +249,7 @@ fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>>
         algorithm: algorithm_name(pair.algorithm),
         not_before: pair.not_before,
         not_after: pair.not_after,
+        accepted_until: pair.accepted_until,
     })
 }
 

@@ -25,7 +25,7 @@ use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
 
 use claims::{Claim, Claimant, Resolver};
 pub use entries::TlsEntries;
-pub(crate) use validity::date;
+pub(crate) use validity::{date, validity_at};
 pub use waits::StapleWaits;
 
 #[derive(Debug)]

@@ -196,7 +196,7 @@ pub fn compile(
 ) -> Compiled {
     let scope = Scope::new(store, changes, settings, previous, now);
     let classes = Classes::new(store, settings);
-    let mut staples = StapleChanges::new(previous, changes.staples.iter().copied());
+    let mut staples = StapleChanges::new(previous, changes.staples.iter().copied(), now);
     let mut next = previous.clone();
     next.snapshot.revision += 1;
     next.hosts_of_listeners = Arc::default();

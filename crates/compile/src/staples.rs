@@ -14,6 +14,7 @@ use portcullis_store::Store;
 use portcullis_store::objects::Kind;
 
 use super::Compiled;
+use super::certificates::validity_at;
 use super::report::Subject;
 use super::revocation::{self, Finding};
 
@@ -118,12 +119,17 @@ pub(super) struct StapleChanges {
     /// State before the compile.
     before: Leaves,
     touched: BTreeSet<Leaf>,
+    now: i64,
 }
 
 impl StapleChanges {
     /// `updated` are leaves with a new status.
-    pub fn new(compiled: &Compiled, updated: impl Iterator<Item = Leaf>) -> Self {
-        Self { before: compiled.leaves.clone(), touched: updated.collect() }
+    pub fn new(compiled: &Compiled, updated: impl Iterator<Item = Leaf>, now: i64) -> Self {
+        let due = compiled.rechecks.due(now).filter_map(|subject| match subject {
+            Subject::Staple(leaf) => Some(*leaf),
+            _ => None,
+        });
+        Self { before: compiled.leaves.clone(), touched: updated.chain(due).collect(), now }
     }
 }
 
@@ -140,12 +146,12 @@ impl Compiled {
 
     /// Must be called after all hosts are compiled.
     pub(super) fn compile_staples(&mut self, store: &Store, changes: StapleChanges) {
-        let StapleChanges { before, touched } = changes;
+        let StapleChanges { before, touched, now } = changes;
         (self.staple_demand, self.revocation_demand) = Default::default();
         for leaf in touched {
             self.follow_demand(&leaf, &before);
             self.compile_staple(store, &leaf, &before);
-            self.compile_revocation(store, &leaf);
+            self.compile_revocation(store, &leaf, now);
         }
     }
 
@@ -184,24 +190,30 @@ impl Compiled {
         }
     }
 
-    /// Must follow [`Self::compile_staple`]. Also reports the diagnostics of the staple.
-    fn compile_revocation(&mut self, store: &Store, leaf: &Leaf) {
+    /// Must follow [`Self::compile_staple`]. Also reports the diagnostics of the staple and of the validity period.
+    fn compile_revocation(&mut self, store: &Store, leaf: &Leaf, now: i64) {
         let (uses, map) = (self.leaves.uses(leaf), &mut self.snapshot.certificates);
         match store.revocation(leaf).filter(|_| !uses.is_empty()) {
             Some(status) => _ = map.revocations.insert(*leaf, status.clone()),
             None if map.revocations.contains_key(leaf) => _ = map.revocations.remove(leaf),
             None => {}
         }
-        let mut found = Vec::new();
+        let (mut found, mut recheck_at) = (Vec::new(), None);
         for used in uses {
             let Certificate { secret: Some(secret), pair, .. } = &*used.certificate else { continue };
             let of_staple = map.stapling(pair).and_then(|stapling| staple_finding(used, &stapling.status));
-            for (severity, reason, message) in revocation::findings(map, pair).chain(of_staple) {
+            let validity = (used.served > 0).then(|| validity_at(pair, now));
+            recheck_at = validity.iter().filter_map(|it| it.next_change).chain(recheck_at).min();
+            let of_validity = validity.and_then(|it| it.diagnostic);
+            for (severity, reason, message) in
+                revocation::findings(map, pair).chain(of_staple).chain(of_validity)
+            {
                 let (object, field) = (ObjectRef::new(Kind::Secret, secret), store.certificate_field(secret));
                 found.push(Diagnostic::new(severity, object, field, reason, message));
             }
         }
         self.report.set(Subject::Staple(*leaf), found);
+        self.rechecks.set(Subject::Staple(*leaf), recheck_at);
     }
 }
 

@@ -88,7 +88,13 @@ impl<'a> Steps<'a> {
         let name = HostPattern::Exact(self.question.host.clone());
         let mut tls = self.checks.certificate(&name, Some(certificate), self.listener);
         // Diagnostics belong to the configured host, which can be a wildcard.
-        if let Some(verdict) = self.verdict.filter(|it| it.tls == tls.state && it.tls != TlsState::Valid) {
+        // A client with other key types can get another certificate.
+        let is_worse = |host: TlsState| {
+            tls.state == TlsState::Valid && matches!(host, TlsState::Revoked | TlsState::Expired)
+        };
+        if let Some(verdict) =
+            self.verdict.filter(|it| it.tls == tls.state && it.tls != TlsState::Valid || is_worse(it.tls))
+        {
             tls = self.checks.tls(&verdict.host);
         }
         match tls.problem {

@@ -115,6 +115,9 @@ families! {
         "Certificates by state: valid, expiring (within 14 days), expired or not_yet_valid. Short-lived certificates always count as expiring.";
     LIFETIME: Gauge "portcullis_certificate_lifetime_seconds" ["namespace", "class", "host", "secret_name", "identifier"]
         "Time from notBefore to notAfter of the certificates of each host, for thresholds relative to it.";
+    INTERMEDIATE_EXPIRE_TIME: Gauge "portcullis_certificate_intermediate_expire_time_seconds"
+        ["namespace", "class", "host", "secret_name", "identifier"]
+        "Expiry of an intermediate certificate, in Unix seconds; only if that is before the expiry of the leaf.";
     VERDICTS: Gauge "portcullis_revocation_certificates" ["verdict"]
         "Certificates by the verdict of OCSP, CRL and ARI: unchecked, unknown, good, renewal_overdue, revocation_announced or revoked.";
     REPLACEMENT_NEEDED: Gauge "portcullis_certificate_replacement_needed"

@@ -6,13 +6,13 @@ use portcullis_certs::lifetime::warning_time;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-pub(super) struct Validity {
+pub(crate) struct Validity {
     pub diagnostic: Option<(Severity, &'static str, String)>,
     /// When the diagnostic changes, in seconds since the Unix epoch.
     pub next_change: Option<i64>,
 }
 
-pub(super) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
+pub(crate) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
     let (from, to) = (pair.accepted_from, pair.accepted_until);
     let soon = warning_time(pair);
     let (starts, ends) =

@@ -10,8 +10,10 @@ use portcullis_settings::Settings;
 use portcullis_store::Event;
 use portcullis_store::objects::{Kind, Metadata, Object, ObjectName, Secret, SecretOrigin};
 
-use super::World;
+use serde_json::{Value, json};
+
 use super::objects::*;
+use super::{World, gateways};
 
 const URL: &str = "http://ocsp.test/";
 static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("root").intermediate("intermediate"));
@@ -113,6 +115,21 @@ fn staples_are_added_and_removed_with_their_certificate() {
     assert_eq!(world.demand(), (vec![], 1));
     assert!(world.stapling(&pair).is_none());
     assert_eq!(world.compiled.wanted_staples().count(), 0);
+}
+
+#[test]
+fn the_expiry_of_the_certificate_of_a_listener_is_reported() {
+    let pair = plain(&["a.test"]);
+    let listener = json!({ "name": "a", "protocol": "HTTPS", "port": 443, "tls": { "certificateRefs": [{ "name": "tls" }] } });
+    let gateway =
+        gateways::object(Kind::Gateway, json!({ "gatewayClassName": "web", "listeners": [listener] }));
+    let secret = of_origin(SecretOrigin::Object, Metadata::named(ObjectName::new("default", "tls")), &pair);
+    let mut world = World::new([secret, gateways::class(&Value::Null), gateway]);
+    assert_eq!(world.reported(), []);
+    for reason in ["CertificateExpiring", "CertificateExpired"] {
+        world.after(world.compiled.recheck_at().unwrap() - world.now);
+        assert!(matches!(&world.reported()[..], [(it, _)] if *it == reason), "{:?}", world.reported());
+    }
 }
 
 #[test]
