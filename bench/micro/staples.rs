@@ -66,7 +66,7 @@ async fn round(listener: &TcpListener, snapshot: &Arc<Snapshot>, ca: &Ca, staple
         stream.set_nodelay(true).expect("an option");
         let before = cpu_time();
         let decide = |hello: &Hello<'_>| {
-            let answer = snapshot.answer(TlsPort::Https, SiteKey::Https, hello, clock::seconds());
+            let answer = snapshot.answer(TlsPort::Https, SiteKey::Https, hello, None, clock::seconds());
             answer.map(HelloAnswer::<Infallible>::Handshake)
         };
         let accepted = accept(Incoming::new(stream, false), decide).await;

@@ -15,11 +15,10 @@ use portcullis_base::fair_queue::one_pass;
 use portcullis_base::names::domains::is_for_development;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::Binding;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
 use portcullis_compile::issuance::{Requester, issued_secret};
-use portcullis_sources::acme::{self, AcmeTask, Issued, Solver, Storage, Subject, Wanted};
+use portcullis_sources::acme::{self, AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted};
 use portcullis_sources::local_ca::{self, CurrentCa, LocalCa};
 use portcullis_store::objects::{Kind, Metadata, Object, Secret};
 use portcullis_store::{Changes, Event, Store};
@@ -134,9 +133,11 @@ impl Control {
         let storage = acme::is_enabled(settings).then(|| Storage::new(settings, api).map_err(report));
         let Some(Ok(storage)) = storage else { return Ok(None) };
         let hosts = watch::Sender::default();
-        let (revoked, inbox) = mpsc::unbounded_channel();
+        let (revoked, found) = mpsc::unbounded_channel();
+        let revocations = Revocations { found, checks: self.revocation.updates.clone() };
         let task =
-            AcmeTask::restore(settings, storage, self.pod.lease_holder(), hosts.subscribe(), inbox).await;
+            AcmeTask::restore(settings, storage, self.pod.lease_holder(), hosts.subscribe(), revocations)
+                .await;
         if let Some(error) = task.storage_error().filter(|_| self.handover.takes_over) {
             bail!("ACME: {error}");
         }
@@ -201,7 +202,8 @@ impl Issuers {
         }
         let changed = changes.hosts.iter().chain(&changes.certificates).chain(&compiled.recertified);
         let mut hosts: BTreeSet<_> = changed.chain(&*compiled.hosts_of_listeners).cloned().collect();
-        let covers_others = compiled.recertified.iter().any(|host| !matches!(host, HostPattern::Exact(_)));
+        let covers_others = compiled.recertified.iter().any(|host| !matches!(host, HostPattern::Exact(_)))
+            || compiled.hosts_of_listeners.iter().any(|host| matches!(host, HostPattern::Wildcard(_)));
         if changes.all_hosts
             || covers_others
             || !Arc::ptr_eq(&before.snapshot.settings, &compiled.snapshot.settings)
@@ -250,9 +252,7 @@ impl Issuers {
             None if acme.customers.contains(name) => Origin::Customer,
             _ => return None,
         };
-        let is_presented =
-            |binding: &Binding| binding.ingress.is_none() || matches!(origin, Origin::Customer);
-        (!compiled.has_certificate(store, host, is_presented)).then_some(origin)
+        (!compiled.has_certificate(store, host, None)).then_some(origin)
     }
 
     fn add(&mut self, host: HostPattern, origin: Origin) {

@@ -15,7 +15,7 @@ use super::stapler::ocsp_settings;
 pub(super) struct RevocationChecks {
     options: Options,
     pub metrics: RevocationMetrics,
-    updates: mpsc::UnboundedSender<Update>,
+    pub updates: mpsc::UnboundedSender<Update>,
     /// `None` after the start.
     inbox: Option<mpsc::UnboundedReceiver<Update>>,
 }

@@ -9,9 +9,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use portcullis_base::causes::with_causes;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_settings::load::{Inputs, LoadError, Loaded, Notice};
 use portcullis_settings::value::Raw;
+use portcullis_sources::acme;
 use serde::Serialize;
 
 use super::examine::{Examined, examine};
@@ -85,8 +87,18 @@ impl Check {
 
 fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     let Loaded { settings, notices } = loaded;
+    let of_files = acme::check_files(&settings).map(|error| Diagnostic {
+        severity: Severity::Error,
+        file: None,
+        object: None,
+        field: String::new(),
+        reason: "IssuerUnavailable",
+        message: with_causes(&error),
+    });
+    let of_files: Vec<_> = of_files.collect();
     let Examined { objects, diagnostics, .. } = examine(paths, settings)?;
-    let mut diagnostics: Vec<_> = notices.iter().map(Notice::diagnostic).chain(diagnostics).collect();
+    let mut diagnostics: Vec<_> =
+        notices.iter().map(Notice::diagnostic).chain(of_files).chain(diagnostics).collect();
     diagnostics.sort();
     Ok(CheckResult { objects, diagnostics })
 }
@@ -217,6 +229,20 @@ DIR/b.yaml
         let [diagnostic] = &found.diagnostics[..] else { panic!("{:?}", found.diagnostics) };
         assert_eq!(diagnostic.file.as_deref(), Some(&folder.path().join("a.key")));
         assert_eq!(diagnostic.reason, "KeyMissing");
+    }
+
+    #[test]
+    fn reports_an_invalid_file_of_dns_providers() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("providers");
+        let messages = || {
+            let settings = Settings { acme_dns: Some(file.clone()), ..Settings::default() };
+            let found = check(vec![folder.path().into()], Loaded { settings, notices: Vec::new() }).unwrap();
+            found.diagnostics.into_iter().map(|it| it.message).collect::<String>()
+        };
+        assert!(!messages().contains("acme-dns"));
+        std::fs::write(&file, "- timeout: 30s").unwrap();
+        assert!(messages().contains("expected seconds"), "{}", messages());
     }
 
     #[test]

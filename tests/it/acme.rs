@@ -239,7 +239,10 @@ fn the_fallback_issues_with_its_profile_what_the_first_ca_refuses() {
     let (_, leaf) = x509_parser::parse_x509_certificate(&der).unwrap();
     assert!(leaf.validity().not_after.timestamp() - leaf.validity().not_before.timestamp() <= 576_000);
     assert_eq!((first.issued(), second.issued()), (0, 1));
-    reported(&gateway, "the CA has no profile unknown: set acme-profile to one of its own (only)");
+    reported(
+        &gateway,
+        "the CA has no profile unknown: set acme-profile, or profile in acme-accounts, to one of its own (only)",
+    );
 }
 
 #[test]
@@ -298,4 +301,20 @@ fn a_certificate_of_the_gateway_is_replaced_when_its_crl_lists_it() {
     ca.wait_until_served(&gateway, "a.example", 1);
     eventually("the verdict", || gateway.admin("/api/v1/certificates").contains(r#""verdict":"good""#));
     assert_eq!(ca.state.lock().unwrap().issued.len(), 2);
+}
+
+#[test]
+fn deactivated_accounts_and_invalid_certificates_are_replaced() {
+    let ca = ScriptedCa::start();
+    let start = |host| {
+        Setup::new().setting(&ca.settings()).setting("state-dir: state").ingress(&ingress(host)).start()
+    };
+    ca.state.lock().unwrap().errors = vec![("/new-order", 403, "unauthorized: Account is deactivated")];
+    ca.wait_until_served(&start("a.example"), "a.example", 0);
+    assert_eq!(ca.state.lock().unwrap().registrations, 2);
+
+    ca.state.lock().unwrap().validities = vec![(-90, -1)];
+    let gateway = start("b.example");
+    ca.wait_until_served(&gateway, "b.example", 2);
+    assert!(gateway.log().contains("the CA issued a certificate that has expired"));
 }

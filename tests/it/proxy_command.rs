@@ -7,7 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use portcullis::local_ca::LocalCa;
 use portcullis::names::HostPattern;
-use portcullis::testing::backend::Backend;
+use portcullis::testing::backend::{Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::client::Client;
 use portcullis::testing::{eventually, ports};
@@ -114,6 +114,17 @@ fn saved_manifests_are_served_by_the_printed_command() {
     let gateway = home.start(printed.trim().rsplit_once("portcullis ").unwrap().1);
     assert_eq!(curl(&home.root(), "app.test", gateway.https), "200");
     assert_eq!(home.run(&save, "").status.code(), Some(1), "an existing file is not overwritten");
+}
+
+#[test]
+fn a_public_address_is_ordered_from_the_ca() {
+    let (home, ca) = (Home::new(), refusing_address());
+    let acme = format!("--acme-email a@example.com --acme-directory https://{ca}/ --bind-address 127.0.0.1");
+    let _proxy = home.start(&format!("proxy 192.0.2.7 3000 2001:db8::7 3000 {acme}"));
+    for address in ["192.0.2.7", "[2001:db8::7]"] {
+        let reason = format!("no new certificate for {address}: cannot register an account");
+        eventually(&reason, || fs::read_to_string(home.path("log")).unwrap().contains(&reason));
+    }
 }
 
 #[test]

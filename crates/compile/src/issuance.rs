@@ -29,12 +29,8 @@ impl Compiled {
     /// those of the owner.
     pub fn certificate_requesters(&self, store: &Store, host: &HostPattern) -> Vec<Requester> {
         let mut requesters = self.requesting_ingresses(store, host);
-        if !requesters.is_empty() && self.has_certificate(store, host, |_| true) {
-            requesters.clear();
-        }
         let of_gateways = self.gateways.certificate_requesters(host);
-        if !of_gateways.is_empty() && !self.has_certificate(store, host, |binding| binding.ingress.is_none())
-        {
+        if !of_gateways.is_empty() && !self.has_certificate(store, host, None) {
             requesters.extend(of_gateways.into_iter().map(|(object, field)| Requester { object, field }));
         }
         requesters
@@ -45,30 +41,30 @@ impl Compiled {
         self.snapshot.hosts.patterns().chain(self.gateways.requestable_hosts().cloned())
     }
 
-    /// Those that list `host` in a `tls` entry without `secretName`.
+    /// Those that list `host` in a `tls` entry without `secretName`, unless its owner has a certificate for it.
     fn requesting_ingresses(&self, store: &Store, host: &HostPattern) -> Vec<Requester> {
         let (snapshot, settings) = (&self.snapshot, &self.snapshot.settings);
         if snapshot.hosts.get(host).is_none_or(|rules| rules.passthrough.is_some()) {
             return Vec::new();
         }
         let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default;
-        let sets = Providers::of(&Residents::of(store, &Classes::new(store, settings), settings, host)).all();
-        let sets = sets.into_iter().filter(|set| set.tls.naming(host).any(requests));
+        let residents = Residents::of(store, &Classes::new(store, settings), settings, host);
+        if self.has_certificate(store, host, residents.oldest.map(|set| &*set.name().namespace)) {
+            return Vec::new();
+        }
+        let sets =
+            Providers::of(&residents).all().into_iter().filter(|set| set.tls.naming(host).any(requests));
         sets.map(|set| Requester { object: set.object(), field: "spec.tls".into() }).collect()
     }
 
-    /// Whether a certificate that `is_usable` covers `host`, other than the one that was issued for it.
-    pub fn has_certificate(
-        &self,
-        store: &Store,
-        host: &HostPattern,
-        is_usable: impl Fn(&Binding) -> bool,
-    ) -> bool {
+    /// Whether a certificate covers `host`, other than the one that was issued for it. The Secret of an Ingress counts
+    /// only in the namespace `owner`, or any tenant could displace an issued certificate with a wildcard.
+    pub fn has_certificate(&self, store: &Store, host: &HostPattern, owner: Option<&str>) -> bool {
         let (certificates, own) = (&self.snapshot.certificates, issued_secret(host));
         let wildcard = host.wildcard().and_then(|wildcard| certificates.get(&wildcard));
         let served = [certificates.get(host), wildcard, Some(&certificates.default)].into_iter().flatten();
         let covers = |binding: &Binding| {
-            is_usable(binding)
+            binding.ingress.as_ref().is_none_or(|ingress| Some(&*ingress.namespace) == owner)
                 && binding.missing_since.is_none()
                 && binding.certificate.secret.as_ref().is_some_and(|secret| *secret != own)
                 && binding.certificate.pair.covers(host)

@@ -55,6 +55,7 @@ pub const FLAGS: &[&str] = &[
     "local-ca",
     "acme-email",
     "acme-directory",
+    "acme-addresses",
     "acme-secret",
     "ca",
     "ca-port",

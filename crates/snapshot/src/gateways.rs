@@ -68,7 +68,7 @@ pub struct Listener {
     pub hosts: HostTree<Arc<Host>>,
     /// Without any, TLS handshakes fail.
     pub certificates: Box<[Arc<HostCertificates>]>,
-    /// Refers to no Secret. Without `certificates`, it presents a file, an issued certificate or the default one.
+    /// Refers to no Secret. For names that `certificates` do not cover, it presents a file, an issued certificate or the default one.
     pub uses_default_certificate: bool,
     /// Set if the listener validates client certificates.
     pub tls: Option<Arc<TlsPolicy>>,
@@ -137,8 +137,11 @@ impl Site {
 }
 
 impl Listener {
-    pub fn inherits_certificates(&self) -> bool {
-        self.uses_default_certificate && self.certificates.is_empty()
+    /// A wildcard listener also serves names with further labels, which its certificate does not cover.
+    pub fn inherits_certificates(&self, sni: Option<&str>) -> bool {
+        let covers =
+            |own: &Arc<Certificate>| sni.is_none_or(|sni| own.pair.names.iter().any(|it| it.matches(sni)));
+        self.uses_default_certificate && !self.candidates(sni).next().is_some_and(covers)
     }
 
     /// The hosts whose routes may serve a name, the most specific first.
@@ -243,11 +246,10 @@ impl Snapshot {
         listener: &'a Listener,
         sni: &'a str,
     ) -> impl Iterator<Item = &'a Arc<Certificate>> {
-        let inherited = listener.inherits_certificates();
-        let inherited =
-            inherited.then(|| self.common_certificates(sni).unwrap_or(&self.certificates.default));
+        let inherits = listener.inherits_certificates(Some(sni));
+        let inherited = inherits.then(|| self.common_certificates(sni).unwrap_or(&self.certificates.default));
         let inherited = inherited.into_iter().flat_map(|it| it.iter()).map(|binding| &binding.certificate);
-        listener.certificates_for(Some(sni)).chain(inherited)
+        listener.certificates_for(Some(sni)).filter(move |_| !inherits).chain(inherited)
     }
 
     /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses, there is none if an

@@ -94,14 +94,14 @@ impl Snapshot {
         let host = listener.for_handshake(hello.server_name().as_deref());
         let policy = listener.tls.as_ref().or(self.tls_policy(TlsPort::Https, host));
         let policy = policy.ok_or(HandshakeError::NoTrust)?.clone();
-        let (certificate, default) = if listener.inherits_certificates() {
-            let sni = hello.server_name();
+        let sni = hello.server_name();
+        let (certificate, default) = if listener.inherits_certificates(sni.as_deref()) {
             let common = sni.as_deref().and_then(|name| self.common_certificates(name));
             let certificates =
                 common.unwrap_or_else(|| self.default_for(TlsPort::Https, sni.as_deref(), local));
             (Some(certificates.select(hello.keys(&policy))), common.is_none())
         } else {
-            (listener.certificate_for(hello.server_name().as_deref(), hello.keys(&policy)), false)
+            (listener.certificate_for(sni.as_deref(), hello.keys(&policy)), false)
         };
         let choice = Choice {
             certificate: certificate.ok_or(HandshakeError::UnrecognizedName)?.clone(),

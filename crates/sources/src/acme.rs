@@ -37,6 +37,7 @@ mod subject;
 mod task;
 #[cfg(test)]
 mod testing;
+mod yaml;
 
 pub use accounts::is_enabled;
 pub use challenge::Solver;
@@ -44,4 +45,14 @@ pub use forced::renew;
 pub use renewal::default_renewal;
 pub use storage::Storage;
 pub use subject::{Request, Subject, Wanted};
-pub use task::{AcmeTask, Issued};
+pub use task::{AcmeTask, Issued, Revocations};
+
+/// The errors in the files `acme-accounts` and `acme-dns`. A missing one may exist where the gateway runs.
+pub fn check_files(settings: &portcullis_settings::Settings) -> impl Iterator<Item = anyhow::Error> {
+    let [accounts, dns] =
+        [&settings.acme_accounts, &settings.acme_dns].map(|it| it.as_deref().filter(|file| file.exists()));
+    accounts
+        .and_then(|_| accounts::Accounts::load(settings).err())
+        .into_iter()
+        .chain(dns::DnsProviders::load(dns).err())
+}

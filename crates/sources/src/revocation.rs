@@ -35,6 +35,7 @@ use context::{Context, Task};
 use lists::{Lists, Membership};
 pub use metrics::RevocationMetrics;
 pub use options::Options;
+pub use renewal_info::RenewalInfo;
 use results::{Leaf, Results};
 
 pub enum Update {
@@ -43,6 +44,8 @@ pub enum Update {
     Remove(Leaf),
     /// Whether OCSP fails to give the status of a certificate with a responder. Only then is its CRL downloaded.
     OcspFails(Leaf, bool),
+    /// What the ACME client has learned about one of the gateway's own certificates.
+    RenewalInfo(Leaf, RenewalInfo),
     Options(Box<Options>),
     /// Revocations that the previous generation found. Must be sent first.
     Revoked(HashMap<Leaf, CrlAnswer>),
@@ -112,6 +115,7 @@ impl Watcher {
                 self.context.results.remove(leaf);
             }
             Update::OcspFails(leaf, fails) => self.follow_ocsp(leaf, fails),
+            Update::RenewalInfo(leaf, info) => self.record(leaf, &info),
             Update::Options(options) => self.reconfigure(*options).await,
             Update::Revoked(revoked) => self.context.results.inherit(revoked),
         }
@@ -154,10 +158,18 @@ impl Watcher {
         self.certificates.insert(leaf, watched);
     }
 
-    /// Restarts all checks. Their results stay until there are new ones.
+    fn record(&self, leaf: Leaf, info: &RenewalInfo) {
+        let Some(watched) = self.certificates.get(&leaf).filter(|_| self.context.options.ari) else { return };
+        let pair = &watched.certificate.pair;
+        let answer = info.answer(&(pair.not_before..pair.not_after), self.context.now());
+        self.context.results.edit(leaf, |status| status.ari.get_or_insert_default().answer = Some(answer));
+    }
+
+    /// Restarts all checks. Their results stay until there are new ones, and so do the pauses of CAs.
     async fn reconfigure(&mut self, options: Options) {
         let (environment, results) = (self.context.environment.clone(), self.context.results.clone());
         let before = std::mem::replace(self, Self::new(Context { environment, options, results }));
+        self.directories.continue_outages(&before.directories);
         let all: Vec<_> =
             before.certificates.into_values().map(|it| (it.certificate, it.ocsp_fails)).collect();
         for (certificate, ocsp_fails) in all {

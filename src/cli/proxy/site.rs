@@ -45,6 +45,9 @@ fn parse_host(text: &str) -> Result<HostPattern, String> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("expected a name such as app.localhost, followed by its target".into());
     }
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Ok(HostPattern::Exact(address.into()));
+    }
     if text.contains([':', '/']) && !is_address(text) {
         return Err("write only the name, without http://, a path or a port (see --https-port)".into());
     }

@@ -104,6 +104,7 @@ fn a_hook_presents_and_cleans_up_values() {
     let providers = json!([
         { "domains": ["a.example"], "namespaces": ["*"], "hook": { "url": url, "authorization-file": "manifests/token.txt" } },
         { "domains": ["b.example"], "namespaces": ["*"], "hook": { "url": format!("http://{}", failing.address()) } },
+        { "domains": ["c.example"], "namespaces": ["*"], "hook": { "url": url, "authorization-file": "Bearer confidential" } },
     ]);
     let gateway = with_dns(setup(&pebble).named("token.txt", "Bearer confidential\n"), &knot, providers);
     pebble.start_with_dns(knot.address);
@@ -111,6 +112,8 @@ fn a_hook_presents_and_cleans_up_values() {
     add(&gateway, "*.b.example");
     certificate(&gateway, "www.a.example");
     reported(&gateway, "HTTP status 403 Forbidden for present");
+    add(&gateway, "*.c.example");
+    reported(&gateway, "cannot read authorization-file");
     eventually("the cleanup", || hook.requests().len() == 2);
     let [present, cleanup] = &hook.requests()[..] else { unreachable!() };
     assert_eq!((&*cleanup.target, &cleanup.body), ("/dns/cleanup", &present.body));

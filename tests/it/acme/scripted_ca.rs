@@ -9,6 +9,7 @@ use portcullis::testing::eventually;
 use rcgen::{CertificateSigningRequestParams, CrlDistributionPoint};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
+use time::format_description::well_known::Rfc2822;
 
 use crate::gateway::Gateway;
 
@@ -22,8 +23,11 @@ pub struct State {
     pub issuer: Authority,
     /// With a CRL, the CA offers no renewal information.
     pub crl_url: Option<String>,
-    /// Path, status and error type. Each is the response to one request.
+    /// Path, status and error type, optionally with a detail. Each is the response to one request.
     pub errors: Vec<(&'static str, u16, &'static str)>,
+    /// Days from now to the start and the end of the next certificates.
+    pub validities: Vec<(i64, i64)>,
+    pub registrations: usize,
     /// For each request for an order, whether it had `replaces`.
     pub replaces: Vec<bool>,
     /// Serial numbers count from 1.
@@ -34,15 +38,26 @@ impl ScriptedCa {
     pub fn start() -> Self {
         let (authority, roots) = (Authority::new("scripted"), NamedTempFile::new().unwrap());
         std::fs::write(&roots, authority.pem()).unwrap();
-        let (issuer, (crl_url, errors, replaces, issued)) =
+        let (issuer, (crl_url, errors, validities, registrations, replaces, issued)) =
             (authority.intermediate("issuer"), Default::default());
-        let state = Arc::new(Mutex::new(State { issuer, crl_url, errors, replaces, issued }));
+        let state = Arc::new(Mutex::new(State {
+            issuer,
+            crl_url,
+            errors,
+            validities,
+            registrations,
+            replaces,
+            issued,
+        }));
         let shared = state.clone();
         let server = Backend::secured(&authority.leaf(&["localhost"]).issue(), move |request, wire| {
             let base = format!("https://{}", request.fields.get("host").unwrap());
             let (status, body) = shared.lock().unwrap().answer(&base, &request.target, &request.body);
-            let fields =
-                format!("Replay-Nonce: a\r\nLocation: {base}/order\r\nContent-Length: {}", body.len());
+            let date = time::OffsetDateTime::now_utc().format(&Rfc2822).unwrap().replace("+0000", "GMT");
+            let fields = format!(
+                "Date: {date}\r\nReplay-Nonce: a\r\nLocation: {base}/order\r\nContent-Length: {}",
+                body.len()
+            );
             _ = wire.send(format!("HTTP/1.1 {status} Status\r\n{fields}\r\n\r\n{body}"));
             After::Close
         });
@@ -69,11 +84,12 @@ impl State {
             |text: &Value| BASE64URL_NOPAD.decode(text.as_str().unwrap_or_default().as_bytes()).unwrap();
         let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).unwrap_or_default();
         let payload = parsed(&decoded(&parsed(body)["payload"]));
+        self.registrations += usize::from(path == "/account");
         self.replaces.extend((path == "/new-order").then(|| payload["replaces"].is_string()));
         if let Some(position) = self.errors.iter().position(|error| error.0 == path) {
             let (_, status, kind) = self.errors.remove(position);
-            let problem =
-                json!({ "type": format!("urn:ietf:params:acme:error:{kind}"), "detail": "as scripted" });
+            let (kind, detail) = kind.split_once(": ").unwrap_or((kind, "as scripted"));
+            let problem = json!({ "type": format!("urn:ietf:params:acme:error:{kind}"), "detail": detail });
             return (status, problem.to_string());
         }
         let url = |name| format!("{base}/{name}");
@@ -106,7 +122,9 @@ impl State {
     fn issue(&mut self, der: Vec<u8>) {
         let mut request = CertificateSigningRequestParams::from_der(&der.into()).unwrap();
         let now = time::OffsetDateTime::now_utc();
-        (request.params.not_before, request.params.not_after) = (now, now + time::Duration::days(90));
+        let (start, end) = if self.validities.is_empty() { (0, 90) } else { self.validities.remove(0) };
+        request.params.not_before = now + time::Duration::days(start);
+        request.params.not_after = now + time::Duration::days(end);
         request.params.use_authority_key_identifier_extension = true;
         request.params.serial_number = Some((self.issued.len() as u64 + 1).into());
         let points = self.crl_url.iter().map(|url| CrlDistributionPoint { uris: vec![url.clone()] });

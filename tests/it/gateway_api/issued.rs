@@ -39,9 +39,14 @@ fn listeners_and_the_routes_of_one_without_a_hostname_get_certificates() {
     let listeners = [listener("exact", "a.test"), listener("wild", "'*.wild.test'"), listener("any", "null")];
     let spec =
         format!("allowedListeners: {{namespaces: {{from: All}}}}, listeners: [{}]", listeners.join(", "));
-    let gateway =
-        setup().manifest(edge(&spec) + &route("wild", "x.wild.test") + &route("b", "b.test")).start();
-    for (sni, name) in [("a.test", "a.test"), ("x.wild.test", "*.wild.test"), ("b.test", "b.test")] {
+    let routes = route("wild", "x.wild.test, x.y.wild.test") + &route("b", "b.test");
+    let gateway = setup().manifest(edge(&spec) + &routes).start();
+    for (sni, name) in [
+        ("a.test", "a.test"),
+        ("x.wild.test", "*.wild.test"),
+        ("x.y.wild.test", "x.y.wild.test"),
+        ("b.test", "b.test"),
+    ] {
         assert!(presents_issued(&gateway, sni, name), "{sni}");
     }
 
@@ -50,7 +55,7 @@ fn listeners_and_the_routes_of_one_without_a_hostname_get_certificates() {
     eventually("the certificates", || {
         ["set.test", "c.test"].iter().all(|it| presents_issued(&gateway, it, it))
     });
-    assert_eq!(issued(&gateway), ["*.wild.test", "a.test", "b.test", "c.test", "set.test"]);
+    assert_eq!(issued(&gateway), ["*.wild.test", "a.test", "b.test", "c.test", "set.test", "x.y.wild.test"]);
 }
 
 #[test]
@@ -68,6 +73,22 @@ fn a_listener_presents_files_but_not_the_secrets_of_ingresses() {
     assert!(presents_issued(&gateway, "a.test", "a.test"));
     assert_eq!(*gateway.tls_client("file.test").wire.certificate(), *file.parse().leaf());
     assert_eq!(issued(&gateway), ["a.test"]);
+}
+
+#[test]
+fn only_a_wildcard_of_the_same_namespace_replaces_an_issued_certificate() {
+    let wildcard = Authority::new("own").leaf(&["*.a.test"]).issue();
+    let ingress = |name, host: &str, secret| Ingress::new(name, host).path("Prefix", "/", "web").tls(secret);
+    let gateway = setup()
+        .ingress(&ingress("wild", "*.a.test", "wild"))
+        .secret("wild", &wildcard)
+        .ingress(&ingress("same", "same.a.test", "null"))
+        .manifest(
+            ingress("other", "other.a.test", "null").yaml().replace("namespace: default", "namespace: other"),
+        )
+        .start();
+    assert!(presents_issued(&gateway, "other.a.test", "other.a.test"));
+    assert_eq!(issued(&gateway), ["other.a.test"]);
 }
 
 #[test]

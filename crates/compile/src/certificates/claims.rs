@@ -275,6 +275,9 @@ impl<'a> Resolver<'a> {
                 let message = format!("{claim} has no certificate: tls.crt and tls.key are missing");
                 (Cause::Unusable, "KeyPairMissing", message)
             }
+            None if claim.secret.as_ref().is_some_and(|secret| secret.namespace.is_empty()) => {
+                (Cause::Missing, "SecretNotFound", "the host no longer needs an issued certificate".into())
+            }
             None => {
                 let what = if matches!(claim.claimant, Claimant::PemPair) { "PEM pair of " } else { "" };
                 (Cause::Missing, "SecretNotFound", format!("the {what}{claim} does not exist"))

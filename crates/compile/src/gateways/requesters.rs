@@ -1,4 +1,5 @@
-//! Listeners without `certificateRefs` request a certificate for their hostname. If they have none, their routes do.
+//! Listeners without `certificateRefs` request a certificate for their hostname. Their routes request one for each
+//! host that this does not cover.
 
 use std::sync::Arc;
 
@@ -27,9 +28,10 @@ impl GatewayState {
                 };
                 state.attachments.iter().filter(move |attachment| is_served(attachment))
             });
+        let is_covered = host.wildcard().is_some_and(|it| self.requesting_listeners(&it).next().is_some());
         let routes = routes.filter(|attachment| {
             let listener = state::find(&self.parents, &attachment.listener);
-            listener.is_some_and(|(_, it)| it.spec.host == HostPattern::Any && it.requests_certificates())
+            !is_covered && listener.is_some_and(|(_, it)| it.spec.host != *host && it.requests_certificates())
         });
         of_listeners.chain(routes.map(|it| (it.route.owner.object(), "spec.hostnames".to_owned()))).collect()
     }

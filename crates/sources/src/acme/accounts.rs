@@ -89,9 +89,7 @@ impl Accounts {
 }
 
 fn parse(text: &str) -> anyhow::Result<Vec<AccountConfig>> {
-    let mut options = serde_saphyr::Options::default();
-    options.with_snippet = false;
-    let accounts: Vec<AccountConfig> = serde_saphyr::from_str_with_options(text, options)?;
+    let accounts: Vec<AccountConfig> = super::yaml::parse(text)?;
     let validate = |(account, number): (AccountConfig, usize)| {
         ensure!(
             account.fallback || !account.domains.is_empty(),
@@ -139,7 +137,8 @@ impl AccountConfig {
     /// External account binding (RFC 8555, section 7.3.4).
     pub fn binding(&self) -> anyhow::Result<Option<ExternalAccountKey>> {
         let (Some(id), Some(file)) = (&self.eab_key_id, &self.eab_key_file) else { return Ok(None) };
-        let text = read_text(file).with_context(|| format!("cannot read {}", file.display()))?;
+        // Without the path, which may be the key itself.
+        let text = read_text(file).context("cannot read eab-key-file")?;
         let key = BASE64URL_NOPAD.decode(text.trim().trim_end_matches('=').as_bytes());
         let key =
             key.map_err(|_| anyhow!("{} must contain only the HMAC key, in base64url", file.display()))?;

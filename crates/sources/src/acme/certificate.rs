@@ -32,8 +32,8 @@ impl Certificate {
     }
 
     /// Without names that the CA has added: the gateway serves a pair for all its names, and they may be another's.
-    pub fn pair_for(&self, subject: &Subject) -> Result<KeyPair, KeyPairError> {
-        let mut pair = self.pem.parse()?;
+    pub fn pair_for(&self, subject: &Subject) -> Option<KeyPair> {
+        let mut pair = self.pem.parse().ok().filter(|pair| subject.is_covered_by(pair))?;
         pair.names = match subject {
             Subject::Name(name) => [HostPattern::Exact(name.clone())].into(),
             Subject::Wildcard(parent) => [HostPattern::Wildcard(parent.clone())].into(),
@@ -41,7 +41,7 @@ impl Certificate {
                 pair.names.iter().filter(|it| Subject::of(it).as_ref() == Some(subject)).cloned().collect()
             }
         };
-        Ok(pair)
+        Some(pair)
     }
 
     /// The time from which `1 / parts` of the lifetime is left.
@@ -132,5 +132,6 @@ mod tests {
         let pair = Authority::new("ca").pair(&["a.example", "www.a.example"]);
         let stored = Certificate::of(&pair, Pem::split(&pair.to_pem()));
         assert_eq!(*stored.pair_for(&subject("a.example")).unwrap().names, pair.names[..1]);
+        assert!(stored.pair_for(&subject("b.example")).is_none());
     }
 }

@@ -18,7 +18,8 @@ use anyhow::{Context, bail, ensure};
 use portcullis_base::names::HostName;
 use portcullis_base::names::domains::is_within;
 use portcullis_base::text;
-use serde::Deserialize;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 
 use hook::Hook;
 use message::{Change, Name};
@@ -29,6 +30,8 @@ use server::Server;
 const ALL_NAMESPACES: &str = "*";
 /// In seconds, for `timeout` and `delay`.
 const MAX_WAIT: u64 = 3600;
+/// Seconds between the attempts to delete a value.
+const WITHDRAWAL_DELAYS: [u64; 2] = [1, 3];
 
 #[derive(Default)]
 pub struct DnsProviders(Vec<DnsProvider>);
@@ -46,15 +49,20 @@ pub struct DnsProvider {
     /// Replaces the NS records of the zone.
     name_servers: Option<Vec<Server>>,
     /// Seconds until the name servers must have a value.
-    #[serde(default = "default_timeout")]
+    #[serde(default = "default_timeout", deserialize_with = "seconds")]
     timeout: u64,
     /// Seconds to wait after that.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "seconds")]
     delay: u64,
 }
 
 fn default_timeout() -> u64 {
     300
+}
+
+fn seconds<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    u64::deserialize(from)
+        .map_err(|_| D::Error::custom("timeout and delay: expected seconds, without a unit"))
 }
 
 impl DnsProviders {
@@ -65,9 +73,7 @@ impl DnsProviders {
     }
 
     pub fn parse(yaml: &str) -> anyhow::Result<Self> {
-        let mut options = serde_saphyr::Options::default();
-        options.with_snippet = false;
-        let mut providers: Vec<DnsProvider> = serde_saphyr::from_str_with_options(yaml, options)?;
+        let mut providers: Vec<DnsProvider> = super::yaml::parse(yaml)?;
         let mut domains = BTreeSet::new();
         for (provider, number) in providers.iter_mut().zip(1..) {
             provider.validate(&mut domains).with_context(|| format!("provider {number}"))?;
@@ -123,7 +129,15 @@ impl DnsProvider {
     }
 
     pub async fn withdraw(&self, domain: &HostName, value: &str) -> anyhow::Result<()> {
-        self.change(&Resolver::new(&self.resolvers).await, Change::Delete, domain, value).await.map(drop)
+        let resolver = Resolver::new(&self.resolvers).await;
+        let delete = async || self.change(&resolver, Change::Delete, domain, value).await.map(drop);
+        for seconds in WITHDRAWAL_DELAYS {
+            if delete().await.is_ok() {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+        }
+        delete().await
     }
 
     /// Returns the name of the record.

@@ -7,6 +7,7 @@ use portcullis_base::clock::now;
 use portcullis_certs::keys::KeyPair;
 use tokio::time::{Instant, sleep};
 
+use super::document::Place;
 use super::record::{EARLY_PER_WEEK, Record};
 use super::storage::Storage;
 use super::subject::Subject;
@@ -35,7 +36,8 @@ pub async fn renew(
     }
     ensure!(
         storage.request_renewal(subject).await?,
-        "ACME has no certificate or order for it there: check the name, --state-dir and --acme-secret"
+        "ACME has no certificate or order for it there: check the name, --state-dir and --acme-secret, and see \
+         portcullis problems for a CA that does not accept its first order"
     );
     let fingerprint = |record: &Record| record.newest().map(|certificate| certificate.fingerprint);
     while started.elapsed() < patience {
@@ -53,5 +55,16 @@ pub async fn renew(
             }
         }
     }
-    Ok(None)
+    let stored = storage.stored();
+    let pauses =
+        stored.at(Place::Main).pauses.iter().filter(|it| it.domain.is_none() && it.delay.end() > now());
+    let failures = stored
+        .get(subject)
+        .into_iter()
+        .flat_map(|record| &record.entries)
+        .filter_map(|it| it.failure.as_ref());
+    match failures.map(|it| &it.message).chain(pauses.map(|it| &it.message)).next() {
+        Some(reason) if !patience.is_zero() => bail!("{reason}; the gateway tries again"),
+        _ => Ok(None),
+    }
 }

@@ -16,6 +16,7 @@ use portcullis_base::http_exchange;
 use portcullis_base::names::responder::ResponderUrl;
 use portcullis_base::outgoing::{self, Rules};
 use portcullis_tls::client::{Alpn, ClientTls};
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::endpoint::client_tls;
@@ -54,6 +55,8 @@ pub struct Exchange {
     /// In seconds.
     pub retry_after: Option<i64>,
     pub is_for_nonce: bool,
+    /// The clock of the CA.
+    pub date: Option<i64>,
 }
 
 impl Line {
@@ -96,6 +99,7 @@ impl HttpClient for Transport {
                 status: Some(status),
                 retry_after: retry_after(response.headers()),
                 is_for_nonce,
+                date: date(response.headers()),
             });
             // The library requires the field for renewal information, and panics on large values.
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(0));
@@ -103,7 +107,12 @@ impl HttpClient for Transport {
                 // The library would report the error page of a proxy, or an error of the directory, as invalid JSON.
                 let problem = serde_json::from_slice::<Problem>(response.body()).ok();
                 let problem = problem.filter(|it| it.r#type.is_some() || it.detail.is_some());
-                let problem = problem.ok_or_else(|| failed(anyhow!("HTTP status {status}")))?;
+                let mut problem = problem.ok_or_else(|| failed(anyhow!("HTTP status {status}")))?;
+                // The page for `userActionRequired` (RFC 8555, section 7.3.3).
+                let json = serde_json::from_slice::<Value>(response.body()).unwrap_or_default();
+                if let (Some(detail), Some(url)) = (&mut problem.detail, json["instance"].as_str()) {
+                    *detail = format!("{detail} (see {url})");
+                }
                 if problem.r#type.as_deref() != Some("urn:ietf:params:acme:error:badNonce") {
                     return Err(problem.into());
                 }
@@ -111,6 +120,11 @@ impl HttpClient for Transport {
             Ok(response.map(Full::new).into())
         })
     }
+}
+
+fn date(headers: &HeaderMap) -> Option<i64> {
+    let time = httpdate::parse_http_date(headers.get(DATE)?.to_str().ok()?).ok()?;
+    time.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs().try_into().ok()
 }
 
 /// In seconds, plus one, because times are rounded down. A date counts from that of the response, not from our clock.

@@ -6,8 +6,7 @@ use std::time::Duration;
 use instant_acme::{AuthorizationStatus, ChallengeStatus, OrderStatus};
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
-use portcullis_base::names::HostPattern;
-use portcullis_certs::keys::KeyPair;
+use portcullis_certs::keys::{KeyPair, KeyPairError};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
@@ -33,6 +32,8 @@ const MAX_ATTEMPTS_WITH_REPLACES: usize = 4;
 /// Failed renewals of a customer domain after which a refusal ends it. They take hours, so that a short fault of the
 /// service costs no customer the certificate.
 const MAX_REFUSALS: usize = 6;
+/// Tolerance for `notBefore`, in seconds.
+const CLOCK_SKEW: i64 = 300;
 /// In bytes: URLs and tokens of the CA that are stored.
 const MAX_STORED_TEXT: usize = 512;
 
@@ -214,7 +215,7 @@ impl Attempt<'_> {
             self.begin(&session, &id).await
         };
         match outcome {
-            Err(refusal) if refusal.kind == "accountDoesNotExist" => {
+            Err(refusal) if refusal.ends_account() => {
                 let forget =
                     |main: &mut Document| main.accounts.remove(&id).is_some_and(|it| it == credentials);
                 client.storage.update(Place::Main, forget).await.map_err(unstored)?;
@@ -286,21 +287,28 @@ impl Attempt<'_> {
             return Err(Setback::new(cause, &session.reason(&mut order).await).into());
         }
         let chain = session.call(order.certificate()).await.map_err(insist)?.unwrap_or_default();
-        Ok(self.accept(&chain, key)?)
+        Ok(self.accept(&chain, key, session.date())?)
     }
 
-    fn accept(&self, chain: &str, key: &str) -> Result<KeyPair, Setback> {
-        // The download may be cut off, or be the page of a proxy.
-        let pair = KeyPair::parse(chain.as_bytes(), key.as_bytes())
-            .map_err(|error| Setback::new(Cause::Interrupted, &format!("invalid certificate: {error}")))?;
-        let covers = match &self.job.subject {
-            Subject::Name(name) => pair.covers(&HostPattern::Exact(name.clone())),
-            Subject::Wildcard(parent) => pair.covers(&HostPattern::Wildcard(parent.clone())),
-            Subject::Address(address) => *pair.addresses == [*address],
+    /// `date` is the time at the CA. Our own clock may be wrong, so it decides only if that keeps a valid certificate.
+    fn accept(&self, chain: &str, key: &str, date: Option<i64>) -> Result<KeyPair, Setback> {
+        let pair = KeyPair::parse(chain.as_bytes(), key.as_bytes()).map_err(|error| {
+            // Otherwise the download may be cut off, or be the page of a proxy.
+            let cause =
+                if matches!(error, KeyPairError::KeyMismatch) { Cause::Unusable } else { Cause::Interrupted };
+            Setback::new(cause, &format!("invalid certificate: {error}"))
+        })?;
+        let time = date.or(self.job.replaces.as_ref().map(|_| now()));
+        let fault = if !self.job.subject.is_covered_by(&pair) {
+            "is for other names"
+        } else if time.is_some_and(|time| pair.not_after <= time) {
+            "has expired"
+        } else if time.is_some_and(|time| pair.not_before > time.saturating_add(CLOCK_SKEW)) {
+            "is not valid yet"
+        } else {
+            return Ok(pair);
         };
-        covers
-            .then_some(pair)
-            .ok_or_else(|| Setback::new(Cause::Unusable, "the certificate is for other names"))
+        Err(Setback::new(Cause::Unusable, &format!("the CA issued a certificate that {fault}")))
     }
 
     /// Returns when the order is no longer pending.

@@ -1,11 +1,10 @@
 //! Renewal times, from the lifetime of a certificate or the renewal information of its CA (ARI, RFC 9773).
 
-use std::ops::Range;
-
 use portcullis_certs::keys::KeyPair;
 
 use super::certificate::{Certificate, Fingerprint};
 use super::record::{Brake, DAY, HOUR};
+use crate::revocation::RenewalInfo;
 
 /// After two thirds of the lifetime.
 pub fn default_renewal(pair: &KeyPair) -> i64 {
@@ -15,7 +14,8 @@ pub fn default_renewal(pair: &KeyPair) -> i64 {
 /// The response to a request for renewal information.
 pub enum Suggestion {
     Window {
-        window: Range<i64>,
+        /// `None` if the window is empty.
+        info: Option<RenewalInfo>,
         retry_after: Option<i64>,
     },
     /// The CA has no ARI.
@@ -26,18 +26,20 @@ pub enum Suggestion {
 pub struct Renewal {
     pub of: Fingerprint,
     at: i64,
+    /// Suggestions do not move the renewal before this time.
+    pub earliest: i64,
     /// When to request renewal information.
     pub check_at: i64,
 }
 
 impl Renewal {
     pub fn of_restored(certificate: &Certificate, now: i64) -> Self {
-        Self { of: certificate.fingerprint, at: certificate.last(3), check_at: now }
+        Self { of: certificate.fingerprint, at: certificate.last(3), earliest: i64::MIN, check_at: now }
     }
 
-    /// The first check is delayed, so that a window that is always in the past does not use up the brake at once.
+    /// An early renewal is delayed, so that a window that is always in the past does not use up the brake at once.
     pub fn of_new(certificate: &Certificate, now: i64) -> Self {
-        Self::of_restored(certificate, now + interval(certificate).min(HOUR))
+        Self { earliest: now + interval(certificate).min(HOUR), ..Self::of_restored(certificate, now) }
     }
 
     /// When the renewal is due. To a clock that is ahead every certificate looks old, so a regular renewal also waits
@@ -54,15 +56,13 @@ impl Renewal {
     pub fn follow(&mut self, certificate: &Certificate, suggestion: Suggestion, now: i64) {
         match suggestion {
             Suggestion::Unsupported => self.check_at = i64::MAX,
-            Suggestion::Window { window, retry_after } => {
+            Suggestion::Window { info, retry_after } => {
                 self.postpone(certificate, retry_after, now);
-                if window.is_empty() {
-                    return;
-                }
+                let Some(RenewalInfo { window, .. }) = info else { return };
                 // Uniform over certificates, but equal on all replicas and in each check.
                 let [a, b, c, d, ..] = certificate.fingerprint.0;
                 let offset = i64::from(u32::from_be_bytes([a, b, c, d])) % (window.end - window.start);
-                self.at = (window.start + offset).min(certificate.last(10));
+                self.at = (window.start + offset).max(self.earliest).min(certificate.last(10));
             }
         }
     }
@@ -87,13 +87,24 @@ mod tests {
         let certificate = certificate(0, 9000);
         let after = |start, end, retry_after| {
             let mut renewal = Renewal::of_restored(&certificate, 0);
-            renewal.follow(&certificate, Suggestion::Window { window: start..end, retry_after }, 0);
+            let info = (start < end).then_some(RenewalInfo { window: start..end, explanation: None });
+            renewal.follow(&certificate, Suggestion::Window { info, retry_after }, 0);
             (renewal.due(&certificate, None, 0), renewal.check_at)
         };
         assert!(matches!(after(100, 200, Some(21_600)), (100..200, 21_600)));
         assert!(matches!(after(7000, 7100, Some(0)), (7000..7100, 60)));
         assert_eq!(after(10_000, 20_000, Some(i64::MAX)), (8100, 86_400), "before the expiry");
         assert_eq!(after(200, 200, None), (6000, 375), "an empty window");
+    }
+
+    #[test]
+    fn a_new_certificate_is_checked_at_once_but_not_renewed_at_once() {
+        let certificate = certificate(0, 9000);
+        let mut renewal = Renewal::of_new(&certificate, 10);
+        assert_eq!(renewal.check_at, 10);
+        let info = Some(RenewalInfo { window: 0..1, explanation: None });
+        renewal.follow(&certificate, Suggestion::Window { info, retry_after: None }, 10);
+        assert_eq!(renewal.due(&certificate, None, 10), 385);
     }
 
     #[test]

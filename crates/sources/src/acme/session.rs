@@ -17,6 +17,7 @@ use super::http::{Line, Transport};
 use super::renewal::Suggestion;
 use super::setback::{Cause, Scope, Setback};
 use super::subject::Subject;
+use crate::revocation::RenewalInfo;
 
 /// How long an order is polled before its lease is released. It is resumed later.
 const POLLING: Duration = Duration::from_secs(120);
@@ -45,6 +46,13 @@ impl From<Setback> for Refusal {
 }
 
 impl Refusal {
+    /// A deactivation is final (RFC 8555, section 7.3.6), and has no error type of its own.
+    pub fn ends_account(&self) -> bool {
+        let message = self.setback.message.to_lowercase();
+        self.kind == "accountDoesNotExist"
+            || self.kind == "unauthorized" && message.contains("account") && message.contains("deactivated")
+    }
+
     pub fn because(mut self, cause: Cause) -> Self {
         self.setback.cause = cause;
         self
@@ -82,6 +90,11 @@ impl<'a> Session<'a> {
         };
         let account = contained(opened).await.map_err(|error| outage(&error, &line))?;
         Ok(Self { account, line, subject })
+    }
+
+    /// The time of the last response, on the clock of the CA.
+    pub fn date(&self) -> Option<i64> {
+        self.line.last().date
     }
 
     /// Runs requests of `instant_acme` and classifies their error.
@@ -149,8 +162,9 @@ impl<'a> Session<'a> {
         }
         offered.sort_unstable();
         let offered = if offered.is_empty() { "none".to_owned() } else { offered.join(", ") };
-        let message =
-            format!("the CA has no profile {profile}: set acme-profile to one of its own ({offered})");
+        let message = format!(
+            "the CA has no profile {profile}: set acme-profile, or profile in acme-accounts, to one of its own ({offered})"
+        );
         Err(Setback::new(Cause::Refused, &message))
     }
 
@@ -177,8 +191,8 @@ impl<'a> Session<'a> {
             let retry_after = self.line.last().retry_after;
             let delay = backoff.max(Duration::from_secs(retry_after.unwrap_or(0).unsigned_abs()));
             if Instant::now() + delay > deadline {
-                let message = format!("the CA did not finish within {} s", POLLING.as_secs());
-                return Err(Setback { retry_after, ..Setback::new(Cause::Interrupted, &message) }.into());
+                let message = "the CA is still working on the order";
+                return Err(Setback { retry_after, ..Setback::new(Cause::Interrupted, message) }.into());
             }
             sleep(delay).await;
             backoff = backoff.mul_f32(1.5).min(LONGEST_POLL);
@@ -201,15 +215,16 @@ impl<'a> Session<'a> {
 
     pub async fn suggestion(&self, certificate: &Certificate) -> Result<Suggestion, Setback> {
         let Some(id) = identifier(certificate) else { return Ok(Suggestion::Unsupported) };
-        let window = async {
+        let response = async {
             match self.account.renewal_info(&id).await {
                 Err(Error::Unsupported(_)) => Ok(None),
-                outcome => outcome.map(|(info, _)| Some(info.suggested_window)),
+                outcome => outcome.map(|(info, _)| Some(info)),
             }
         };
-        Ok(self.call(window).await.map_err(|it| it.setback)?.map_or(Suggestion::Unsupported, |window| {
-            let window = window.start.unix_timestamp()..window.end.unix_timestamp();
-            Suggestion::Window { window, retry_after: self.line.last().retry_after }
+        Ok(self.call(response).await.map_err(|it| it.setback)?.map_or(Suggestion::Unsupported, |it| {
+            let info =
+                RenewalInfo::new(it.suggested_window.start..it.suggested_window.end, it.explanation_url);
+            Suggestion::Window { info, retry_after: self.line.last().retry_after }
         }))
     }
 }

@@ -43,7 +43,8 @@ pub enum Scope {
 
 impl Setback {
     pub fn new(cause: Cause, message: &str) -> Self {
-        let mut message = message.replace(char::is_control, " ");
+        let reorders = |it| matches!(it, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let mut message = message.replace(|it: char| it.is_control() || reorders(it), " ");
         shorten(&mut message, MAX_MESSAGE);
         Self { cause, message, retry_after: None }
     }
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn messages_are_single_short_lines() {
-        let message = Setback::new(Cause::Refused, &format!("a\nb{}", "ü".repeat(999))).message;
-        assert!(message.starts_with("a bü") && message.len() == MAX_MESSAGE - 1);
+        let message = Setback::new(Cause::Refused, &format!("\u{202e}\nb{}", "ü".repeat(999))).message;
+        assert!(message.starts_with("  bü") && message.len() == MAX_MESSAGE - 1);
     }
 }

@@ -45,7 +45,7 @@ const TENANTS: [(&str, usize, usize); 6] = [
 enum Event {
     /// The replica reads changes and plans.
     Wake(usize),
-    Step(Step),
+    Step(Box<Step>),
     Crash(usize),
     Start(usize),
     /// The replica restarts with the CA `classic` for the domain `moving`.
@@ -155,7 +155,7 @@ impl World {
             self.now = time;
             match event {
                 Event::Wake(replica) => self.wake(replica),
-                Event::Step(step) => self.step(step),
+                Event::Step(step) => self.step(*step),
                 Event::Crash(replica) => self.crash(replica),
                 Event::Start(replica) => self.start(replica),
                 Event::Reconfigure(replica) => {

@@ -8,7 +8,7 @@ use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use futures_util::future::join_all;
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
@@ -65,6 +65,10 @@ impl Version {
 
 /// The content of a file or Secret.
 type Json = Zeroizing<Vec<u8>>;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is damaged: restore or delete it")]
+struct Damaged(String);
 
 struct Fault {
     message: String,
@@ -134,8 +138,17 @@ impl Storage {
 
     /// Reads all documents. Errors become faults.
     pub(super) async fn load(&self) {
-        if self.refresh(Place::Main).await.is_ok() && self.stored().is_sharded() {
+        let is_lost = match self.refresh(Place::Main).await {
+            Ok(()) => *self.versions[Place::Main.index()].lock().await == Version::Absent,
+            Err(error) => error.is::<Damaged>(),
+        };
+        if is_lost || self.stored().is_sharded() {
             join_all(Place::shards().map(|place| self.refresh(place))).await;
+        }
+        // The shards outlive the main document that refers to them.
+        if Place::shards().any(|place| !self.stored().at(place).records().is_empty()) {
+            self.stored.borrow_mut().at_mut(Place::Main).is_sharded = true;
+            self.is_sharded.send_replace(true);
         }
     }
 
@@ -269,8 +282,7 @@ impl Storage {
             return Ok(());
         }
         let document = format::decode(&json, self.stored().at(place));
-        let document =
-            document.ok_or_else(|| anyhow!("{} is damaged: restore or delete it", self.name(place)))?;
+        let document = document.ok_or_else(|| Damaged(self.name(place)))?;
         self.install(document, version, latest);
         Ok(())
     }
@@ -381,5 +393,13 @@ mod tests {
         assert!(!second.request_renewal(&subject("unknown.example")).await.unwrap());
         first.load().await;
         assert!(first.stored().get(&name).is_some_and(|it| it.is_renewal_requested && it.newest().is_some()));
+
+        let main = folder.path().join("acme/state");
+        for lose in [|main| std::fs::write(main, "{"), std::fs::remove_file] {
+            lose(&main).unwrap();
+            let restarted = Storage::new(&settings, None).unwrap();
+            restarted.load().await;
+            assert!(restarted.stored().get(&name).is_some());
+        }
     }
 }

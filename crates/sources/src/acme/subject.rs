@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use portcullis_base::names::{HostName, HostPattern};
+use portcullis_certs::keys::KeyPair;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -40,6 +41,14 @@ pub enum Subject {
 }
 
 impl Subject {
+    pub(super) fn is_covered_by(&self, pair: &KeyPair) -> bool {
+        match self {
+            Self::Name(name) => pair.covers(&HostPattern::Exact(name.clone())),
+            Self::Wildcard(parent) => pair.covers(&HostPattern::Wildcard(parent.clone())),
+            Self::Address(address) => *pair.addresses == [*address],
+        }
+    }
+
     pub fn of(host: &HostPattern) -> Option<Self> {
         match host {
             HostPattern::Exact(name) => {

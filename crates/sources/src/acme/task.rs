@@ -21,11 +21,21 @@ use super::challenge::Solver;
 use super::document::{Document, Place};
 use super::order::{Client, Contact};
 use super::planner::{Planner, Report};
+use super::renewal::Suggestion;
 use super::storage::Storage;
 use super::subject::{Subject, Wanted};
+use crate::revocation::Update;
 
 /// The longest sleep: a change of the clock and the first handshake for a host send no event.
 const TICK: Duration = Duration::from_secs(1);
+
+/// The link to the checks of all served certificates.
+pub struct Revocations {
+    /// Fingerprints of revoked certificates. Those that ACME has issued are replaced at once.
+    pub found: mpsc::UnboundedReceiver<[u8; 32]>,
+    /// Receives the renewal information, which may announce a revocation.
+    pub checks: mpsc::UnboundedSender<Update>,
+}
 
 #[derive(Default)]
 pub struct Issued {
@@ -48,8 +58,7 @@ pub struct AcmeTask {
     on_demand: bool,
     /// Hosts whose first certificate is ordered at their first handshake.
     waiting: BTreeSet<HostName>,
-    /// Fingerprints of revoked certificates. Those that ACME has issued are replaced at once.
-    revoked: mpsc::UnboundedReceiver<[u8; 32]>,
+    revocations: Revocations,
     clock: Clock,
     jobs: JoinSet<Report>,
     challenges: Arc<Challenges>,
@@ -63,7 +72,7 @@ impl AcmeTask {
         storage: Storage,
         holder: String,
         wanted: watch::Receiver<Wanted>,
-        revoked: mpsc::UnboundedReceiver<[u8; 32]>,
+        revocations: Revocations,
     ) -> Self {
         let (accounts, invalid_accounts) = match Accounts::load(settings) {
             Ok(accounts) => (accounts, None),
@@ -85,7 +94,7 @@ impl AcmeTask {
             wanted: Rc::default(),
             on_demand: settings.acme_on_demand,
             waiting: BTreeSet::new(),
-            revoked,
+            revocations,
             clock: Clock::read(),
             jobs: JoinSet::new(),
             challenges: Arc::default(),
@@ -149,8 +158,8 @@ impl AcmeTask {
                     Ok(()) => self.follow_requests(),
                     Err(_) => return,
                 },
-                Some(first) = self.revoked.recv() => {
-                    let others = std::iter::from_fn(|| self.revoked.try_recv().ok());
+                Some(first) = self.revocations.found.recv() => {
+                    let others = std::iter::from_fn(|| self.revocations.found.try_recv().ok());
                     let revoked: BTreeSet<_> = others.chain([first]).collect();
                     self.planner.reject(|fingerprint| revoked.contains(&fingerprint.0));
                 }
@@ -159,6 +168,12 @@ impl AcmeTask {
                 () = tokio::time::sleep(sleep) => {}
             }
             self.observe();
+            if let Some(Report::Check(check, Ok(Suggestion::Window { info: Some(info), .. }))) = &report {
+                _ = self
+                    .revocations
+                    .checks
+                    .send(Update::RenewalInfo(check.certificate.fingerprint.0, info.clone()));
+            }
             if let Some(report) = report {
                 self.planner.report(report, now());
             }
@@ -234,7 +249,7 @@ impl AcmeTask {
         for (subject, certificate) in self.planner.served(now) {
             let known = self.issued.borrow().pairs.get(subject).cloned();
             let known = known.filter(|pair| pair.fingerprint == certificate.fingerprint.0);
-            match known.or_else(|| certificate.pair_for(subject).ok().map(Arc::new)) {
+            match known.or_else(|| certificate.pair_for(subject).map(Arc::new)) {
                 Some(pair) => _ = new.pairs.insert(subject.clone(), pair),
                 None => _ = damaged.insert(certificate.fingerprint),
             }

@@ -39,6 +39,8 @@ const PUBLIC_CAS: [(&str, &str); 3] = [
 pub const REQUESTS: usize = 2;
 /// In bytes.
 const MAX_BODY: usize = 64 * 1024;
+/// Any certificate can claim the name of a CA. Requests for such ones must not use up its rate limit.
+const AFTER_REFUSAL: Duration = Duration::from_secs(30);
 const MIN_INTERVAL: Duration = Duration::from_secs(60);
 /// Without `Retry-After` (RFC 9773, section 4.3.3). Also how long a directory is cached.
 const INTERVAL: Duration = Duration::from_secs(6 * 3600);
@@ -76,13 +78,27 @@ impl Directories {
     /// `None` if no directory is known. The ACME client requests the information for the gateway's own certificates.
     pub fn watch(&self, certificate: &Certificate, facts: &RevocationFacts) -> Option<Task> {
         let (pair, namespace) = (certificate.pair.clone(), namespace(certificate));
-        let directory = self.find(facts).filter(|_| self.context.options.ari && !namespace.is_empty());
+        if self.context.options.ari && namespace.is_empty() {
+            return None;
+        }
+        let directory = self.find(facts).filter(|_| self.context.options.ari);
         let (Some(directory), Some(id)) = (directory, &facts.ari_id) else {
             self.context.results.edit(pair.fingerprint, |status| status.ari = None);
             return None;
         };
         self.context.results.edit(pair.fingerprint, |status| _ = status.ari.get_or_insert_default());
         Some(Task::spawn(follow(directory.clone(), pair, namespace, id.clone())))
+    }
+
+    pub fn continue_outages(&self, before: &Self) {
+        for directory in self.all() {
+            let same = before.all().find(|it| it.url == directory.url);
+            directory.outage.replace(same.and_then(|it| it.outage.borrow().clone()));
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Rc<Directory>> {
+        self.configured.iter().map(|(_, it)| it).chain(self.public.iter().map(|(_, it)| it))
     }
 
     fn find(&self, facts: &RevocationFacts) -> Option<&Rc<Directory>> {
@@ -109,6 +125,7 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
             sleep(interval).await;
             continue;
         }
+        let turn = acquire(&directory.turns, &namespace).await;
         // Boxed, so that the tasks that wait stay small.
         let result = Box::pin(directory.request(&id, &namespace)).await;
         failures = if result.is_ok() { 0 } else { failures + 1 };
@@ -119,6 +136,7 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
             Err(_) => interval,
         };
         let next = Instant::now() + delay.mul_f64(1.0 + fastrand::f64() / 10.0);
+        let is_refused = matches!(result, Err(Failure { is_temporary: false, .. }));
         let mut known = None;
         context.results.edit(leaf, |status| {
             let check = status.ari.get_or_insert_default();
@@ -128,6 +146,10 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
             known = result.ok().map(|(info, _)| info).or(previous);
             check.answer = known.as_ref().map(|info| info.answer(&validity, context.now()));
         });
+        if is_refused {
+            sleep(AFTER_REFUSAL).await;
+        }
+        drop(turn);
         // The window can end before the next request.
         if let Some(info) = known
             && let Ok(left) = u64::try_from(info.window.end - context.now()).map(Duration::from_secs)
@@ -148,12 +170,15 @@ struct Directory {
     is_configured: bool,
     roots: Vec<CertificateDer<'static>>,
     slots: FairSlots<Arc<str>>,
+    /// A namespace waits here after a refusal, where it holds up no other.
+    turns: FairSlots<Arc<str>>,
     /// The `renewalInfo` URL, and when it was read.
     endpoint: Mutex<Option<(ResponderUrl, Instant)>>,
     outage: RefCell<Option<Outage>>,
 }
 
 /// A failure that concerns all certificates. No request is sent until it ends.
+#[derive(Clone)]
 struct Outage {
     message: Arc<str>,
     until: Instant,
@@ -176,6 +201,7 @@ impl Directory {
             is_configured: roots.is_some(),
             roots: roots.unwrap_or_default().to_vec(),
             slots: FairSlots::new(REQUESTS, REQUESTS, MAX_WAITERS),
+            turns: FairSlots::new(usize::MAX, REQUESTS, MAX_WAITERS),
             endpoint: Mutex::default(),
             outage: RefCell::default(),
         })

@@ -34,7 +34,7 @@ pub fn retry_after(headers: &HeaderMap, now: i64) -> Option<Duration> {
     Some(Duration::from_secs(seconds.min(MAX_RETRY_AFTER)))
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RenewalInfo {
     /// Never empty.
     pub window: Range<i64>,
@@ -52,7 +52,11 @@ impl RenewalInfo {
         }
         let Document { window, explanation } = serde_json::from_slice(body).ok()?;
         let time = |text| OffsetDateTime::parse(text, &Rfc3339).ok();
-        let (start, end) = (time(&window.start)?, time(&window.end)?);
+        Self::new(time(&window.start)?..time(&window.end)?, explanation)
+    }
+
+    /// `None` if the window is empty.
+    pub fn new(Range { start, end }: Range<OffsetDateTime>, explanation: Option<String>) -> Option<Self> {
         // It becomes part of logs and Events.
         let is_plain_url = |url: &String| {
             url.len() <= MAX_EXPLANATION

@@ -90,11 +90,13 @@ impl Approvals {
     /// A name that was approved before does not count for the rate: its failures delay its own orders.
     fn check_room(&self, name: &HostName, now: i64) -> Result<(), String> {
         let Self { limit, per_hour, .. } = *self;
-        let is_certified =
-            |name: &HostName| self.stored.get(name).is_some_and(|marked| marked.not_after.is_some());
-        let all = self.stored.values().filter(|marked| marked.not_after.is_some()).count()
-            + self.recent.keys().filter(|name| !is_certified(name)).count();
-        if all >= limit && !is_certified(name) {
+        // Another replica may still be ordering it.
+        let counts =
+            |marked: &Marked| marked.not_after.is_some() || now.saturating_sub(marked.approved) < PATIENCE;
+        let is_counted = |name: &HostName| self.stored.get(name).is_some_and(counts);
+        let all = self.stored.values().filter(|marked| counts(marked)).count()
+            + self.recent.keys().filter(|name| !is_counted(name)).count();
+        if all >= limit && !is_counted(name) {
             return Err(format!("acme-ask-limit ({limit}) is reached: raise it"));
         }
         let new = self.stored.values().filter(|marked| (now - HOUR..=now + HOUR).contains(&marked.approved));
@@ -161,6 +163,13 @@ mod tests {
         assert!(admits(&mut approvals, 3, HOUR + 1) && approvals.problem().is_none());
         assert!(!admits(&mut approvals, 4, HOUR + 1));
         assert!(approvals.problem().unwrap().contains("acme-ask-limit (3)"));
+    }
+
+    #[test]
+    fn a_domain_that_another_replica_is_ordering_counts() {
+        let mut approvals = Approvals::new(1, 10);
+        approvals.observe(&name(1), Some(&Record { approved: Some(0), ..Record::default() }), 0);
+        assert!(!admits(&mut approvals, 2, 1) && admits(&mut approvals, 2, PATIENCE));
     }
 
     #[test]

@@ -43,8 +43,8 @@ impl Hook {
         let mut headers =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         if let Some(file) = &self.authorization_file {
-            let text = text::read_to_string(file)
-                .with_context(|| format!("authorization-file: {}", file.display()))?;
+            // Without the path, which may be the token itself.
+            let text = text::read_to_string(file).context("cannot read authorization-file")?;
             let value = HeaderValue::from_str(Zeroizing::new(text).trim()).map_err(|_| {
                 anyhow!("authorization-file: {} must contain one line, such as Bearer TOKEN", file.display())
             })?;

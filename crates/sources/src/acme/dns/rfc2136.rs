@@ -42,7 +42,8 @@ impl Rfc2136 {
     fn key(&self) -> anyhow::Result<Key> {
         let name = Name::new(&self.key_name).context("key-name: expected a DNS name")?;
         let file = self.key_file.display();
-        let text = text::read_to_string(&self.key_file).with_context(|| format!("key-file: {file}"))?;
+        // Without the path, which may be the secret itself.
+        let text = text::read_to_string(&self.key_file).context("cannot read key-file")?;
         let secret = BASE64.decode(Zeroizing::new(text).trim().as_bytes()).ok().filter(|it| !it.is_empty());
         let secret =
             secret.ok_or_else(|| anyhow!("key-file: {file} must contain only the secret, in base64"))?;

@@ -15,6 +15,8 @@ use crate::acme::subject::Subject;
 pub const MAX_ORDERS: usize = 16;
 /// Half of them, so that the slow orders of one namespace leave room for the others.
 pub const MAX_ORDERS_OF_NAMESPACE: usize = 8;
+/// Further ones, one for each namespace, because an order can wait minutes for DNS.
+pub const RESERVED_ORDERS: usize = 16;
 const MAX_CHECKS: usize = 4;
 /// Seconds after consecutive outages, in which one order at a time probes the CA.
 const OUTAGE_DELAYS: [i64; 5] = [5, 15, 60, 120, 300];
@@ -84,12 +86,14 @@ impl Queue {
         }
     }
 
-    fn pop(&mut self, limit: usize) -> Option<Subject> {
-        if self.running >= limit {
+    /// The `reserve` is for namespaces without a running job.
+    fn pop(&mut self, limit: usize, reserve: usize) -> Option<Subject> {
+        if self.running >= limit + reserve {
             return None;
         }
+        let share = if self.running < limit { MAX_ORDERS_OF_NAMESPACE } else { 1 };
         let has_share = |(namespace, _): &(Arc<str>, Lane)| {
-            self.running_by_namespace.get(namespace).is_none_or(|count| *count < MAX_ORDERS_OF_NAMESPACE)
+            self.running_by_namespace.get(namespace).is_none_or(|count| *count < share)
         };
         self.waiting.pop_where(has_share).map(|(_, subject)| subject)
     }
@@ -110,10 +114,14 @@ impl Issuer {
     pub fn next(&mut self, work: Work, now: i64) -> Option<Subject> {
         match work {
             Work::Order if !self.orders.waiting.is_empty() && self.orders_from() <= now => {
-                self.orders.pop(if self.outage.is_some() { 1 } else { MAX_ORDERS })
+                if self.outage.is_some() {
+                    self.orders.pop(1, 0)
+                } else {
+                    self.orders.pop(MAX_ORDERS, RESERVED_ORDERS)
+                }
             }
             Work::Check if !self.checks.waiting.is_empty() && self.checks_from() <= now => {
-                self.checks.pop(MAX_CHECKS)
+                self.checks.pop(MAX_CHECKS, 0)
             }
             _ => None,
         }

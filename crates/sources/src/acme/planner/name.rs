@@ -129,7 +129,7 @@ impl Name {
     }
 
     pub fn shift(&mut self, seconds: i64) {
-        let check = self.renewal.iter_mut().map(|renewal| &mut renewal.check_at);
+        let check = self.renewal.iter_mut().flat_map(|it| [&mut it.check_at, &mut it.earliest]);
         let deferred = self.deferred.iter_mut().map(|(until, _)| until);
         check.chain(deferred).chain([&mut self.skew]).for_each(|at| *at = at.saturating_add(seconds));
     }
@@ -216,7 +216,9 @@ impl Name {
         let is_requested = self.record.as_ref().is_some_and(|record| record.is_renewal_requested);
         match (current, &self.renewal, &self.vanished) {
             (Some(it), Some(renewal), _) if !is_requested && !self.is_rejected(it.certificate) => {
-                renewal.due(it.certificate, it.entry.brake.as_ref(), now)
+                // After a failure, the brake may have counted a certificate that could not be used.
+                let brake = it.entry.brake.as_ref().filter(|_| it.entry.failure.is_none());
+                renewal.due(it.certificate, brake, now)
             }
             // Another gateway with other names keeps evicting it, and the brake with it.
             (None, _, Some(lost)) if self.losses > 1 && !self.is_rejected(lost) => lost.last(3),
@@ -304,9 +306,12 @@ impl Name {
             let issuer = &issuers[*issuer];
             let reason = match self.obstacle(subject, issuer, now) {
                 Some((_, Obstacle::Reported(message))) => message,
-                Some((_, Obstacle::Brake)) => {
-                    &format!("it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that")
-                }
+                Some((_, Obstacle::Brake)) => match self.failure(issuer) {
+                    Some(failure) => &failure.message,
+                    None => &format!(
+                        "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that"
+                    ),
+                },
                 None => issuer.problem(now).or(self.failure(issuer).map(|failure| &*failure.message))?,
             };
             // The time stays after it has come, so that the message does not change while the attempt runs.

@@ -1,4 +1,4 @@
-use super::issuer::{MAX_ORDERS, MAX_ORDERS_OF_NAMESPACE};
+use super::issuer::{MAX_ORDERS, MAX_ORDERS_OF_NAMESPACE, RESERVED_ORDERS};
 use super::*;
 use crate::acme::record::{DAY, HOUR, LEASE};
 use crate::acme::setback::{Cause, Scope};
@@ -79,6 +79,29 @@ fn issuers_and_namespaces_do_not_wait_for_each_other() {
     let count = |namespace| started.iter().filter(|it| &*it.request.namespace == namespace).count();
     assert_eq!(["a", "corp", "shops"].map(count), [MAX_ORDERS_OF_NAMESPACE, MAX_ORDERS_OF_NAMESPACE, 1]);
     assert_eq!(orders(&mut self::planner(&[("a", 99), ("b", 99), ("c", 99)]), NOW).len(), MAX_ORDERS);
+}
+
+#[test]
+fn slow_orders_of_two_namespaces_leave_one_for_each_other() {
+    let mut planner = planner(&[("a", 8), ("b", 8)]);
+    assert_eq!(orders(&mut planner, NOW).len(), MAX_ORDERS);
+    planner.want(&wanted("c", 5).into_iter().collect());
+    assert_eq!(&*sole(orders(&mut planner, NOW)).request.namespace, "c");
+    planner.want(&(0..99).flat_map(|number| wanted(&format!("n{number}"), 2)).collect());
+    assert_eq!(orders(&mut planner, NOW).len(), RESERVED_ORDERS - 1);
+}
+
+#[test]
+fn an_unusable_certificate_is_ordered_again_until_the_brake_holds() {
+    let (mut planner, _) = with_certificate("shops");
+    let mut now = NOW + 70 * DAY;
+    for delay in [5, 60, 600, 1800] {
+        let order = sole(orders(&mut planner, now));
+        fail(&mut planner, order, Cause::Unusable, None, now);
+        assert!(planner.problems(now).any(|(_, it)| it.starts_with("the words of the CA; next attempt")));
+        now += delay;
+    }
+    assert!(orders(&mut planner, now + DAY).is_empty());
 }
 
 #[test]

@@ -256,6 +256,7 @@ impl Ca {
             false => certificate.last(if self.lifetime < WEEK { 2 } else { 3 }),
         };
         let window = start..start + (self.lifetime / 50).min(HOUR);
-        Ok(Suggestion::Window { window, retry_after: Some((self.lifetime / 4).min(DAY)) })
+        let info = Some(crate::revocation::RenewalInfo { window, explanation: None });
+        Ok(Suggestion::Window { info, retry_after: Some((self.lifetime / 4).min(DAY)) })
     }
 }

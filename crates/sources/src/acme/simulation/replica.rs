@@ -204,7 +204,7 @@ impl World {
         self.announce(name);
         let number = job.entry().and_then(|entry| entry.order.as_ref()?.url.parse().ok());
         self.seen.extend(number.map(|_| "a resumed order"));
-        self.at(self.now, Event::Step(Step { replica, holder, job, place, number }));
+        self.at(self.now, Event::Step(Step { replica, holder, job, place, number }.into()));
     }
 
     pub(super) fn step(&mut self, mut step: Step) {
@@ -243,7 +243,7 @@ impl World {
                 Err(setback) => return self.finish(step, Err(setback)),
             },
         }
-        self.at(self.now + 1, Event::Step(step));
+        self.at(self.now + 1, Event::Step(step.into()));
     }
 
     fn finish(&mut self, step: Step, outcome: Result<Certificate, Setback>) {

@@ -79,7 +79,9 @@ async fn a_rate_limit_stops_all_requests_but_an_error_for_one_certificate_does_n
         let ca = corp(&bench);
         serve(&bench, |_| respond(429, &[("retry-after", "7200")], ""));
         let all: Vec<_> = (1..=20).map(|serial| bench.add("a", leaf(&ca, serial))).collect();
-        assert_eq!(bench.after(2 * HOUR - 1).await.len(), 1 + REQUESTS);
+        assert_eq!(bench.after(HOUR).await.len(), 1 + REQUESTS);
+        bench.set(&settings(), OcspSettings { concurrency: 1, ..OcspSettings::default() });
+        assert_eq!(bench.after(HOUR - 1).await, [], "after a change of the settings");
         assert!(all.iter().all(|it| bench.error(it).contains("429")));
 
         serve(&bench, |get| {
@@ -101,6 +103,22 @@ async fn namespaces_take_turns() {
         bench.add("few", leaf(&ca, 1));
         let requests = bench.after(1).await;
         assert!(requests.iter().position(|(_, url)| url.ends_with(".AQ")).unwrap() <= 2 + REQUESTS);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn certificates_that_the_ca_does_not_know_slow_down_only_their_namespace() {
+    bench(async |bench| {
+        let ca = corp(&bench);
+        serve(&bench, |get| {
+            if get.url.path.ends_with(".AQ") { window(59 * DAY, 61 * DAY, "") } else { respond(404, &[], "") }
+        });
+        (2..30).for_each(|serial| drop(bench.add("forged", leaf(&ca, serial))));
+        assert_eq!(bench.after(20).await.len(), 1 + REQUESTS);
+        let real: Vec<_> = (0..100).map(|_| bench.add("shop", leaf(&ca, 1))).collect();
+        bench.after(3).await;
+        assert!(real.iter().all(|it| bench.verdict(it) == Verdict::Good));
     })
     .await;
 }

@@ -1,0 +1,11 @@
+//! The files of the operator. Errors do not quote them, because a secret may have been pasted into one.
+
+use serde::de::DeserializeOwned;
+use serde_saphyr::UserMessageFormatter;
+
+pub fn parse<T: DeserializeOwned>(text: &str) -> anyhow::Result<T> {
+    let mut options = serde_saphyr::Options::default();
+    options.with_snippet = false;
+    serde_saphyr::from_str_with_options(text, options)
+        .map_err(|error| anyhow::anyhow!(error.render_with_formatter(&UserMessageFormatter)))
+}
