@@ -57,13 +57,13 @@ fn a_full_secret_evicts_deleted_hosts_until_the_role_names_shards() {
     plane.namespace("portcullis");
     plane.apply(RBAC);
     plane.apply(&ROLE.replace("portcullis-acme-", "other-"));
-    let pair = Authority::new("ca").leaf(&["deleted.example"]).issue().parse();
+    let pair = Authority::new("ca").leaf(&["*.deleted.test"]).issue().parse();
     let certificate =
         json!({ "pem": pair.to_pem(), "directory": pebble.directory(), "not_after": pair.not_after });
     let host = json!({ "revision": 2, "certificate": certificate });
     let count = 960 * 1024 / (host.to_string().len() + 20);
     let hosts: Map<_, _> =
-        (0..count).map(|number| (format!("deleted-{number:04}.test"), host.clone())).collect();
+        (0..count).map(|number| (format!("{number:04}.deleted.test"), host.clone())).collect();
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": { "namespace": "portcullis", "name": "portcullis-acme" },
         "stringData": { "state.json": json!({ "hosts": hosts }).to_string() },

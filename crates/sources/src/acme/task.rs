@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::accounts::Accounts;
 use super::ask::Ask;
+use super::certificate::Fingerprint;
 use super::challenge::Solver;
 use super::document::{Document, Place};
 use super::order::{Client, Contact};
@@ -59,6 +60,8 @@ pub struct AcmeTask {
     /// Hosts whose first certificate is ordered at their first handshake.
     waiting: BTreeSet<HostName>,
     revocations: Revocations,
+    /// Stored certificates that cannot be served, so that they are parsed only once.
+    damaged: BTreeSet<Fingerprint>,
     clock: Clock,
     jobs: JoinSet<Report>,
     challenges: Arc<Challenges>,
@@ -95,6 +98,7 @@ impl AcmeTask {
             on_demand: settings.acme_on_demand,
             waiting: BTreeSet::new(),
             revocations,
+            damaged: BTreeSet::new(),
             clock: Clock::read(),
             jobs: JoinSet::new(),
             challenges: Arc::default(),
@@ -249,7 +253,10 @@ impl AcmeTask {
         for (subject, certificate) in self.planner.served(now) {
             let known = self.issued.borrow().pairs.get(subject).cloned();
             let known = known.filter(|pair| pair.fingerprint == certificate.fingerprint.0);
-            match known.or_else(|| certificate.pair_for(subject).map(Arc::new)) {
+            let is_damaged = self.damaged.contains(&certificate.fingerprint);
+            match known
+                .or_else(|| if is_damaged { None } else { certificate.pair_for(subject).map(Arc::new) })
+            {
                 Some(pair) => _ = new.pairs.insert(subject.clone(), pair),
                 None => _ = damaged.insert(certificate.fingerprint),
             }
@@ -257,6 +264,7 @@ impl AcmeTask {
         if !damaged.is_empty() {
             self.planner.reject(|fingerprint| damaged.contains(fingerprint));
         }
+        self.damaged = damaged;
         if self.invalid_accounts.is_none() {
             new.failures =
                 self.planner.problems(now).map(|(subject, text)| (subject.clone(), text)).collect();
