@@ -71,7 +71,7 @@ impl Server {
             .env("PORTCULLIS_SSL_REDIRECT", "false");
         command.args(["--controller-class", manifests::CONTROLLER]);
         // The retries of ingress-nginx are in its Lua balancer, which the nginx of the test lacks.
-        command.args(["--proxy-next-upstream-tries", "1"]);
+        command.env("PORTCULLIS_PROXY_NEXT_UPSTREAM_TRIES", "1");
         for (name, address) in [("http", http), ("https", https), ("admin", admin)] {
             command.arg(format!("--{name}-port={}", address.port()));
         }
