@@ -4,6 +4,10 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 target="${CARGO_TARGET_DIR:-$PWD/../../../target}/helm"
+if [ -x "${PREBUILT_TOOLS:-/nonexistent}/helm" ]; then
+    mkdir -p "$target"
+    exec ln -sfn "$PREBUILT_TOOLS/helm" "$target/helm"
+fi
 key=$(cat go.mod go.sum | sha256sum | cut -c 1-16)
 binary="$target/helm-$key"
 if [ ! -x "$binary" ]; then
