@@ -1,4 +1,4 @@
-# Permissions for the built-in ACME client with `acme-secret: portcullis/portcullis-acme` (docs/certificates.md).
+# Permissions for the built-in ACME client with `acme-secret: portcullis/portcullis-acme` (docs/acme.md).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
