@@ -3,7 +3,7 @@
 
 pub use portcullis_admin::fuzz::admin_query;
 pub use portcullis_base::fuzz::{host, proxy_variables};
-pub use portcullis_ca::fuzz::{root_bundle, signing_request, token};
+pub use portcullis_ca::fuzz::{root_bundle, signing_request};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
 pub use portcullis_net::fuzz::proxy_header;
 pub use portcullis_proxy::fuzz::{
@@ -14,6 +14,7 @@ pub use portcullis_sources::fuzz::{dns_response, manifests, renewal_info};
 pub use portcullis_store::fuzz::annotation;
 pub use portcullis_telemetry::fuzz::traceparent;
 pub use portcullis_tls::fuzz::{client_hello, spiffe_id};
+pub use portcullis_tokens::fuzz::{claim_rules, token};
 
 #[cfg(test)]
 mod tests {

@@ -15,6 +15,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
+use portcullis_tokens::token::{Token, TokenError};
 use time::OffsetDateTime;
 use tokio::sync::Notify;
 
@@ -166,12 +167,13 @@ impl Authenticators {
 
     /// Only the issuer that the token names may verify it.
     fn verify_jwt(&self, token: &str, now: OffsetDateTime) -> Result<Caller, JwtError> {
-        let issuer = jwt::unverified_issuer(token)?;
-        let trusted = self.jwt.iter().find(|trusted| issuer.as_deref() == Some(trusted.issuer.as_str()));
+        let parsed = Token::parse(token)?;
+        let issuer = parsed.unverified_issuer();
+        let trusted = self.jwt.iter().find(|trusted| issuer == Some(trusted.issuer.as_str()));
         let known = || self.jwt.iter().map(|trusted| trusted.issuer.clone()).collect();
         let verified =
             trusted.ok_or_else(|| JwtError::Issuer(known()))?.verify(token, &self.trust_domain, now);
-        if verified == Err(JwtError::UnknownKey) {
+        if verified == Err(TokenError::UnknownKey.into()) {
             self.unknown_key.notify_one();
         }
         verified

@@ -1,8 +1,5 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
-use time::OffsetDateTime;
-
-use crate::authn::jwt::{self, Jwks, JwtIssuer};
 use crate::bundle::RootBundle;
 use crate::csr::PublicKey;
 
@@ -18,16 +15,4 @@ pub fn signing_request(bytes: &[u8]) {
     for key in [PublicKey::from_csr(bytes), PublicKey::from_csr_der(bytes)].into_iter().flatten() {
         assert!(!key.info().is_empty());
     }
-}
-
-/// Tokens and key sets. No token may be valid, because the signing key is unknown.
-pub fn token(bytes: &[u8]) {
-    let _ = Jwks::from_json(bytes);
-    let Ok(text) = std::str::from_utf8(bytes) else { return };
-    let _ = jwt::unverified_issuer(text);
-    let key = r#"{"keys": [{"kty": "EC", "crv": "P-256",
-        "x": "gI0GAILBdu7T53akrFmMyGcsF3n5dO7MmwNBHKW5SV0", "y": "SLW_xSffzlPWrHEVI30DHM_4egVwt3NQqeUD7nMFpps"}]}"#;
-    let keys = Jwks::from_json(key.as_bytes()).expect("a key set");
-    let issuer = JwtIssuer { issuer: "i".to_owned(), audiences: vec!["a".to_owned()], keys };
-    assert!(issuer.verify(text, "cluster.local", OffsetDateTime::UNIX_EPOCH).is_err());
 }

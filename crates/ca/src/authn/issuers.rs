@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use http::Uri;
 use portcullis_base::text;
+use portcullis_tokens::keys::{KeySet, KeySetError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::https::{self, FetchError};
-use super::jwt::{Jwks, JwksError, JwtIssuer};
+use super::jwt::JwtIssuer;
 use crate::bundle::RootBundle;
 
 /// Interval of reading files and checking which fetches are due.
@@ -85,11 +86,11 @@ pub enum KeysError {
     #[error("{path}: {reason}")]
     File { path: String, reason: String },
     #[error("{path}: {reason}")]
-    FileKeys { path: String, reason: JwksError },
+    FileKeys { path: String, reason: KeySetError },
     #[error("{url}: {reason}")]
     Fetch { url: String, reason: FetchError },
     #[error("{url}: {reason}")]
-    FetchedKeys { url: String, reason: JwksError },
+    FetchedKeys { url: String, reason: KeySetError },
 }
 
 pub struct Issuers {
@@ -103,7 +104,7 @@ pub struct Issuers {
 
 struct IssuerState {
     options: IssuerOptions,
-    keys: Option<Jwks>,
+    keys: Option<KeySet>,
     /// The last file content or response body, valid or not.
     last_content: Vec<u8>,
     last_fetch: Instant,
@@ -252,12 +253,12 @@ impl IssuerState {
     }
 
     /// Returns whether the keys changed. Unchanged bytes are not parsed again, so that an error is reported once.
-    fn take(&mut self, bytes: &[u8]) -> Result<bool, JwksError> {
+    fn take(&mut self, bytes: &[u8]) -> Result<bool, KeySetError> {
         if self.last_content == bytes {
             return Ok(false);
         }
         self.last_content = bytes.to_vec();
-        let keys = Jwks::from_json(bytes)?;
+        let keys = KeySet::from_json(bytes)?;
         let changed = self.keys.as_ref() != Some(&keys);
         self.keys = Some(keys);
         Ok(changed)

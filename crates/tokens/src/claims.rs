@@ -1,0 +1,163 @@
+//! The claims of a token, and their values as text.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use http::HeaderValue;
+use serde_json::{Map, Value};
+
+const MAX_NAME: usize = 256;
+/// The start of the year 10000, in Unix time.
+const END_OF_TIME: f64 = 253_402_300_800.0;
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Claims(Map<String, Value>);
+
+impl Claims {
+    /// `None` unless `json` is an object. Of members with the same name, the last counts (RFC 7519, section 4).
+    pub fn from_json(json: &[u8]) -> Option<Self> {
+        serde_json::from_slice(json).ok().map(Self)
+    }
+
+    pub fn as_map(&self) -> &Map<String, Value> {
+        &self.0
+    }
+
+    pub fn text(&self, name: &str) -> Option<&str> {
+        self.0.get(name)?.as_str()
+    }
+
+    /// In Unix time.
+    pub fn expires(&self) -> Option<i64> {
+        self.time("exp")
+    }
+
+    /// A NumericDate (RFC 7519, section 2), without its fraction.
+    pub(crate) fn time(&self, name: &str) -> Option<i64> {
+        let seconds = self.0.get(name)?.as_f64()?;
+        (0.0..END_OF_TIME).contains(&seconds).then_some(seconds as i64)
+    }
+
+    pub fn get(&self, name: &ClaimName) -> Option<&Value> {
+        let (mut object, mut rest) = (&self.0, &*name.0);
+        loop {
+            if let Some(value) = object.get(rest) {
+                return Some(value);
+            }
+            let mut splits =
+                rest.match_indices('.').filter_map(|(at, _)| rest.get(..at).zip(rest.get(at + 1..)));
+            (object, rest) =
+                splits.find_map(|(outer, inner)| Some((object.get(outer)?.as_object()?, inner)))?;
+        }
+    }
+
+    /// The value of a claim, or the items of a list. Scopes are lists, although they are written with spaces
+    /// (RFC 8693, section 4.2).
+    pub fn values(&self, name: &ClaimName) -> Vec<Cow<'_, str>> {
+        match self.get(name) {
+            Some(Value::String(scopes)) if matches!(&*name.0, "scope" | "scp") => {
+                scopes.split_ascii_whitespace().map(Cow::from).collect()
+            }
+            Some(Value::Array(items)) => items.iter().filter_map(scalar).collect(),
+            value => value.and_then(scalar).into_iter().collect(),
+        }
+    }
+
+    /// A claim for a header field. The items of a list are separated by commas, so their own are escaped. A value is
+    /// left out if a recipient would read another one: with control characters or outer whitespace.
+    pub fn field_value(&self, name: &ClaimName) -> Option<HeaderValue> {
+        let is_exact =
+            |text: &Cow<'_, str>| !text.is_empty() && text.trim() == text && !text.contains(char::is_control);
+        let text = match self.get(name)? {
+            Value::Array(items) => {
+                let items = items.iter().filter_map(scalar).filter(is_exact);
+                items.map(|item| item.replace(',', "%2C")).collect::<Vec<_>>().join(",")
+            }
+            value => scalar(value).filter(is_exact)?.into_owned(),
+        };
+        HeaderValue::try_from(text).ok().filter(|value| !value.is_empty())
+    }
+}
+
+fn scalar(value: &Value) -> Option<Cow<'_, str>> {
+    match value {
+        Value::String(text) => Some(text.into()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string().into()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+impl From<Map<String, Value>> for Claims {
+    fn from(members: Map<String, Value>) -> Self {
+        Self(members)
+    }
+}
+
+impl fmt::Debug for Claims {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Claims").finish_non_exhaustive()
+    }
+}
+
+/// The name of a claim. Dots lead into objects, as in `realm_access.roles`, unless a member has them in its name, as
+/// `https://example.com/roles` does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimName(Box<str>);
+
+impl ClaimName {
+    pub fn parse(text: &str) -> Option<Self> {
+        let is_valid =
+            (1..=MAX_NAME).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+        is_valid.then(|| Self(text.into()))
+    }
+}
+
+impl fmt::Display for ClaimName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn field(claims: Value, name: &str) -> Option<String> {
+        let claims = Claims::from_json(claims.to_string().as_bytes()).unwrap();
+        let value = claims.field_value(&ClaimName::parse(name).unwrap())?;
+        Some(String::from_utf8(value.as_bytes().to_vec()).unwrap())
+    }
+
+    #[test]
+    fn dots_lead_into_objects_unless_a_name_has_them() {
+        let claims =
+            json!({"a": {"b": {"c": 1}}, "https://x.test/r": 2, "kubernetes.io": {"pod": {"name": 3}}});
+        for (name, expected) in [
+            ("a.b.c", Some("1")),
+            ("https://x.test/r", Some("2")),
+            ("kubernetes.io.pod.name", Some("3")),
+            ("a.b", None),
+            ("a.b.c.d", None),
+            ("a.", None),
+        ] {
+            assert_eq!(field(claims.clone(), name).as_deref(), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_backend_cannot_read_another_value_from_a_field() {
+        for (value, expected) in [
+            (json!("Zo\u{eb}, Jr."), Some("Zo\u{eb}, Jr.")),
+            (json!(true), Some("true")),
+            (json!(["a", 2, "x,admin,y", " admin", {"b": 1}]), Some("a,2,x%2Cadmin%2Cy")),
+            (json!("admin "), None),
+            (json!("a\r\nX-Role: admin"), None),
+            (json!([]), None),
+            (json!(null), None),
+        ] {
+            assert_eq!(field(json!({"c": value}), "c").as_deref(), expected, "{value}");
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The document in which an issuer names its endpoints (OpenID Connect Discovery 1.0, section 3).
+
+use serde::{Deserialize, Serialize};
+
+const MAX_URL: usize = 1024;
+
+/// The URL of the document of `issuer`.
+pub fn url_of(issuer: &str) -> String {
+    format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Metadata {
+    pub issuer: String,
+    pub jwks_uri: String,
+    pub authorization_endpoint: Option<String>,
+    pub token_endpoint: Option<String>,
+    pub userinfo_endpoint: Option<String>,
+    pub end_session_endpoint: Option<String>,
+    #[serde(default)]
+    pub token_endpoint_auth_methods_supported: Vec<String>,
+    #[serde(default)]
+    pub scopes_supported: Vec<String>,
+    /// RFC 9207.
+    #[serde(default)]
+    pub authorization_response_iss_parameter_supported: bool,
+}
+
+/// Messages contain no text of the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MetadataError {
+    #[error("not a discovery document with issuer and jwks_uri")]
+    Malformed,
+    #[error("the document names another issuer: the two must be equal, also in a slash at the end")]
+    Issuer,
+    #[error("an endpoint in the document is not a URL, or uses http although the issuer uses https")]
+    Endpoint,
+}
+
+impl Metadata {
+    pub fn from_json(document: &[u8], issuer: &str) -> Result<Self, MetadataError> {
+        let metadata: Self = serde_json::from_slice(document).map_err(|_| MetadataError::Malformed)?;
+        if metadata.issuer != issuer {
+            return Err(MetadataError::Issuer);
+        }
+        let is_valid = |url: &String| {
+            let has_scheme =
+                url.starts_with("https://") || (url.starts_with("http://") && issuer.starts_with("http://"));
+            has_scheme && url.len() <= MAX_URL && url.bytes().all(|byte| byte.is_ascii_graphic())
+        };
+        let Self { authorization_endpoint, token_endpoint, userinfo_endpoint, end_session_endpoint, .. } =
+            &metadata;
+        let optional = [authorization_endpoint, token_endpoint, userinfo_endpoint, end_session_endpoint];
+        let are_valid = is_valid(&metadata.jwks_uri) && optional.into_iter().flatten().all(is_valid);
+        if are_valid { Ok(metadata) } else { Err(MetadataError::Endpoint) }
+    }
+
+    /// The members that this type has.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_document_is_of_the_issuer_and_keeps_its_tls() {
+        let read = |issuer: &str, keys: &str, tokens: &str| {
+            let document = json!({"issuer": issuer, "jwks_uri": keys, "token_endpoint": tokens, "other": 1});
+            Metadata::from_json(document.to_string().as_bytes(), "https://a.test")
+        };
+        let good = read("https://a.test", "https://b.test/k", "https://a.test/t").unwrap();
+        assert_eq!(Metadata::from_json(good.to_json().as_bytes(), "https://a.test"), Ok(good));
+        assert_eq!(
+            read("https://a.test/", "https://a.test/k", "https://a.test/t"),
+            Err(MetadataError::Issuer)
+        );
+        assert_eq!(
+            read("https://a.test", "http://a.test/k", "https://a.test/t"),
+            Err(MetadataError::Endpoint)
+        );
+        assert_eq!(read("https://a.test", "https://a.test/k", "javascript:a"), Err(MetadataError::Endpoint));
+        assert_eq!(url_of("https://a.test/x/"), "https://a.test/x/.well-known/openid-configuration");
+    }
+}

@@ -1,0 +1,151 @@
+//! Signed tokens in compact form (RFC 7515, RFC 7519), verified as RFC 8725 recommends.
+//!
+//! Keys come from the caller alone: `jku`, `jwk`, `x5u` and `x5c` in a token have no effect.
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::{Map, Value};
+
+use crate::claims::Claims;
+use crate::keys::{Algorithm, KeySet};
+
+/// In bytes. An ID token with 100 groups has about 6,000.
+pub const MAX_TOKEN: usize = 32 * 1024;
+/// Seconds by which `nbf` may be in the future, because the issuer's clock may be ahead.
+pub const CLOCK_SKEW: i64 = 60;
+/// Signature checks for one token. There are several if the token or the keys have no key ID.
+const MAX_ATTEMPTS: usize = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenError {
+    #[error("not a signed JWT")]
+    Malformed,
+    #[error("longer than {MAX_TOKEN} bytes")]
+    TooLarge,
+    #[error("unsupported signature algorithm")]
+    Algorithm,
+    #[error("unsupported crit header")]
+    CriticalHeader,
+    #[error("no key of the issuer matches its key ID and algorithm")]
+    UnknownKey,
+    #[error("invalid signature")]
+    Signature,
+    #[error("its issuer is not accepted")]
+    Issuer,
+    #[error("no aud claim")]
+    NoAudience,
+    #[error("its audience is not accepted")]
+    Audience,
+    #[error("no exp claim")]
+    NoExpiry,
+    /// With the Unix time of `exp`.
+    #[error("expired")]
+    Expired(i64),
+    #[error("not valid yet")]
+    NotYetValid,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Audiences {
+    /// Also accepts tokens without `aud`.
+    Any,
+    OneOf(Box<[Box<str>]>),
+}
+
+/// Decoded, but not verified.
+pub struct Token<'a> {
+    algorithm: Algorithm,
+    key_id: Option<String>,
+    /// Header and payload, as they were signed.
+    signed: &'a str,
+    claims: Claims,
+    signature: Vec<u8>,
+}
+
+impl<'a> Token<'a> {
+    pub fn parse(text: &'a str) -> Result<Self, TokenError> {
+        if text.len() > MAX_TOKEN {
+            return Err(TokenError::TooLarge);
+        }
+        let (signed, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
+        let (header, payload) = signed.split_once('.').ok_or(TokenError::Malformed)?;
+        let decode = |part| URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::Malformed);
+        let mut header: Map<String, Value> =
+            serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
+        if header.contains_key("crit") {
+            return Err(TokenError::CriticalHeader);
+        }
+        let algorithm = header.get("alg").and_then(Algorithm::named).ok_or(TokenError::Algorithm)?;
+        let key_id = match header.remove("kid") {
+            Some(Value::String(id)) => Some(id),
+            Some(Value::Null) | None => None,
+            Some(_) => return Err(TokenError::Malformed),
+        };
+        let claims = Claims::from_json(&decode(payload)?).ok_or(TokenError::Malformed)?;
+        Ok(Self { algorithm, key_id, signed, claims, signature: decode(signature)? })
+    }
+
+    /// Use it only to select the keys.
+    pub fn unverified_issuer(&self) -> Option<&str> {
+        self.claims.text("iss")
+    }
+
+    /// Whether a newer key set of the issuer could remove `error`.
+    pub fn may_need_new_key(&self, error: TokenError) -> bool {
+        error == TokenError::UnknownKey || (error == TokenError::Signature && self.key_id.is_none())
+    }
+
+    /// Checks the signature, `iss`, `aud`, `exp` and `nbf`. `now` is Unix time in seconds.
+    pub fn verify(
+        &self,
+        keys: &KeySet,
+        issuer: &str,
+        audiences: &Audiences,
+        now: i64,
+    ) -> Result<&Claims, TokenError> {
+        self.check_signature(keys)?;
+        if self.unverified_issuer() != Some(issuer) {
+            return Err(TokenError::Issuer);
+        }
+        self.check_audience(audiences)?;
+        self.check_times(now)?;
+        Ok(&self.claims)
+    }
+
+    fn check_signature(&self, keys: &KeySet) -> Result<(), TokenError> {
+        let mut keys = keys.matching(self.key_id.as_deref(), self.algorithm).take(MAX_ATTEMPTS).peekable();
+        keys.peek().ok_or(TokenError::UnknownKey)?;
+        let is_signed =
+            keys.any(|key| key.has_signed(self.algorithm, self.signed.as_bytes(), &self.signature));
+        if is_signed { Ok(()) } else { Err(TokenError::Signature) }
+    }
+
+    fn check_audience(&self, audiences: &Audiences) -> Result<(), TokenError> {
+        let Audiences::OneOf(accepted) = audiences else { return Ok(()) };
+        let named = match self.claims.as_map().get("aud").ok_or(TokenError::NoAudience)? {
+            Value::Array(several) => several.as_slice(),
+            one => std::slice::from_ref(one),
+        };
+        if !named.iter().all(Value::is_string) {
+            return Err(TokenError::Malformed);
+        }
+        let is_accepted = named.iter().any(|named| accepted.iter().any(|it| named == &**it));
+        if is_accepted { Ok(()) } else { Err(TokenError::Audience) }
+    }
+
+    fn check_times(&self, now: i64) -> Result<(), TokenError> {
+        let time = |name| {
+            let is_present = self.claims.as_map().contains_key(name);
+            is_present.then(|| self.claims.time(name).ok_or(TokenError::Malformed)).transpose()
+        };
+        match (time("exp")?, time("nbf")?) {
+            (None, _) => Err(TokenError::NoExpiry),
+            (Some(end), _) if end <= now => Err(TokenError::Expired(end)),
+            (_, Some(start)) if start > now.saturating_add(CLOCK_SKEW) => Err(TokenError::NotYetValid),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,118 @@
+mod differential;
+
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::*;
+use crate::testing::Signer;
+
+const NOW: i64 = 1_800_000_000;
+
+fn claims() -> Value {
+    json!({"iss": "https://issuer", "aud": ["other", "api"], "exp": NOW + 1, "nbf": NOW + CLOCK_SKEW})
+}
+
+fn verify(keys: &str, token: &str, audiences: &Audiences) -> Result<(), TokenError> {
+    let keys = KeySet::from_json(keys.as_bytes()).unwrap();
+    Token::parse(token)?.verify(&keys, "https://issuer", audiences, NOW).map(drop)
+}
+
+fn api() -> Audiences {
+    Audiences::OneOf(["api".into()].into())
+}
+
+#[test]
+fn checks_issuer_audience_and_times() {
+    use TokenError::*;
+    let signer = Signer::new("k");
+    let with = |name: &str, value: Option<Value>, audiences| {
+        let mut claims = claims();
+        match value {
+            Some(value) => claims[name] = value,
+            None => _ = claims.as_object_mut().unwrap().remove(name),
+        }
+        verify(&signer.key_set(), &signer.sign(&claims), &audiences)
+    };
+    for (name, value, expected) in [
+        ("aud", Some(json!("api")), Ok(())),
+        ("aud", Some(json!([])), Err(Audience)),
+        ("aud", Some(json!("api other")), Err(Audience)),
+        ("aud", Some(json!(["api", 1])), Err(Malformed)),
+        ("aud", None, Err(NoAudience)),
+        ("exp", Some(json!(NOW as f64 + 0.5)), Err(Expired(NOW))),
+        ("exp", Some(json!("1900000000")), Err(Malformed)),
+        ("exp", Some(json!(1e300)), Err(Malformed)),
+        ("exp", None, Err(NoExpiry)),
+        ("nbf", Some(json!(NOW + CLOCK_SKEW + 1)), Err(NotYetValid)),
+        ("nbf", None, Ok(())),
+        ("iss", Some(json!("https://issuer/")), Err(Issuer)),
+        ("iss", Some(json!(["https://issuer"])), Err(Issuer)),
+        ("groups", Some(json!(vec!["/company/department/team/a-group-with-a-long-name"; 200])), Ok(())),
+        ("groups", Some(json!("a".repeat(MAX_TOKEN))), Err(TooLarge)),
+    ] {
+        assert_eq!(with(name, value, api()), expected, "{name}");
+    }
+    assert_eq!(with("aud", None, Audiences::Any), Ok(()));
+}
+
+#[test]
+fn a_token_chooses_neither_its_key_nor_a_weaker_algorithm() {
+    use TokenError::*;
+    let (signer, forger) = (Signer::new("k"), Signer::new("k"));
+    let with = |signer_of_token: &Signer, header| {
+        verify(&signer.key_set(), &signer_of_token.sign_with(&header, &claims()), &api())
+    };
+    assert_eq!(with(&forger, json!({"alg": "ES256", "jwk": forger.jwk()})), Err(Signature));
+    for (header, expected) in [
+        (json!({"alg": "ES256"}), Ok(())),
+        (json!({"alg": "none"}), Err(Algorithm)),
+        (json!({"alg": "HS256"}), Err(Algorithm)),
+        (json!({"alg": "es256"}), Err(Algorithm)),
+        (json!({"alg": {"ES256": null}}), Err(Algorithm)),
+        (json!({"alg": "ES384"}), Err(UnknownKey)),
+        (json!({"alg": "RS256", "kid": "k"}), Err(UnknownKey)),
+        (json!({"alg": "ES256", "kid": "other"}), Err(UnknownKey)),
+        (json!({"alg": "ES256", "crit": ["b64"], "b64": false}), Err(CriticalHeader)),
+        (json!(["ES256"]), Err(Malformed)),
+    ] {
+        assert_eq!(with(&signer, header.clone()), expected, "{header}");
+    }
+}
+
+#[test]
+fn a_token_without_a_key_id_costs_a_limited_number_of_checks() {
+    let signers: Vec<_> = (0..=MAX_ATTEMPTS).map(|number| Signer::new(&number.to_string())).collect();
+    let keys = json!({"keys": signers.iter().map(Signer::jwk).collect::<Vec<_>>()}).to_string();
+    let without_id =
+        |at: usize| verify(&keys, &signers[at].sign_with(&json!({"alg": "ES256"}), &claims()), &api());
+    assert_eq!(
+        (without_id(MAX_ATTEMPTS - 1), without_id(MAX_ATTEMPTS)),
+        (Ok(()), Err(TokenError::Signature))
+    );
+    assert_eq!(verify(&keys, &signers[MAX_ATTEMPTS].sign(&claims()), &api()), Ok(()));
+}
+
+/// The jsonwebtoken crate lacks this algorithm.
+#[test]
+fn verifies_es512() {
+    use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
+    let key = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap();
+    let part = |range| URL_SAFE_NO_PAD.encode(&key.public_key().as_ref()[range]);
+    let keys = json!({"keys": [{"kty": "EC", "crv": "P-521", "x": part(1..67), "y": part(67..133)}]});
+    let signed =
+        [json!({"alg": "ES512"}), claims()].map(|it| URL_SAFE_NO_PAD.encode(it.to_string())).join(".");
+    let signature = key.sign(&aws_lc_rs::rand::SystemRandom::new(), signed.as_bytes()).unwrap();
+    let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
+    assert_eq!(verify(&keys.to_string(), &token, &api()), Ok(()));
+}
+
+proptest! {
+    #[test]
+    fn no_changed_token_passes(at in any::<prop::sample::Index>(), letter in "[A-Za-z0-9_.=-]") {
+        let signer = Signer::new("k");
+        let good = signer.sign(&claims());
+        let (at, mut changed) = (at.index(good.len()), good.clone());
+        changed.replace_range(at..=at, &letter);
+        prop_assert_eq!(verify(&signer.key_set(), &changed, &api()).is_ok(), changed == good);
+    }
+}
