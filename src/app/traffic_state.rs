@@ -13,6 +13,7 @@ use portcullis_base::clock;
 use portcullis_base::text::SecretText;
 use portcullis_proxy::exchange::limiter::{self, Limiter};
 use portcullis_proxy::exchange::password_cache::PasswordCache;
+use portcullis_proxy::exchange::providers::SavedProvider;
 use portcullis_snapshot::endpoint_health;
 use portcullis_telemetry::generations::GenerationState;
 use portcullis_tls::own_identity;
@@ -38,8 +39,10 @@ struct TrafficState {
     limits: Option<limiter::SavedLimits>,
     passwords: SecretText,
     identity: Option<own_identity::SavedIdentity>,
-    /// Key sets of token issuers (JWKS), by URL.
+    /// Key sets of the CA's token issuers (JWKS), by URL.
     issuer_keys: BTreeMap<String, String>,
+    /// Those of the issuers that routes name.
+    providers: Vec<SavedProvider>,
     monitor: Option<monitor::SavedMonitor>,
 }
 
@@ -65,6 +68,7 @@ impl Control {
             passwords: self.workers.password_cache.save_state(),
             identity: self.ca.as_ref().and_then(WorkloadCa::save_state),
             issuer_keys: self.ca.as_ref().map(|ca| ca.fetched_keys().all()).unwrap_or_default(),
+            providers: self.workers.providers.save_state(),
             monitor: Some(self.admin.monitor.save_state()),
         };
         let written = serde_json::to_vec(&traffic_state).map(Zeroizing::new).map_err(std::io::Error::from);
@@ -91,6 +95,7 @@ impl Control {
             self.workers.limiter = Arc::new(Limiter::restore_state(known, age));
         }
         self.workers.password_cache = Arc::new(PasswordCache::restore_state(&traffic_state.passwords));
+        self.workers.providers.restore_state(traffic_state.providers);
         if let Some(ca) = &self.ca {
             traffic_state.identity.iter().for_each(|identity| ca.restore_state(identity));
             ca.fetched_keys().replace(traffic_state.issuer_keys);

@@ -10,6 +10,7 @@ use portcullis_net::files::FileLimit;
 use portcullis_net::quic::EndpointSocket;
 use portcullis_proxy::exchange::limiter::Limiter;
 use portcullis_proxy::exchange::password_cache::PasswordCache;
+use portcullis_proxy::exchange::providers::Providers;
 use portcullis_proxy::exchange::spool::Spool;
 use portcullis_proxy::worker::{
     self, ApiServerAddresses, Command, ListenerKind, WorkerListener, WorkerParts, meter,
@@ -36,6 +37,7 @@ pub(super) struct Workers {
     /// Restored from the previous generation before the start.
     pub limiter: Arc<Limiter>,
     pub password_cache: Arc<PasswordCache>,
+    pub providers: Arc<Providers>,
     pub untrusted_peers: Arc<UntrustedPeers>,
     threads: Vec<JoinHandle<()>>,
     commands: Vec<mpsc::UnboundedSender<Command>>,
@@ -60,6 +62,7 @@ impl Workers {
             access_logs: Arc::new(AccessLogs::start(std::io::stdout())?),
             limiter: Arc::default(),
             password_cache: Arc::default(),
+            providers: Arc::default(),
             untrusted_peers: Arc::default(),
             threads: Vec::new(),
             commands: Vec::new(),
@@ -101,6 +104,7 @@ impl Workers {
                 memory: memory.clone(),
                 limiter: self.limiter.clone(),
                 password_cache: self.password_cache.clone(),
+                providers: self.providers.clone(),
                 untrusted_peers: self.untrusted_peers.clone(),
                 spool: spool.clone(),
                 // As in ingress-nginx, backend certificates are only verified if an annotation requires it.

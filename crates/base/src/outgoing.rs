@@ -89,6 +89,11 @@ pub async fn connect(url: &ResponderUrl, rules: Rules<'_>) -> Result<Connection,
     Connector::system().connect(url, rules).await
 }
 
+/// Like [`connect`], for the URL of a tenant whose `addresses` the caller has resolved and checked.
+pub async fn connect_to(url: &ResponderUrl, addresses: Vec<SocketAddr>) -> Result<Connection, ConnectError> {
+    Connector::system().connect_to(url, addresses).await
+}
+
 /// For protocols that do not pass through HTTP proxies.
 pub async fn connect_directly(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let addresses = lookup_host(target).await?.collect();
@@ -127,18 +132,22 @@ impl Connector {
         if let Some(proxy) = rules.proxy {
             return self.by_name(&Proxy::without_credentials(proxy), url).await;
         }
-        let stream = match self.variables.proxy_for(url)? {
-            None => self.direct(url, rules).await?,
-            Some(proxy) if rules.public_or.is_none() => return self.by_name(proxy, url).await,
-            Some(proxy) => self.by_checked_address(proxy, url, rules).await?,
-        };
-        Connection::new(stream, url, None)
+        if let Some(proxy) = self.variables.proxy_for(url)?.filter(|_| rules.public_or.is_none()) {
+            return self.by_name(proxy, url).await;
+        }
+        self.connect_to(url, self.addresses(url, rules).await?).await
     }
 
-    async fn direct(&self, url: &ResponderUrl, rules: Rules<'_>) -> Result<TcpStream, ConnectError> {
-        let addresses = self.addresses(url, rules).await?;
-        let stream = happy_eyeballs::race(addresses, open).await.ok_or(ConnectError::Resolve)?;
-        stream.map_err(|error| ConnectError::Connect(error.kind()))
+    async fn connect_to(
+        &self,
+        url: &ResponderUrl,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<Connection, ConnectError> {
+        let stream = match self.variables.proxy_for(url)? {
+            None => direct(addresses).await?,
+            Some(proxy) => self.by_checked_address(proxy, addresses).await?,
+        };
+        Connection::new(stream, url, None)
     }
 
     /// The proxy resolves the name. Plain HTTP needs no tunnel, and many proxies allow none to port 80.
@@ -155,13 +164,8 @@ impl Connector {
     async fn by_checked_address(
         &self,
         proxy: &Proxy,
-        url: &ResponderUrl,
-        rules: Rules<'_>,
+        addresses: Vec<SocketAddr>,
     ) -> Result<TcpStream, ConnectError> {
-        let addresses = match self.addresses(url, rules).await {
-            Err(ConnectError::Resolve) => Vec::new(),
-            addresses => addresses?,
-        };
         let tunnel = |address: SocketAddr| async move {
             let mut stream = self.reach(proxy).await?;
             proxy.tunnel(&mut stream, &address.to_string()).await.map(|()| stream)
@@ -174,24 +178,30 @@ impl Connector {
     }
 
     async fn reach(&self, proxy: &Proxy) -> Result<TcpStream, ProxyError> {
-        self.direct(&proxy.url, Rules::TRUSTED).await.map_err(|error| match error {
+        let addresses = self.addresses(&proxy.url, Rules::TRUSTED).await.unwrap_or_default();
+        direct(addresses).await.map_err(|error| match error {
             ConnectError::Connect(kind) => ProxyError::Connect(kind),
             _ => ProxyError::Resolve,
         })
     }
 
-    /// The permitted addresses of the host; at least one.
+    /// The permitted addresses of the host. Empty if its name cannot be resolved.
     async fn addresses(&self, url: &ResponderUrl, rules: Rules<'_>) -> Result<Vec<SocketAddr>, ConnectError> {
         let mut addresses = match &url.host {
             ResponderHost::Address(address) => vec![SocketAddr::new(*address, url.port)],
             ResponderHost::Name(name) => (self.resolve)(name.clone(), url.port).await.unwrap_or_default(),
         };
         if addresses.is_empty() {
-            return Err(ConnectError::Resolve);
+            return Ok(addresses);
         }
         addresses.retain(|address| rules.permit(address.ip()));
         if addresses.is_empty() { Err(ConnectError::AddressRefused) } else { Ok(addresses) }
     }
+}
+
+async fn direct(addresses: Vec<SocketAddr>) -> Result<TcpStream, ConnectError> {
+    let stream = happy_eyeballs::race(addresses, open).await.ok_or(ConnectError::Resolve)?;
+    stream.map_err(|error| ConnectError::Connect(error.kind()))
 }
 
 async fn open(address: SocketAddr) -> io::Result<TcpStream> {

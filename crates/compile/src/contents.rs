@@ -10,21 +10,31 @@ use portcullis_settings::snippets::header_rules::ResponseRule;
 use portcullis_settings::snippets::places::Place;
 use portcullis_snapshot::external_auth::ExternalAuth;
 use portcullis_snapshot::mirror::{Mirror, Mirrors};
+use portcullis_snapshot::providers::KeySource;
 use portcullis_snapshot::route_policy::RoutePolicy;
+use portcullis_snapshot::tokens::TokenAuth;
 use portcullis_store::routes::RouteSet;
-use portcullis_store::routes::effects::{Effects, PassedService};
+use portcullis_store::routes::effects::{Effects, PassedService, StatedToken};
 use portcullis_store::{Store, annotations};
 
 use super::auth::{self, AUTH_SECRET};
 use super::external_auth::{self, Author};
 use super::external_names::guarded_endpoint;
-use super::{backend_tls, header_fields};
+use super::{backend_tls, header_fields, providers};
 
 type Content = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
 type Outcome = Result<(), Problem>;
 
-const CONTENTS: &[Content] =
-    &[snippet_annotations, passed_services, users, login, backend_certificates, response_fields, mirror];
+const CONTENTS: &[Content] = &[
+    snippet_annotations,
+    passed_services,
+    token,
+    users,
+    login,
+    backend_certificates,
+    response_fields,
+    mirror,
+];
 
 struct Problem {
     severity: Severity,
@@ -72,6 +82,33 @@ fn passed_services(effects: &Effects, _: &Store, settings: &Settings, _: &mut Ro
             return Err(refuse(&"allow-external-name is off, so add its namespace to subrequest-namespaces"));
         }
     }
+    Ok(())
+}
+
+fn token(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    // An invalid value is reported already, and must not be reported as missing too.
+    let is_invalid = effects.refusal.is_some_and(|annotation| annotation.starts_with("jwt-"));
+    let Some(stated) = effects.token.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
+    let StatedToken { provider, audiences, source, required, fields } = stated.clone();
+    let missing = |annotation, problem: &str| Problem::closing(annotation, "InvalidAnnotation", &problem);
+    if provider.issuer.is_empty() {
+        return Err(missing("jwt-issuer", "The other jwt annotations require jwt-issuer"));
+    }
+    let audiences = audiences.ok_or_else(|| {
+        missing(
+            "jwt-audiences",
+            "jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *",
+        )
+    })?;
+    let provider = providers::resolve(&provider, store, settings).map_err(|error| {
+        let annotation = match provider.keys {
+            _ if error.is_about_ca() => "jwt-ca-secret",
+            KeySource::Url(_) => "jwt-jwks-url",
+            _ => "jwt-issuer",
+        };
+        Problem::closing(annotation, error.reason(), &error)
+    })?;
+    policy.token = Some(Arc::new(TokenAuth { provider, audiences, source, required, fields }));
     Ok(())
 }
 

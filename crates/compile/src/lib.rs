@@ -26,6 +26,7 @@ mod mesh;
 mod mesh_services;
 mod ownership;
 pub mod policies;
+mod providers;
 mod rechecks;
 pub mod report;
 mod residents;

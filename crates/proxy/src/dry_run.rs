@@ -24,6 +24,7 @@ use super::exchange::journal::Journal;
 use super::exchange::record::Record;
 use super::exchange::worker_state::WorkerState;
 use super::layer4::passthrough;
+pub use super::pipeline::access::has_token;
 use super::pipeline::connection::ClientConnection;
 pub use super::pipeline::dry_run::{Forwarding, LocalResponse, Routing};
 use super::pipeline::shared::Pipeline;
@@ -62,7 +63,15 @@ fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
     let journal = Journal::new(Arc::default(), log, deadlines.clone(), settings);
     let upstream = Upstream::new(PoolLimits::new(settings), ClientTls::unverified(), deadlines.clone());
     let worker = WorkerState::new(Shared::new(snapshot.clone()).reader(), deadlines, journal);
-    Ok(Pipeline::new(worker, upstream, Arc::default(), Arc::default(), Arc::default(), Arc::default()))
+    Ok(Pipeline::new(
+        worker,
+        upstream,
+        Arc::default(),
+        Arc::default(),
+        Arc::default(),
+        Arc::default(),
+        Arc::default(),
+    ))
 }
 
 fn accept(

@@ -15,6 +15,7 @@ pub mod limiter;
 pub mod matcher;
 pub mod original_target;
 pub mod password_cache;
+pub mod providers;
 pub mod record;
 pub mod spool;
 pub mod trace;

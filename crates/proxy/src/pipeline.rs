@@ -21,6 +21,7 @@ pub mod dry_run;
 mod fields;
 mod forward;
 pub mod prepare;
+mod providers;
 mod receive;
 mod refusal;
 mod respond;

@@ -277,6 +277,18 @@ impl Upstream {
         }
     }
 
+    /// The addresses of a tenant's `host` that the gateway may connect to for itself. `None` outside a cluster, where
+    /// the author of a URL owns the machine.
+    pub async fn permitted_addresses(
+        &self,
+        host: &str,
+        port: u16,
+        namespace: &Arc<str>,
+    ) -> Option<Result<Vec<SocketAddr>, UpstreamError>> {
+        self.connector.resolver.api_server.as_ref()?;
+        Some(self.connector.unprotected_addresses(&host.into(), port, namespace).await)
+    }
+
     /// Closes connections that were idle for too long. Must be called about every second.
     pub fn sweep(&self) {
         self.pools.sweep();

@@ -40,6 +40,7 @@ use super::exchange::budgets::memory::Reading;
 use super::exchange::journal::Journal;
 use super::exchange::limiter::Limiter;
 use super::exchange::password_cache::PasswordCache;
+use super::exchange::providers::Providers;
 use super::exchange::spool::Spool;
 use super::exchange::worker_state::WorkerState;
 use super::pipeline::shared::Pipeline;
@@ -60,6 +61,8 @@ pub struct WorkerParts {
     pub limiter: Arc<Limiter>,
     /// Shared by all workers.
     pub password_cache: Arc<PasswordCache>,
+    /// Shared by all workers.
+    pub providers: Arc<Providers>,
     pub untrusted_peers: Arc<UntrustedPeers>,
     /// Shared by all workers.
     pub spool: Arc<Spool>,
@@ -81,7 +84,7 @@ pub fn run(parts: WorkerParts) -> io::Result<()> {
 }
 
 async fn serve(parts: WorkerParts) -> io::Result<()> {
-    let WorkerParts { commands, shared, stats, access_log, files, memory, spool, .. } = parts;
+    let WorkerParts { commands, shared, stats, access_log, files, memory, spool, providers, .. } = parts;
     let WorkerParts { limiter, password_cache, untrusted_peers, upstream_tls, mesh_tls, api_server, .. } =
         parts;
     let deadlines = Deadlines::new();
@@ -101,7 +104,15 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
     let state = WorkerState::new(shared.reader(), deadlines.clone(), journal);
     state.budgets.set_files(files);
     let worker = Rc::new(Worker {
-        pipeline: Pipeline::new(state.clone(), upstream, limiter, password_cache, untrusted_peers, spool),
+        pipeline: Pipeline::new(
+            state.clone(),
+            upstream,
+            limiter,
+            password_cache,
+            providers,
+            untrusted_peers,
+            spool,
+        ),
         state,
         handshakes: Handshakes::default(),
         drain: Drain::default(),

@@ -314,8 +314,8 @@ impl Route {
 
     /// Whether it can deny a client.
     pub fn restricts_access(&self) -> bool {
-        let RoutePolicy { sources, auth, external_auth, snippet, .. } = &*self.policy;
-        let has_rule = sources.is_some() || auth.is_some() || external_auth.is_some() || snippet.is_some();
+        let policy = &self.policy;
+        let has_rule = policy.sources.is_some() || policy.authenticates() || policy.snippet.is_some();
         has_rule || matches!(self.action, RouteAction::Refuse(_) | RouteAction::Fail)
     }
 

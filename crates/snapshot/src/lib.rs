@@ -35,6 +35,7 @@ pub mod passwords;
 pub mod path_change;
 pub mod paths;
 pub mod policies;
+pub mod providers;
 pub mod redirects;
 pub mod retries;
 pub mod rewrites;
@@ -47,6 +48,7 @@ pub mod streams;
 pub mod subrequests;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod tokens;
 pub mod traces;
 pub mod unknown_names;
 pub mod workloads;

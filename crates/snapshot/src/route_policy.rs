@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::HeaderName;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::LoadBalance;
@@ -19,6 +20,7 @@ use super::limits::{DownloadRate, Limits};
 use super::mirror::Mirrors;
 use super::passwords::PasswordAuth;
 use super::retries::RetryRules;
+use super::tokens::TokenAuth;
 
 /// Declares [`RoutePolicy`] and [`StatedPolicy`] from lines of the form `name: Type = default`.
 macro_rules! options {
@@ -111,6 +113,8 @@ options! {
         cors: Option<Arc<Cors>> = None,
         /// Allowed and denied client addresses. `None` allows all.
         sources: Option<Arc<SourceRanges>> = None,
+        /// The JSON Web Token that requests need.
+        token: Option<Arc<TokenAuth>> = None,
         /// Basic or digest authentication.
         auth: Option<Arc<PasswordAuth>> = None,
         /// The service that authenticates requests, if any.
@@ -129,6 +133,20 @@ options! {
         mirror: Option<Arc<Mirrors<Self>>> = None,
         /// Errors that are replaced with responses of the default backend.
         error_pages: Option<Arc<ErrorPages>> = None,
+    }
+}
+
+impl RoutePolicy {
+    /// Whether a client must prove who it is.
+    #[inline]
+    pub fn authenticates(&self) -> bool {
+        self.token.is_some() || self.auth.is_some() || self.external_auth.is_some()
+    }
+
+    /// The request fields in which the backend learns who the client is. No client may send them.
+    pub fn identity_fields(&self) -> impl Iterator<Item = &HeaderName> {
+        let of_token = self.token.iter().flat_map(|auth| &auth.fields).map(|(name, _)| name);
+        of_token.chain(self.external_auth.iter().flat_map(|auth| &auth.response_fields))
     }
 }
 

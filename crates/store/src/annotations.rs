@@ -29,6 +29,7 @@ mod stated;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod tokens;
 mod traces;
 mod without_effect;
 
@@ -64,11 +65,12 @@ const MAX_SUGGESTIONS: usize = 20;
 type Topic = (&'static str, &'static [Annotation]);
 
 /// In the order of the documentation. If two annotations set the same option, the later one takes precedence.
-pub const TOPICS: [Topic; 17] = [
+pub const TOPICS: [Topic; 18] = [
     ("Redirects", redirects::ROWS),
     ("Paths, hosts and rewriting", rewrites::ROWS),
     ("Redirects and cookies of backends", replacements::ROWS),
     ("Access control", access::ROWS),
+    ("Tokens", tokens::ROWS),
     ("External authentication", external_auth::ROWS),
     ("Rate limits", limits::ROWS),
     ("Cross-origin requests", cors::ROWS),
@@ -248,6 +250,11 @@ impl<'a> Given<'a> {
                     stated.route.refusal.get_or_insert(name);
                 }
                 treatment.diagnostic(name, self.text)
+            }
+            // Ignoring a misspelled rule would admit more clients than its author wants.
+            None if self.is_own && self.name.starts_with("jwt-") => {
+                stated.route.refusal.get_or_insert("jwt-*");
+                Some((Severity::Error, "InvalidAnnotation", format!("{} {}.", self.unknown(), row::CLOSES)))
             }
             None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),
         }

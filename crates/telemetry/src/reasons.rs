@@ -56,6 +56,8 @@ reasons! {
     BadRequest: "bad_request", BAD_REQUEST, "The request is invalid.";
     BodyTooLarge: "body_too_large", PAYLOAD_TOO_LARGE, "The request body is larger than proxy-body-size.",
         "Raise proxy-body-size, or set it to 0.";
+    ClaimMissing: "claim_missing", FORBIDDEN, "The token is valid, but lacks a claim that the route requires.",
+        "Compare jwt-required-claims with the claims that the issuer puts into its tokens.";
     ClientAuthUnavailable: "client_auth_unavailable", FORBIDDEN,
         "The host requires client certificates, but has no usable CA.";
     ClientBlocked: "client_blocked", FORBIDDEN, "The User-Agent or Referer is blocked.",
@@ -84,6 +86,9 @@ reasons! {
     NoRoute: "no_route", NOT_FOUND, "No route serves this host and path.";
     PasswordsBusy: "passwords_busy", SERVICE_UNAVAILABLE, "Too many passwords were checked at the same time.";
     Preflight: "preflight", NO_CONTENT, "The gateway answers CORS preflight requests.";
+    ProviderUnavailable: "provider_unavailable", SERVICE_UNAVAILABLE,
+        "The identity provider is unavailable, or its keys could not be fetched.",
+        "Check the URL of the issuer, and that the gateway can reach it. The gateway's log has the error.";
     RateLimited: "rate_limited", SERVICE_UNAVAILABLE, "The client exceeded the rate limit.";
     Redirect: "redirect", FOUND, "The route redirects.";
     RequestBufferFull: "request_buffer_full", SERVICE_UNAVAILABLE, "There is no room to buffer the request body.",
@@ -100,6 +105,10 @@ reasons! {
         "Give the path of auth-url a route without authentication.";
     SubrequestUnrouted: "subrequest_unrouted", INTERNAL_SERVER_ERROR, "No route may receive the request for auth-url.",
         "Give the path of auth-url a route in the same namespace, or name its namespace in subrequest-namespaces.";
+    TokenInvalid: "token_invalid", UNAUTHORIZED, "The token is expired, or not of the issuer for this audience.",
+        "The body of the response names the fault. Compare iss and aud of the token with those that the route accepts.";
+    TokenMissing: "token_missing", UNAUTHORIZED, "The request has no token.",
+        "Send it as Authorization: Bearer, or where jwt-source says. For preflight requests of browsers, set enable-cors.";
     TooManyFields: "too_many_fields", REQUEST_HEADER_FIELDS_TOO_LARGE, "The request has too many header fields.",
         "Raise the setting client-max-header-count.";
     Unauthorized: "unauthorized", UNAUTHORIZED, "Credentials are missing or wrong.";

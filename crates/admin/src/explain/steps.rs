@@ -6,13 +6,15 @@ use http::StatusCode;
 use http::header::AUTHORIZATION;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::Certificate;
-use portcullis_proxy::dry_run::{Forwarding, LocalResponse, Routing};
+use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::endpoint_health::FailureKind;
 use portcullis_snapshot::gateways::Listener;
 use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::tokens::TokenAuth;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::HandshakeError;
+use portcullis_tokens::token::Audiences;
 use serde::Serialize;
 
 use super::question::Question;
@@ -221,18 +223,16 @@ impl<'a> Steps<'a> {
         forwarding: &Forwarding,
     ) -> Option<StatusCode> {
         let request = &self.question.request;
-        let lacks_password = route.is_some_and(|route| self.access(route, forwarding.authenticates))
-            && !request.headers().contains_key(AUTHORIZATION);
+        let challenge = route.and_then(|route| self.access(route, forwarding.authenticates));
         if let Some(target) = forwarding.target.as_ref().filter(|target| *target != request.uri()) {
             self.add(Stage::Rewrite, State::Works, format!("The backend gets {target}"));
         }
         let failure = self.backend(&forwarding.cluster, shares);
         let (state, status, text) = match failure {
-            _ if lacks_password => (
-                State::Works,
-                Some(StatusCode::UNAUTHORIZED),
-                "401 Unauthorized. Browsers ask for the password.".into(),
-            ),
+            _ if challenge.is_some() => {
+                let text = format!("401 Unauthorized. {}", challenge.unwrap_or_default());
+                (State::Works, Some(StatusCode::UNAUTHORIZED), text)
+            }
             Some(_) if forwarding.target.is_none() => {
                 (State::Fails, None, "The gateway closes the connection.".into())
             }
@@ -248,14 +248,16 @@ impl<'a> Steps<'a> {
         status
     }
 
-    /// Returns whether the client needs a password.
-    fn access(&mut self, route: &Route, authenticates: bool) -> bool {
+    /// Returns why the response is 401, if the request lacks credentials that it needs.
+    fn access(&mut self, route: &Route, authenticates: bool) -> Option<&'static str> {
         let (policy, client) = (&route.policy, self.question.client);
         let is_listed = policy.sources.as_ref().is_some_and(|sources| sources.admit(client));
         let needs_password = authenticates && policy.auth.is_some();
+        let token = policy.token.as_deref().filter(|_| authenticates);
         for (applies, text) in [
             (is_listed, &*format!("The address {client} is allowed.")),
             (policy.limits.is_some(), "The client must be within its rate and connection limits."),
+            (token.is_some(), &token.map(describe_token).unwrap_or_default()),
             (needs_password, "A user name and password are required."),
             (
                 authenticates && policy.external_auth.is_some(),
@@ -266,7 +268,16 @@ impl<'a> Steps<'a> {
                 self.add(Stage::Access, State::Works, text);
             }
         }
-        needs_password
+        let headers = self.question.request.headers();
+        let lacks_token = token.map(|token| !dry_run::has_token(headers, &token.source));
+        if policy.either_suffices && (lacks_token == Some(false) || policy.external_auth.is_some()) {
+            None
+        } else if needs_password && !headers.contains_key(AUTHORIZATION) {
+            Some("Browsers ask for the password.")
+        } else {
+            let is_replaced = needs_password && policy.either_suffices;
+            (lacks_token == Some(true) && !is_replaced).then_some("The request has no token.")
+        }
     }
 
     /// Returns the status if no endpoint would get the request.
@@ -315,4 +326,15 @@ impl<'a> Steps<'a> {
             repair: Some(problem.repair),
         }));
     }
+}
+
+fn describe_token(auth: &TokenAuth) -> String {
+    let audience = match &auth.audiences {
+        Audiences::Any => "any audience".into(),
+        Audiences::OneOf(audiences) => format!("the audience {}", audiences.join(" or ")),
+    };
+    let rules: Vec<_> = auth.required.0.iter().map(ToString::to_string).collect();
+    let claims =
+        if rules.is_empty() { String::new() } else { format!(", with the claims {}", rules.join(", ")) };
+    format!("A valid token of {} for {audience} is required{claims}.", auth.provider.issuer)
 }

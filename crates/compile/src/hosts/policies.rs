@@ -145,8 +145,7 @@ impl<'a> RoutePolicies<'a> {
             Some(Err(())) => refusal = refusal.or(Some(GLOBAL_AUTH)),
         }
         let restricts_access = refusal.is_some()
-            || policy.auth.is_some()
-            || policy.external_auth.is_some()
+            || policy.authenticates()
             || policy.limits.is_some()
             || policy.snippet != self.defaults.plain.policy.snippet
             || policy.sources != self.defaults.plain.policy.sources;

@@ -16,10 +16,13 @@ pub mod login_cache;
 mod outcome;
 mod password;
 pub mod password_checks;
+mod token;
+pub mod token_cache;
 
 use self::addresses::Listing;
 pub use self::external::check_login_route;
 use self::outcome::{Identity, Tally};
+pub use self::token::has_token;
 use super::context::RequestContext;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
@@ -56,7 +59,7 @@ pub fn screen(
     context: &mut RequestContext<'_>,
 ) -> Result<bool, Box<Refusal>> {
     let policy = &route.policy;
-    let has_login = policy.auth.is_some() || policy.external_auth.is_some();
+    let has_login = policy.authenticates();
     let either_suffices = has_login && policy.either_suffices;
     let authenticates = match addresses::check(request, route, context.scripted.as_deref()) {
         Listing::Allowed if either_suffices => false,
@@ -75,7 +78,7 @@ pub fn screen(
     Ok(authenticates)
 }
 
-/// Asks for the password, then the authentication service, as nginx does.
+/// Asks for the token, then for the password and the authentication service, as nginx does.
 async fn authenticate(
     request: &ClientRequest<'_>,
     matched: &Matched,
@@ -83,7 +86,10 @@ async fn authenticate(
 ) -> Result<Identity, Box<Refusal>> {
     let policy = &matched.route.policy;
     let mut tally = Tally::new(policy.either_suffices);
-    if let Some(auth) = &policy.auth {
+    if let Some(auth) = &policy.token {
+        tally.add(token::check(request, auth, context.grpc.as_ref()).await)?;
+    }
+    if let Some(auth) = policy.auth.as_ref().filter(|_| tally.is_open()) {
         tally.add(password::check(request, auth, &matched.route.ingress.namespace).await)?;
     }
     if let Some(auth) = policy.external_auth.as_ref().filter(|_| tally.is_open()) {

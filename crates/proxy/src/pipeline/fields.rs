@@ -48,9 +48,9 @@ pub fn vouched<'a>(
     settings: &Settings,
 ) -> Vec<HeaderName> {
     let set = rules.flat_map(|rules| &rules.request).map(|(name, _)| name);
-    let identity = policy.external_auth.iter().flat_map(|auth| &auth.response_fields);
     let keeps_password = policy.auth.is_some() && settings.controller_class == NGINX_CONTROLLER;
-    let names = set.chain(identity).filter(|name| *name != HOST && is_configurable(name)).cloned();
+    let names =
+        set.chain(policy.identity_fields()).filter(|name| *name != HOST && is_configurable(name)).cloned();
     names.chain(keeps_password.then_some(AUTHORIZATION)).collect()
 }
 

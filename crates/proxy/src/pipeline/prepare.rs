@@ -54,7 +54,7 @@ pub fn prepare<'a>(
     context.plan_response(&request, selected.as_ref().ok().map(|(destination, _)| &destination.route));
     let (destination, rewritten) = selected?;
     let policy = &destination.route.policy;
-    let is_configured = policy.headers.is_some() || policy.external_auth.is_some() || policy.auth.is_some();
+    let is_configured = policy.headers.is_some() || policy.authenticates();
     let configured = (is_configured || context.scripted.is_some())
         .then(|| Configured::new(&request, &destination.route, context));
     let mirrors = policy.mirror.as_ref().map(|mirrors| {
@@ -125,7 +125,7 @@ impl Configured {
             scripted::header_rules(scripted, policy.headers.as_deref()),
             scripted::values(scripted, request, Some(route)),
         );
-        let identity = policy.external_auth.as_ref().map_or(0, |auth| auth.response_fields.len());
+        let identity = policy.identity_fields().count();
         let count = rules.clone().map(|rules| rules.request.len() + rules.added.len()).sum::<usize>();
         if !fields::afford(count + identity, request.headers().len()) {
             return Box::default();

@@ -63,8 +63,7 @@ pub fn select(
 fn loses_fields(request: &ClientRequest<'_>, matched: &Matched, context: &RequestContext<'_>) -> bool {
     let (route, policy, visitor) = (&matched.route, &matched.route.policy, request.visitor());
     policy.headers.is_some()
-        || policy.auth.is_some()
-        || policy.external_auth.is_some()
+        || policy.authenticates()
         || route.rewrite.is_some()
         || route.fallback.is_some()
         || matched.certificate.is_some()

@@ -8,9 +8,11 @@ use portcullis_telemetry::untrusted_peers::UntrustedPeers;
 
 use super::access::login_cache::LoginCache;
 use super::access::password_checks::Passwords;
+use super::access::token_cache::TokenCaches;
 use super::settings::RequestSettings;
 use crate::exchange::limiter::Limiter;
 use crate::exchange::password_cache::PasswordCache;
+use crate::exchange::providers::Providers;
 use crate::exchange::spool::Spool;
 use crate::exchange::worker_state::WorkerState;
 use crate::upstream::Upstream;
@@ -23,6 +25,8 @@ pub struct Pipeline {
     pub untrusted_peers: Arc<UntrustedPeers>,
     pub passwords: Passwords,
     pub login_cache: LoginCache,
+    pub providers: Arc<Providers>,
+    pub tokens: TokenCaches,
     pub spool: Arc<Spool>,
     /// The worker has a socket for HTTP/3.
     pub serves_http3: Cell<bool>,
@@ -35,6 +39,7 @@ impl Pipeline {
         upstream: Upstream,
         limiter: Arc<Limiter>,
         password_cache: Arc<PasswordCache>,
+        providers: Arc<Providers>,
         untrusted_peers: Arc<UntrustedPeers>,
         spool: Arc<Spool>,
     ) -> Rc<Self> {
@@ -46,6 +51,8 @@ impl Pipeline {
             untrusted_peers,
             passwords: Passwords::new(password_cache),
             login_cache: LoginCache::default(),
+            providers,
+            tokens: TokenCaches::default(),
             spool,
             serves_http3: Cell::default(),
             settings,

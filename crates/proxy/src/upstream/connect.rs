@@ -7,6 +7,7 @@ use std::sync::Arc;
 use portcullis_net::buffers::limit_unsent;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::endpoint_host::EndpointHost;
 use portcullis_snapshot::policies;
 use portcullis_tls::client::Alpn;
 use tokio::net::TcpStream;
@@ -111,12 +112,25 @@ impl Connector {
         match endpoint {
             Endpoint::Address(address) => Ok(*address),
             Endpoint::Name { host, port } => {
-                let addresses = self.resolver.resolve(host, *port, namespace).await?;
-                let mut open = addresses.iter().filter(|address| !(self.is_protected)(address.ip()));
-                open.next()
-                    .copied()
-                    .ok_or_else(|| FailureReason::Denied(policies::Reason::Undecidable).into())
+                let addresses = self.unprotected_addresses(host, *port, namespace).await?;
+                addresses.first().copied().ok_or_else(|| FailureReason::NameNotFound.into())
             }
+        }
+    }
+
+    /// Returns the addresses of `host` to which no policy can apply; at least one.
+    pub async fn unprotected_addresses(
+        &self,
+        host: &EndpointHost,
+        port: u16,
+        namespace: &Arc<str>,
+    ) -> Result<Vec<SocketAddr>, UpstreamError> {
+        let mut addresses = self.resolver.resolve(host, port, namespace).await?.to_vec();
+        addresses.retain(|address| !(self.is_protected)(address.ip()));
+        if addresses.is_empty() {
+            Err(FailureReason::Denied(policies::Reason::Undecidable).into())
+        } else {
+            Ok(addresses)
         }
     }
 }

@@ -42,6 +42,7 @@ fn opens_and_closes_listeners_at_runtime() {
         memory: watch::channel(Reading::unlimited()).1,
         limiter: Arc::default(),
         password_cache: Arc::default(),
+        providers: Arc::default(),
         untrusted_peers: Arc::default(),
         spool: Arc::default(),
         upstream_tls: ClientTls::unverified(),

@@ -122,14 +122,14 @@ const NOT_COPIED: [&str; 14] = [
 
 const FIELDS: Reader<Box<[HeaderName]>> = Reader {
     expects: "header names, separated by commas, except `Host` and those for framing and the connection",
-    read: |value| {
-        let name = |name| {
-            let name: HeaderName = token(name)?.parse().map_err(|_| Invalid::Value)?;
-            if NOT_COPIED.contains(&name.as_str()) { Err(Invalid::Value) } else { Ok(name) }
-        };
-        entries(value.text)?.map(name).collect()
-    },
+    read: |value| entries(value.text)?.map(identity_field).collect(),
 };
+
+/// The name of a field that tells the backend who the client is.
+pub(crate) fn identity_field(name: &str) -> Result<HeaderName, Invalid> {
+    let name: HeaderName = token(name)?.parse().map_err(|_| Invalid::Value)?;
+    if NOT_COPIED.contains(&name.as_str()) { Err(Invalid::Value) } else { Ok(name) }
+}
 
 const LIFETIMES: Reader<Lifetimes> = Reader {
     expects: "status codes with a duration, such as `200 202 401 5m`, separated by commas",

@@ -25,14 +25,19 @@ use portcullis_snapshot::cors::Cors;
 use portcullis_snapshot::error_pages::ErrorPages;
 use portcullis_snapshot::external_auth::AuthCache;
 use portcullis_snapshot::limits::{DownloadRate, Limits};
+use portcullis_snapshot::providers::KeySource;
 use portcullis_snapshot::redirects::{Location, Redirect};
 use portcullis_snapshot::retries::RetryRules;
 use portcullis_snapshot::rewrites::{PathTarget, Template, UrlTarget};
 use portcullis_snapshot::route_policy::{
     BackendProtocol, HttpsRedirect, Persistence, RoutePolicy, StatedPolicy,
 };
+use portcullis_snapshot::tokens::TokenSource;
 use portcullis_snapshot::traces::TraceOptions;
 use portcullis_tls::policy::CipherPreference;
+use portcullis_tokens::claims::ClaimName;
+use portcullis_tokens::rules::ClaimRules;
+use portcullis_tokens::token::Audiences;
 
 use super::backend_host::BackendHost;
 use super::{ServiceBackend, references::SecretNameError};
@@ -49,6 +54,7 @@ pub struct Effects {
     pub rewriting: Rewriting,
     pub replacements: Replacements,
     pub sources: Sources,
+    pub token: Option<Box<StatedToken>>,
     pub password: Option<Password>,
     pub login: Option<Box<Login>>,
     /// Whether global external authentication applies if `login` is not set.
@@ -115,6 +121,27 @@ pub struct Rewriting {
 pub struct Sources {
     pub allowed: Option<Box<[IpNet]>>,
     pub denied: Option<Box<[IpNet]>>,
+}
+
+/// An issuer of tokens.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedProvider {
+    /// Empty if it is not set.
+    pub issuer: Box<str>,
+    pub keys: KeySource,
+    /// Secret whose `ca.crt` replaces the public roots.
+    pub ca_secret: Option<Result<ObjectName, SecretNameError>>,
+    pub namespace: Arc<str>,
+}
+
+/// The annotations `jwt-*`. Any of them makes the routes require a token.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedToken {
+    pub provider: StatedProvider,
+    pub audiences: Option<Audiences>,
+    pub source: TokenSource,
+    pub required: ClaimRules,
+    pub fields: Box<[(HeaderName, ClaimName)]>,
 }
 
 /// Basic or digest authentication.
@@ -363,6 +390,10 @@ fn error_statuses(settings: &Settings) -> Box<[StatusCode]> {
 }
 
 impl Effects {
+    pub fn token(&mut self) -> &mut StatedToken {
+        self.token.get_or_insert_default()
+    }
+
     /// Services for external authentication, mirroring and snippets, each with the annotation that names it.
     pub fn other_services(&self) -> impl Iterator<Item = (&'static str, &ServiceBackend)> {
         let login = self.login.as_ref().map(|login| ("auth-url", &login.server));

@@ -85,6 +85,7 @@ pub async fn check(
         StatusCode::UNAUTHORIZED => RuleOutcome::Challenge(Challenge {
             lines: lines(&WWW_AUTHENTICATE),
             sign_in: auth.sign_in.as_ref().and_then(|page| filled(page, &values)),
+            ..Challenge::default()
         }),
         StatusCode::FORBIDDEN => {
             RuleOutcome::Deny(Refusal::new(Reason::Forbidden, "access denied by the authentication service"))
@@ -231,6 +232,8 @@ fn fields_for(
     ] {
         writer.set(&HeaderName::from_static(name), value);
     }
+    // The service could take them for the claims of a verified token.
+    matched.route.policy.token.iter().flat_map(|it| &it.fields).for_each(|(name, _)| writer.set(name, None));
     if afford(auth.request_fields.len(), writer.headers.len()) {
         auth.request_fields.iter().for_each(|(name, value)| writer.set(name, filled(value, values)));
     }

@@ -26,19 +26,33 @@ pub struct Challenge {
     pub lines: Vec<HeaderValue>,
     /// The login page.
     pub sign_in: Option<HeaderValue>,
+    /// For the log, if there is a better one than `Unauthorized`.
+    pub reason: Option<Reason>,
+    /// For the client, if it sent credentials and may learn their fault.
+    pub fault: Option<String>,
 }
 
 impl Challenge {
     /// `grpc` is the same as in [`responses::failure`]. gRPC clients cannot follow a redirect.
-    fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
+    pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         if let (Some(page), None) = (self.sign_in, grpc) {
             return Refusal::ready(responses::redirect(StatusCode::FOUND, page), Reason::SignIn);
         }
-        let mut response = responses::failure(StatusCode::UNAUTHORIZED, "authentication required", grpc);
+        let message = self.fault.as_deref().unwrap_or("authentication required");
+        let mut response = responses::failure(StatusCode::UNAUTHORIZED, message, grpc);
         for line in self.lines {
             response.headers_mut().append(WWW_AUTHENTICATE, line);
         }
-        Refusal::ready(response, Reason::Unauthorized)
+        Refusal::ready(response, self.reason.unwrap_or(Reason::Unauthorized))
+    }
+
+    /// Offers the client both ways to authenticate. The first rule that found a fault gives the reason.
+    fn add(&mut self, next: Self) {
+        self.lines.extend(next.lines);
+        self.sign_in = next.sign_in;
+        if self.fault.is_none() {
+            (self.reason, self.fault) = (next.reason, next.fault);
+        }
     }
 }
 
@@ -70,11 +84,7 @@ impl Tally {
         match outcome {
             RuleOutcome::Allow(Identity(fields)) => self.identity.get_or_insert_default().0.extend(fields),
             RuleOutcome::Deny(refusal) => self.refusal = Some(refusal),
-            RuleOutcome::Challenge(Challenge { lines, sign_in }) => {
-                let all = self.challenge.get_or_insert_default();
-                all.lines.extend(lines);
-                all.sign_in = sign_in;
-            }
+            RuleOutcome::Challenge(challenge) => self.challenge.get_or_insert_default().add(challenge),
             RuleOutcome::Unavailable(refusal) => return Err(refusal),
         }
         Ok(())

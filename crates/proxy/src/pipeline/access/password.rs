@@ -12,7 +12,7 @@ use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 
 pub async fn check(request: &ClientRequest<'_>, auth: &PasswordAuth, namespace: &Arc<str>) -> RuleOutcome {
-    let challenge = |line| RuleOutcome::Challenge(Challenge { lines: vec![line], sign_in: None });
+    let challenge = |line| RuleOutcome::Challenge(Challenge { lines: vec![line], ..Challenge::default() });
     if let Some(realm) = &auth.digest_realm {
         return digest::check(request, auth, realm)
             .map_or_else(challenge, |()| RuleOutcome::Allow(Identity::default()));

@@ -1,0 +1,219 @@
+//! The documents of identity providers, which all workers share, and when to fetch them. Times are Unix seconds.
+//!
+//! Requests drive the fetches, so a provider without traffic costs nothing. Documents stay until valid ones replace
+//! them: an outage of a provider does not end the tokens that it has issued.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use portcullis_base::fair_queue::FairSlots;
+use portcullis_snapshot::providers::Provider;
+use portcullis_tokens::discovery::Metadata;
+use portcullis_tokens::keys::KeySet;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+/// The age at which documents are fetched again, in the background.
+const REFRESH: u64 = 300;
+/// The age from which a request waits for that, because the issuer may have withdrawn a key long ago.
+const OUTDATED: u64 = 2 * REFRESH;
+/// The pause after a failed fetch.
+const RETRY: u64 = 5;
+/// The pause between fetches for unknown keys, which any client can cause.
+const UNKNOWN_KEY_INTERVAL: u64 = 10;
+/// For the documents of all providers.
+const MAX_BYTES: usize = 16 << 20;
+/// What a provider costs besides its name and documents.
+const ENTRY_BYTES: usize = 512;
+
+pub struct Documents {
+    pub keys: KeySet,
+    /// `None` without discovery.
+    pub metadata: Option<Arc<Metadata>>,
+    size: usize,
+}
+
+impl Documents {
+    pub fn new(keys: KeySet, metadata: Option<Metadata>) -> Self {
+        // Each string of a list has a header and an allocation of its own.
+        let strings =
+            |it: &Metadata| it.scopes_supported.len() + it.token_endpoint_auth_methods_supported.len();
+        let size =
+            keys.to_json().len() + metadata.as_ref().map_or(0, |it| it.to_json().len() + 48 * strings(it));
+        Self { keys, metadata: metadata.map(Arc::new), size }
+    }
+}
+
+pub struct Providers {
+    table: Mutex<Table>,
+    /// For fetches of documents, by namespace.
+    pub fetches: FairSlots<Arc<str>>,
+}
+
+impl Default for Providers {
+    fn default() -> Self {
+        Self { table: Mutex::default(), fetches: FairSlots::new(64, 8, 1024) }
+    }
+}
+
+/// What a request must do to get documents.
+pub enum Lookup {
+    Ready(Option<Arc<Documents>>),
+    /// Use [`Providers::current`] when the sender is dropped.
+    Pending(watch::Receiver<()>),
+}
+
+/// The duty to fetch the documents of a provider. Requests wait until it is dropped.
+pub struct Fetch(#[expect(dead_code, reason = "only its drop is observed")] watch::Sender<()>);
+
+impl Providers {
+    /// `insufficient` are documents that lack the key of a token.
+    pub fn look_up(
+        &self,
+        provider: &Provider,
+        insufficient: Option<&Weak<Documents>>,
+        now: u64,
+    ) -> (Lookup, Option<Fetch>) {
+        self.lock().update(&provider.namespace, &provider.id, |entry| entry.look_up(insufficient, now))
+    }
+
+    pub fn current(&self, provider: &Provider) -> Option<Arc<Documents>> {
+        self.lock().namespaces.get(&provider.namespace)?.entries.get(&provider.id)?.documents.clone()
+    }
+
+    /// Ends a fetch; `None` if it failed.
+    pub fn finish(&self, provider: &Provider, fetch: Fetch, fetched: Option<Documents>, now: u64) {
+        self.lock().update(&provider.namespace, &provider.id, |entry| {
+            (entry.checked, entry.has_failed) = (now, fetched.is_none());
+            let known = entry.documents.as_ref().map(|known| (&known.keys, &known.metadata));
+            // Replacing them makes the workers verify their cached tokens again.
+            if let Some(changed) = fetched.filter(|it| known != Some((&it.keys, &it.metadata))) {
+                entry.documents = Some(Arc::new(changed));
+            }
+        });
+        drop(fetch);
+    }
+
+    pub fn save_state(&self) -> Vec<SavedProvider> {
+        let mut known = Vec::new();
+        for (namespace, tenant) in &self.lock().namespaces {
+            let entries = tenant.entries.iter();
+            known.extend(entries.filter_map(|(id, it)| {
+                Some((namespace.clone(), id.clone(), it.checked, it.documents.clone()?))
+            }));
+        }
+        let saved = known.into_iter().map(|(namespace, id, checked, documents)| {
+            let (keys, metadata) = (documents.keys.to_json(), documents.metadata.as_deref().cloned());
+            SavedProvider { namespace, id, checked, keys, metadata }
+        });
+        saved.collect()
+    }
+
+    pub fn restore_state(&self, saved: Vec<SavedProvider>) {
+        for SavedProvider { namespace, id, checked, keys, metadata } in saved {
+            let Ok(keys) = KeySet::from_json(keys.as_bytes()) else { continue };
+            let documents = Some(Arc::new(Documents::new(keys, metadata)));
+            self.lock().update(&namespace, &id, |it| {
+                *it = Entry { documents, checked, used: checked, ..Entry::default() }
+            });
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// For the next generation.
+#[derive(Serialize, Deserialize)]
+pub struct SavedProvider {
+    namespace: Arc<str>,
+    id: Arc<str>,
+    checked: u64,
+    keys: String,
+    metadata: Option<Metadata>,
+}
+
+#[derive(Default)]
+struct Entry {
+    documents: Option<Arc<Documents>>,
+    /// The end of the last fetch.
+    checked: u64,
+    has_failed: bool,
+    /// The start of the last fetch for an unknown key.
+    searched: u64,
+    used: u64,
+    /// Open during a fetch.
+    fetching: Option<watch::Receiver<()>>,
+}
+
+impl Entry {
+    fn look_up(&mut self, insufficient: Option<&Weak<Documents>>, now: u64) -> (Lookup, Option<Fetch>) {
+        self.used = now;
+        self.fetching.take_if(|it| it.has_changed().is_err());
+        // A clock that was set back must not delay a fetch.
+        let age = now.abs_diff(self.checked);
+        let lacks_key = insufficient
+            .zip(self.documents.as_ref())
+            .is_some_and(|(old, it)| old.as_ptr() == Arc::as_ptr(it));
+        let may_search = lacks_key && now.abs_diff(self.searched) >= UNKNOWN_KEY_INTERVAL;
+        let is_due = age >= if self.has_failed { RETRY } else { REFRESH };
+        let fetch = (self.fetching.is_none() && (is_due || may_search)).then(|| {
+            let (sender, receiver) = watch::channel(());
+            self.fetching = Some(receiver);
+            self.searched = if lacks_key { now } else { self.searched };
+            Fetch(sender)
+        });
+        let must_wait = self.documents.is_none() || lacks_key || age >= OUTDATED;
+        match self.fetching.as_ref().filter(|_| must_wait) {
+            Some(fetching) => (Lookup::Pending(fetching.clone()), fetch),
+            None => (Lookup::Ready(self.documents.clone()), fetch),
+        }
+    }
+
+    fn size(&self, id: &str) -> usize {
+        ENTRY_BYTES + id.len() + self.documents.as_ref().map_or(0, |documents| documents.size)
+    }
+}
+
+#[derive(Default)]
+struct Table {
+    namespaces: HashMap<Arc<str>, Tenant>,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Tenant {
+    entries: HashMap<Arc<str>, Entry>,
+    bytes: usize,
+}
+
+impl Table {
+    /// Creates the entry if there is none, and keeps the table within its size.
+    fn update<T>(&mut self, namespace: &Arc<str>, id: &Arc<str>, change: impl FnOnce(&mut Entry) -> T) -> T {
+        let tenant = self.namespaces.entry(namespace.clone()).or_default();
+        let before = tenant.entries.get(id).map_or(0, |entry| entry.size(id));
+        let entry = tenant.entries.entry(id.clone()).or_default();
+        let result = change(entry);
+        let after = entry.size(id);
+        (tenant.bytes, self.bytes) = (tenant.bytes + after - before, self.bytes + after - before);
+        while self.bytes > MAX_BYTES && self.evict().is_some() {}
+        result
+    }
+
+    /// Removes the least recently used provider of the namespace that has the most bytes.
+    fn evict(&mut self) -> Option<()> {
+        let (namespace, tenant) = self.namespaces.iter_mut().max_by_key(|(_, tenant)| tenant.bytes)?;
+        let id = tenant.entries.iter().min_by_key(|(_, entry)| entry.used)?.0.clone();
+        let size = tenant.entries.remove(&id)?.size(&id);
+        (tenant.bytes, self.bytes) = (tenant.bytes - size, self.bytes - size);
+        if tenant.entries.is_empty() {
+            let namespace = namespace.clone();
+            self.namespaces.remove(&namespace);
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,93 @@
+use portcullis_snapshot::providers::KeySource;
+use portcullis_tokens::testing::Signer;
+
+use super::*;
+
+const START: u64 = 1_800_000_000;
+
+fn provider(namespace: &str, id: impl ToString) -> Provider {
+    let (namespace, id) = (namespace.into(), id.to_string().into());
+    Provider { issuer: "https://a.test".into(), namespace, id, keys: KeySource::Discovery, tls: None }
+}
+
+fn documents(signer: &Signer) -> Documents {
+    Documents::new(KeySet::from_json(signer.key_set().as_bytes()).unwrap(), None)
+}
+
+fn fill(providers: &Providers, provider: &Provider, documents: Documents, now: u64) {
+    let fetch = providers.look_up(provider, None, now).1.expect("a fetch");
+    providers.finish(provider, fetch, Some(documents), now);
+}
+
+fn describe((lookup, fetch): &(Lookup, Option<Fetch>)) -> (&'static str, bool) {
+    let lookup = match lookup {
+        Lookup::Ready(Some(_)) => "keys",
+        Lookup::Ready(None) => "none",
+        Lookup::Pending(_) => "waits",
+    };
+    (lookup, fetch.is_some())
+}
+
+#[test]
+fn requests_share_a_fetch_and_pause_after_a_failure() {
+    let (providers, provider) = (Providers::default(), provider("a", 1));
+    let at = |seconds| providers.look_up(&provider, None, START + seconds);
+    let first = at(0);
+    assert_eq!((describe(&first), describe(&at(0))), (("waits", true), ("waits", false)));
+    providers.finish(&provider, first.1.unwrap(), None, START);
+    assert_eq!(describe(&at(RETRY - 1)), ("none", false));
+    assert_eq!(describe(&at(RETRY)), ("waits", true));
+    assert_eq!(describe(&at(RETRY)), ("waits", true), "the worker of the last fetch has dropped it");
+}
+
+#[test]
+fn keys_are_refreshed_in_the_background_and_outlast_an_outage() {
+    let (providers, provider, signer) = (Providers::default(), provider("a", 1), Signer::new("k"));
+    let at = |seconds| providers.look_up(&provider, None, START + seconds);
+    fill(&providers, &provider, documents(&signer), START);
+    let first = Arc::downgrade(&providers.current(&provider).unwrap());
+    assert_eq!(describe(&at(REFRESH - 1)), ("keys", false));
+    assert_eq!(describe(&at(REFRESH)), ("keys", true));
+    assert_eq!(describe(&at(OUTDATED)), ("waits", true));
+    let year = 365 * 86_400;
+    providers.finish(&provider, at(year).1.unwrap(), None, START + year);
+    assert_eq!(describe(&at(year + RETRY)), ("keys", true));
+
+    fill(&providers, &provider, documents(&signer), START + 2 * year);
+    assert_eq!(first.strong_count(), 1, "the same keys keep the caches");
+    fill(&providers, &provider, documents(&Signer::new("k")), START + 3 * year);
+    assert_eq!(first.strong_count(), 0);
+}
+
+#[test]
+fn unknown_keys_cause_one_fetch_in_an_interval() {
+    let (providers, provider, signer) = (Providers::default(), provider("a", 1), Signer::new("k"));
+    fill(&providers, &provider, documents(&signer), START);
+    let old = Arc::downgrade(&providers.current(&provider).unwrap());
+    let at = |seconds| providers.look_up(&provider, Some(&old), START + seconds);
+    let first = at(0);
+    assert_eq!((describe(&first), describe(&at(0))), (("waits", true), ("waits", false)));
+    assert_eq!(describe(&providers.look_up(&provider, None, START)), ("keys", false));
+    providers.finish(&provider, first.1.unwrap(), Some(documents(&signer)), START);
+    assert_eq!(describe(&at(UNKNOWN_KEY_INTERVAL - 1)), ("keys", false));
+    let fetch = at(UNKNOWN_KEY_INTERVAL).1.unwrap();
+    providers.finish(&provider, fetch, Some(documents(&Signer::new("new"))), START + UNKNOWN_KEY_INTERVAL);
+    assert_eq!(describe(&at(3 * UNKNOWN_KEY_INTERVAL)), ("keys", false), "there are newer ones already");
+}
+
+#[test]
+fn a_namespace_with_too_many_documents_displaces_only_its_own() {
+    let (providers, signer) = (Providers::default(), Signer::new("k"));
+    let sized = |size| Documents { size, ..documents(&signer) };
+    // A discovery document and eight RSA keys.
+    let ordinary: Vec<_> = (0..2000).map(|number| provider(&format!("n{number}"), 1)).collect();
+    ordinary.iter().for_each(|it| fill(&providers, it, sized(6000), START));
+    (1..=200)
+        .for_each(|number| fill(&providers, &provider("greedy", number), sized(256 << 10), START + number));
+    assert!(providers.lock().bytes <= MAX_BYTES);
+    assert!(ordinary.iter().all(|it| providers.current(it).is_some()));
+    assert_eq!(
+        [1, 200].map(|number| providers.current(&provider("greedy", number)).is_some()),
+        [false, true]
+    );
+}

@@ -1,0 +1,157 @@
+//! JSON Web Tokens (`jwt-issuer`), with the responses of RFC 6750.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderValue};
+use portcullis_base::clock;
+use portcullis_snapshot::tokens::{TokenAuth, TokenSource};
+use portcullis_telemetry::reasons::Reason;
+use portcullis_tokens::token::TokenError;
+
+use super::outcome::{Challenge, Identity, RuleOutcome};
+use crate::exchange::headers::is_spelling_of;
+use crate::pipeline::providers::{self, VerifyError};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::shared::Pipeline;
+use crate::pipeline::{cookies, responses};
+
+/// `grpc` is the same as in [`responses::failure`].
+pub async fn check(
+    request: &ClientRequest<'_>,
+    auth: &Arc<TokenAuth>,
+    grpc: Option<&HeaderValue>,
+) -> RuleOutcome {
+    let token = match find(request.headers(), &auth.source) {
+        Ok(Some(token)) => token,
+        Ok(None) => return RuleOutcome::Challenge(missing()),
+        Err(error) => return RuleOutcome::Challenge(invalid(&error)),
+    };
+    let pipeline = &request.visitor().connection.pipeline;
+    match pipeline.tokens.of_routes.get(auth, token, clock::now()) {
+        Some(fields) => RuleOutcome::Allow(Identity(fields)),
+        // Boxed, to keep the future of the common case small.
+        None => Box::pin(verify(pipeline, auth, token, grpc)).await,
+    }
+}
+
+async fn verify(
+    pipeline: &Rc<Pipeline>,
+    auth: &Arc<TokenAuth>,
+    token: &[u8],
+    grpc: Option<&HeaderValue>,
+) -> RuleOutcome {
+    let Ok(text) = str::from_utf8(token) else { return failure(TokenError::Malformed.into()) };
+    let verified = match providers::verify(pipeline, &auth.provider, text, &auth.audiences).await {
+        Ok(verified) => verified,
+        Err(error) => return failure(error),
+    };
+    if let Some(rule) = auth.required.first_unmet(&verified.claims) {
+        let message = format!("the claim {} of the token does not give access", rule.name);
+        let mut response = responses::failure(Reason::ClaimMissing.status(), &message, grpc);
+        response
+            .headers_mut()
+            .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer error=\"insufficient_scope\""));
+        return RuleOutcome::Deny(Refusal::ready(response, Reason::ClaimMissing));
+    }
+    let fields = auth
+        .fields
+        .iter()
+        .filter_map(|(name, claim)| Some((name.clone(), verified.claims.field_value(claim)?)));
+    let fields: Vec<_> = fields.collect();
+    let size = fields.iter().map(|field| size_of_val(field) + field.1.len()).sum();
+    pipeline.tokens.of_routes.put(auth, token, &verified, (fields.clone(), size), clock::now());
+    RuleOutcome::Allow(Identity(fields))
+}
+
+fn failure(error: VerifyError) -> RuleOutcome {
+    match error {
+        VerifyError::Invalid(_) => RuleOutcome::Challenge(invalid(&error)),
+        VerifyError::Unavailable => {
+            RuleOutcome::Unavailable(Refusal::new(Reason::ProviderUnavailable, error.to_string()))
+        }
+    }
+}
+
+fn missing() -> Challenge {
+    Challenge {
+        lines: vec![HeaderValue::from_static("Bearer")],
+        reason: Some(Reason::TokenMissing),
+        ..Challenge::default()
+    }
+}
+
+fn invalid(fault: &impl ToString) -> Challenge {
+    Challenge {
+        lines: vec![HeaderValue::from_static("Bearer error=\"invalid_token\"")],
+        reason: Some(Reason::TokenInvalid),
+        fault: Some(fault.to_string()),
+        ..Challenge::default()
+    }
+}
+
+/// Whether [`check`] would find something to verify.
+pub fn has_token(headers: &HeaderMap, source: &TokenSource) -> bool {
+    find(headers, source) != Ok(None)
+}
+
+/// A backend could read another value than the one that is verified.
+#[derive(Debug, PartialEq, thiserror::Error)]
+#[error("the header or cookie with the token is repeated")]
+struct Repeated;
+
+#[inline]
+fn find<'a>(headers: &'a HeaderMap, source: &'a TokenSource) -> Result<Option<&'a [u8]>, Repeated> {
+    let token = match source {
+        TokenSource::Bearer => {
+            only(headers.get_all(AUTHORIZATION).iter())?.and_then(|line| after(b"bearer ", line))
+        }
+        TokenSource::Field(name, prefix) => {
+            let lines = headers.iter().filter(|(other, _)| is_spelling_of(other.as_str(), name.as_str()));
+            only(lines)?.and_then(|(_, line)| after(prefix.as_bytes(), line))
+        }
+        TokenSource::Cookie(name) => only(cookies::all(headers, name))?,
+    };
+    Ok(token.filter(|token| !token.is_empty()))
+}
+
+fn only<T>(mut values: impl Iterator<Item = T>) -> Result<Option<T>, Repeated> {
+    let first = values.next();
+    if first.is_some() && values.next().is_some() { Err(Repeated) } else { Ok(first) }
+}
+
+fn after<'a>(prefix: &[u8], line: &'a HeaderValue) -> Option<&'a [u8]> {
+    let (start, rest) = line.as_bytes().split_at_checked(prefix.len())?;
+    start.eq_ignore_ascii_case(prefix).then(|| rest.trim_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderName;
+
+    use super::*;
+
+    #[test]
+    fn a_request_has_at_most_one_token_in_its_source() {
+        let (bearer, cookie) = (TokenSource::Bearer, TokenSource::Cookie("t".into()));
+        let field = TokenSource::Field(HeaderName::from_static("x-token"), "".into());
+        for (source, lines, expected) in [
+            (&bearer, "authorization: bEARER  a", Ok(Some("a"))),
+            (&bearer, "authorization: Basic a", Ok(None)),
+            (&bearer, "authorization: Bearera", Ok(None)),
+            (&bearer, "authorization: Bearer a\nauthorization: Basic b", Err(Repeated)),
+            (&field, "x-token: a\nauthorization: Bearer b", Ok(Some("a"))),
+            (&field, "x-token: a\nx_token: b", Err(Repeated)),
+            (&cookie, "cookie: s=b; t=a", Ok(Some("a"))),
+            (&cookie, "cookie: t=", Ok(None)),
+            (&cookie, "cookie: t=a; t=b", Err(Repeated)),
+        ] {
+            let fields = lines.lines().map(|line| line.split_once(": ").unwrap());
+            let headers =
+                fields.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+            assert_eq!(find(&headers, source), expected.map(|it| it.map(str::as_bytes)), "{lines}");
+        }
+    }
+}

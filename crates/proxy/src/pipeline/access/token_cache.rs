@@ -1,0 +1,141 @@
+//! Results for the tokens that a worker has verified. A signature check costs as much as ten requests.
+
+use std::cell::{Cell, RefCell};
+use std::sync::{Arc, Weak};
+
+use ahash::{AHashMap, RandomState};
+use http::{HeaderName, HeaderValue};
+use portcullis_snapshot::tokens::TokenAuth;
+
+use crate::exchange::providers::Documents;
+use crate::pipeline::providers::Verified;
+
+/// In seconds. Verifying a token again is also what keeps the keys of its issuer fresh.
+const LIFETIME: i64 = 60;
+/// When full, the cache is cleared.
+const MAX_BYTES: usize = 8 << 20;
+/// What an entry costs besides its token and its result.
+const ENTRY_BYTES: usize = 256;
+
+#[derive(Default)]
+pub struct TokenCaches {
+    /// The fields for the backend, of tokens that a route admits.
+    pub of_routes: TokenCache<TokenAuth, Vec<(HeaderName, HeaderValue)>>,
+}
+
+/// A result holds for one version of the rules `R`.
+pub struct TokenCache<R, T> {
+    /// By a hash with a secret key, so that a client cannot choose the token that its own is compared with.
+    entries: RefCell<AHashMap<u64, Entry<R, T>>>,
+    hasher: RandomState,
+    bytes: Cell<usize>,
+}
+
+struct Entry<R, T> {
+    /// Also keeps other rules from getting the same address.
+    rules: Weak<R>,
+    token: Box<[u8]>,
+    documents: Option<Weak<Documents>>,
+    /// In Unix seconds.
+    valid: std::ops::Range<i64>,
+    result: T,
+    size: usize,
+}
+
+impl<R, T> Default for TokenCache<R, T> {
+    fn default() -> Self {
+        Self { entries: RefCell::default(), hasher: RandomState::new(), bytes: Cell::default() }
+    }
+}
+
+impl<R, T: Clone> TokenCache<R, T> {
+    #[inline]
+    pub fn get(&self, rules: &Arc<R>, token: &[u8], now: i64) -> Option<T> {
+        let entries = self.entries.borrow();
+        let entry = entries.get(&self.key(rules, token))?;
+        let holds = entry.rules.as_ptr() == Arc::as_ptr(rules)
+            && *entry.token == *token
+            && entry.valid.contains(&now)
+            && entry.documents.as_ref().is_none_or(|documents| documents.strong_count() > 0);
+        holds.then(|| entry.result.clone())
+    }
+
+    /// `result` has `size` bytes.
+    pub fn put(
+        &self,
+        rules: &Arc<R>,
+        token: &[u8],
+        verified: &Verified,
+        (result, size): (T, usize),
+        now: i64,
+    ) {
+        let (mut entries, size) = (self.entries.borrow_mut(), ENTRY_BYTES + token.len() + size);
+        if self.bytes.get() + size > MAX_BYTES {
+            entries.clear();
+            self.bytes.set(0);
+        }
+        let entry = Entry {
+            rules: Arc::downgrade(rules),
+            token: token.into(),
+            documents: verified.documents.clone(),
+            valid: now..verified.claims.expires().unwrap_or(now).min(now + LIFETIME),
+            result,
+            size,
+        };
+        let replaced = entries.insert(self.key(rules, token), entry).map_or(0, |entry| entry.size);
+        self.bytes.set(self.bytes.get() + size - replaced);
+    }
+
+    fn key(&self, rules: &Arc<R>, token: &[u8]) -> u64 {
+        self.hasher.hash_one((Arc::as_ptr(rules), token))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_tokens::claims::Claims;
+    use portcullis_tokens::keys::KeySet;
+    use portcullis_tokens::testing::Signer;
+
+    use super::*;
+
+    fn until(expires: i64) -> Verified {
+        Verified {
+            claims: Claims::from_json(format!("{{\"exp\": {expires}}}").as_bytes()).unwrap(),
+            documents: None,
+        }
+    }
+
+    #[test]
+    fn a_result_ends_with_its_token_its_rules_or_its_keys() {
+        let (cache, rules) = (TokenCache::default(), Arc::new(1));
+        let holds = |token: &[u8], now| cache.get(&rules, token, now).is_some();
+        cache.put(&rules, b"short", &until(110), ((), 0), 100);
+        assert_eq!([99, 100, 109, 110].map(|now| holds(b"short", now)), [false, true, true, false]);
+        assert!(!holds(b"other", 100) && cache.get(&Arc::new(1), b"short", 100).is_none());
+
+        let keys =
+            Arc::new(Documents::new(KeySet::from_json(Signer::new("k").key_set().as_bytes()).unwrap(), None));
+        cache.put(
+            &rules,
+            b"long",
+            &Verified { documents: Some(Arc::downgrade(&keys)), ..until(9999) },
+            ((), 0),
+            100,
+        );
+        assert!(holds(b"long", 99 + LIFETIME) && !holds(b"long", 100 + LIFETIME));
+        drop(keys);
+        assert!(!holds(b"long", 100));
+    }
+
+    #[test]
+    fn holds_thousands_of_tokens_but_not_all() {
+        let (cache, rules, verified) = (TokenCache::default(), Arc::new(1), until(110));
+        let token = |number: usize| format!("{number:01200}").into_bytes();
+        let put = |number| cache.put(&rules, &token(number), &verified, ((), 100), 100);
+        (0..5000).chain(0..5000).for_each(put);
+        assert_eq!(cache.entries.borrow().len(), 5000);
+        (5000..8000).for_each(put);
+        assert!(cache.get(&rules, &token(0), 100).is_none() && cache.bytes.get() <= MAX_BYTES);
+    }
+}

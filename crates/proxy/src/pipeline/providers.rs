@@ -1,0 +1,127 @@
+//! Verifies tokens with the keys of their identity provider, and fetches those when they are due.
+
+mod client;
+
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::ACCEPT;
+use http::{Request, StatusCode};
+use portcullis_base::clock;
+use portcullis_base::http_exchange::ExchangeError;
+use portcullis_snapshot::providers::{KeySource, Provider};
+use portcullis_tokens::claims::Claims;
+use portcullis_tokens::discovery::{self, Metadata};
+use portcullis_tokens::keys::KeySet;
+use portcullis_tokens::token::{Audiences, Token, TokenError};
+use tokio::task::spawn_local;
+use tokio::time::timeout;
+
+pub use self::client::FetchError;
+use super::shared::Pipeline;
+use crate::exchange::providers::{Documents, Fetch, Lookup};
+
+/// How long a request waits for a fetch. After that, it uses the known keys.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+
+pub struct Verified {
+    pub claims: Claims,
+    /// Dangles once the keys have changed. `None` for keys in the configuration.
+    pub documents: Option<Weak<Documents>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    #[error("invalid token: {0}")]
+    Invalid(#[from] TokenError),
+    #[error("the keys of the token's issuer are unavailable")]
+    Unavailable,
+}
+
+/// Checks the signature, `iss`, `aud`, `exp` and `nbf`.
+pub async fn verify(
+    pipeline: &Rc<Pipeline>,
+    provider: &Arc<Provider>,
+    token: &str,
+    audiences: &Audiences,
+) -> Result<Verified, VerifyError> {
+    let token = Token::parse(token)?;
+    // Tokens of other issuers must not cause fetches.
+    if token.unverified_issuer() != Some(&provider.issuer) {
+        return Err(TokenError::Issuer.into());
+    }
+    let check = |keys: &KeySet| token.verify(keys, &provider.issuer, audiences, clock::now()).cloned();
+    if let KeySource::Inline(keys) = &provider.keys {
+        return Ok(Verified { claims: check(keys)?, documents: None });
+    }
+    let check_with = |documents: Option<Arc<Documents>>| {
+        documents.map(|it| (check(&it.keys), Arc::downgrade(&it))).ok_or(VerifyError::Unavailable)
+    };
+    let (mut claims, mut used) = check_with(documents(pipeline, provider, None).await)?;
+    if claims.as_ref().is_err_and(|error| token.may_need_new_key(*error)) {
+        let newer = documents(pipeline, provider, Some(&used)).await;
+        if newer.as_ref().is_some_and(|newer| Arc::as_ptr(newer) != used.as_ptr()) {
+            (claims, used) = check_with(newer)?;
+        }
+    }
+    Ok(Verified { claims: claims?, documents: Some(used) })
+}
+
+/// `None` if no fetch has succeeded yet.
+async fn documents(
+    pipeline: &Rc<Pipeline>,
+    provider: &Arc<Provider>,
+    insufficient: Option<&Weak<Documents>>,
+) -> Option<Arc<Documents>> {
+    let (lookup, fetch) = pipeline.providers.look_up(provider, insufficient, clock::seconds());
+    if let Some(fetch) = fetch {
+        // Other requests wait for it too, so it must outlive this one.
+        spawn_local(refresh(pipeline.clone(), provider.clone(), fetch));
+    }
+    match lookup {
+        Lookup::Ready(documents) => documents,
+        Lookup::Pending(mut fetching) => {
+            _ = timeout(MAX_WAIT, fetching.changed()).await;
+            pipeline.providers.current(provider)
+        }
+    }
+}
+
+async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) {
+    let fetched = download(&pipeline, &provider).await.inspect_err(|(document, error)| {
+        let (namespace, issuer) = (&*provider.namespace, &*provider.issuer);
+        match pipeline.providers.current(&provider) {
+            Some(_) => tracing::warn!(namespace, issuer, document, %error, "cannot update the keys of an issuer; the last ones stay in use"),
+            None => tracing::warn!(namespace, issuer, document, %error, "cannot fetch the keys of an issuer; requests that need them get 503"),
+        }
+    });
+    pipeline.providers.finish(&provider, fetch, fetched.ok(), clock::seconds());
+}
+
+/// Errors name the document.
+async fn download(pipeline: &Pipeline, provider: &Provider) -> Result<Documents, (&'static str, FetchError)> {
+    let slot = pipeline.providers.fetches.acquire(provider.namespace.clone()).await;
+    let _slot = slot.ok_or(("any", FetchError::Busy))?;
+    let (url, metadata) = match &provider.keys {
+        KeySource::Url(url) => (url.to_string(), None),
+        _ => {
+            let body = get(pipeline, provider, &discovery::url_of(&provider.issuer)).await;
+            let metadata = body.and_then(|body| Ok(Metadata::from_json(&body, &provider.issuer)?));
+            let metadata = metadata.map_err(|error| ("openid-configuration", error))?;
+            (metadata.jwks_uri.clone(), Some(metadata))
+        }
+    };
+    let keys = get(pipeline, provider, &url).await.and_then(|body| Ok(KeySet::from_json(&body)?));
+    Ok(Documents::new(keys.map_err(|error| ("jwks", error))?, metadata))
+}
+
+async fn get(pipeline: &Pipeline, provider: &Provider, url: &str) -> Result<Bytes, FetchError> {
+    let request = Request::get(url).header(ACCEPT, "application/json").body(Bytes::new());
+    let response = client::send(&pipeline.upstream, provider, request.map_err(|_| FetchError::Url)?).await?;
+    match response.status() {
+        StatusCode::OK => Ok(response.into_body()),
+        status => Err(ExchangeError::Status(status).into()),
+    }
+}

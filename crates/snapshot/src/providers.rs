@@ -1,0 +1,28 @@
+//! Identity providers: the issuers of tokens, and where their keys are.
+
+use std::sync::Arc;
+
+use portcullis_tls::client::ClientTls;
+use portcullis_tokens::keys::KeySet;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Provider {
+    /// Must equal the `iss` claim.
+    pub issuer: Box<str>,
+    /// Of the object that names it. Namespaces never share fetched keys, so none can supply those of another.
+    pub namespace: Arc<str>,
+    /// Identifies its fetched documents within the namespace, also across restarts.
+    pub id: Arc<str>,
+    pub keys: KeySource,
+    /// `None` verifies its servers with the public roots.
+    pub tls: Option<ClientTls>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum KeySource {
+    /// The discovery document of the issuer names the URL.
+    #[default]
+    Discovery,
+    Url(Box<str>),
+    Inline(Arc<KeySet>),
+}
