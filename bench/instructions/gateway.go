@@ -29,6 +29,7 @@ type gateway struct {
 	folder  string
 	address string
 	roots   *x509.CertPool
+	issuer  *issuer
 	process *exec.Cmd
 	// Process ID of the generation.
 	generation int
@@ -44,11 +45,15 @@ func startGateway(program string, http3 bool) (*gateway, error) {
 	if err != nil {
 		return nil, err
 	}
+	issuer, err := startIssuer()
+	if err != nil {
+		return nil, err
+	}
 	folder, err := os.MkdirTemp("", "instructions-")
 	if err != nil {
 		return nil, err
 	}
-	g := &gateway{folder: folder, roots: x509.NewCertPool()}
+	g := &gateway{folder: folder, roots: x509.NewCertPool(), issuer: issuer}
 	if err := g.start(program, backend, http3); err != nil {
 		log, _ := os.ReadFile(filepath.Join(folder, "log"))
 		g.stop()
@@ -65,7 +70,7 @@ func (g *gateway) start(program string, backend int, http3 bool) error {
 	if err := g.writeCertificate(manifests); err != nil {
 		return err
 	}
-	site := fmt.Sprintf(site, backend, host)
+	site := fmt.Sprintf(site, backend, host) + g.issuer.ingress()
 	if err := os.WriteFile(filepath.Join(manifests, "site.yaml"), []byte(site), 0o644); err != nil {
 		return err
 	}
@@ -186,7 +191,7 @@ func (g *gateway) writeCertificate(folder string) error {
 		return err
 	}
 	leaf := &x509.Certificate{
-		SerialNumber: big.NewInt(2), DNSNames: []string{host}, NotBefore: ca.NotBefore, NotAfter: ca.NotAfter,
+		SerialNumber: big.NewInt(2), DNSNames: []string{host, tokenHost}, NotBefore: ca.NotBefore, NotAfter: ca.NotAfter,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	leafDER, err := x509.CreateCertificate(rand.Reader, leaf, ca, key.Public(), caKey)

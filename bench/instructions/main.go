@@ -17,6 +17,8 @@ const (
 	limitHTTP1     = 41_700
 	limitHTTP2     = 37_100
 	limitHandshake = 1_128_000
+	// A cached token may cost 15 % more than a request without one, including the bytes of its header.
+	limitToken = limitHTTP1 * 115 / 100
 	// Has more room, because the number of acknowledgments depends on timing.
 	limitHTTP3 = 67_500
 	// Guards the goal of 1.2 times the CPU time of HTTP/2, which the benchmark measures. The ratio of the counts is
@@ -56,7 +58,11 @@ func measure(program string) (bool, error) {
 		return false, err
 	}
 	defer gateway.stop()
-	http1, err := newHTTP1(gateway)
+	http1, err := newHTTP1(gateway, host)
+	if err != nil {
+		return false, err
+	}
+	withToken, err := newHTTP1(gateway, tokenHost)
 	if err != nil {
 		return false, err
 	}
@@ -72,6 +78,8 @@ func measure(program string) (bool, error) {
 	defer quicGateway.stop()
 	operations := []operation{
 		{gateway, "HTTP/1.1 request", limitHTTP1, 500, http1.requests},
+		{gateway, "HTTP/1.1, token not checked", limitToken, 500, gateway.issuer.requests(http1, host)},
+		{gateway, "HTTP/1.1, cached token", limitToken, 500, gateway.issuer.requests(withToken, tokenHost)},
 		{gateway, "HTTP/2 request, 10 streams", limitHTTP2, 1000, http2.requests},
 		{gateway, "full handshake and GET", limitHandshake, 40, gateway.handshakes},
 		{quicGateway, "HTTP/3 request, 1 stream", limitHTTP3, 500, newHTTP3(quicGateway).requests},

@@ -56,7 +56,7 @@ func answer(connection net.Conn, response []byte) {
 }
 
 // connect performs a full handshake with X25519: larger groups cost the gateway a multiple of it.
-func (g *gateway) connect(protocol string) (*tls.Conn, error) {
+func (g *gateway) connect(host, protocol string) (*tls.Conn, error) {
 	connection, err := tls.Dial("tcp", g.address, &tls.Config{
 		RootCAs: g.roots, ServerName: host, NextProtos: []string{protocol},
 		MinVersion: tls.VersionTLS13, CurvePreferences: []tls.CurveID{tls.X25519},
@@ -69,12 +69,12 @@ func (g *gateway) connect(protocol string) (*tls.Conn, error) {
 
 func (g *gateway) handshakes(count int) error {
 	for range count {
-		connection, err := g.connect("http/1.1")
+		connection, err := g.connect(host, "http/1.1")
 		if err != nil {
 			return err
 		}
 		client := http1{connection, bufio.NewReader(connection)}
-		err = client.request("Connection: close\r\n")
+		err = client.request(host, "Connection: close\r\n")
 		// The gateway closes first, so its side of the closing is in the count, too.
 		_, _ = io.Copy(io.Discard, connection)
 		connection.Close()
@@ -90,8 +90,8 @@ type http1 struct {
 	reader     *bufio.Reader
 }
 
-func newHTTP1(g *gateway) (*http1, error) {
-	connection, err := g.connect("http/1.1")
+func newHTTP1(g *gateway, host string) (*http1, error) {
+	connection, err := g.connect(host, "http/1.1")
 	if err != nil {
 		return nil, err
 	}
@@ -100,14 +100,14 @@ func newHTTP1(g *gateway) (*http1, error) {
 
 func (c *http1) requests(count int) error {
 	for range count {
-		if err := c.request(""); err != nil {
+		if err := c.request(host, ""); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *http1) request(fields string) error {
+func (c *http1) request(host, fields string) error {
 	request := "GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\nUser-Agent: test\r\n" + fields + "\r\n"
 	if _, err := io.WriteString(c.connection, request); err != nil {
 		return err
@@ -154,7 +154,7 @@ const (
 )
 
 func newHTTP2(g *gateway) (*http2, error) {
-	connection, err := g.connect("h2")
+	connection, err := g.connect(host, "h2")
 	if err != nil {
 		return nil, err
 	}

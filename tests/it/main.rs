@@ -92,6 +92,7 @@ mod tenants;
 mod tickets;
 mod timeouts;
 mod tls;
+mod tokens;
 mod traces;
 mod udp_services;
 mod unenforced;

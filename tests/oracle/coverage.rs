@@ -27,6 +27,7 @@ const WITHOUT_CASE: &[&str] = &[
     // Only Portcullis has these.
     "backend-mtls",
     "issue-certificate",
+    "jwt-",
     "prefer-gateway-api",
     "proxy-protocol",
 ];

@@ -12,6 +12,7 @@ use crate::properties::client::USERS;
 use crate::properties::objects::{Namespace, Route, gateway_class, listeners, yaml};
 use crate::properties::pick;
 use crate::properties::servers::Servers;
+use crate::tokens::Issuer;
 
 pub const LOGIN_SERVICE: &str = "http://login.shop.svc.cluster.local/check";
 /// `htdigest` of `admin:staff:secret`.
@@ -25,6 +26,7 @@ pub const CACHE_KEYS: &[&str] =
 
 pub struct Cluster<'a> {
     pub servers: &'a Servers,
+    pub issuer: Issuer,
     namespace: Namespace,
     pub gateway: Json,
     settings: Vec<String>,
@@ -62,7 +64,7 @@ impl<'a> Cluster<'a> {
         }
         let namespace = Namespace { name: "shop".into(), year: 2025 };
         let gateway = namespace.gateway("edge", &listeners(None, "Same"));
-        Self { servers, namespace, gateway, settings, has_global_login, headers }
+        Self { servers, issuer: Issuer::start(), namespace, gateway, settings, has_global_login, headers }
     }
 
     pub fn setup(&self, clients: &Authority) -> Setup {

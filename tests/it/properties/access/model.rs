@@ -7,6 +7,7 @@ pub struct Site {
     pub host: String,
     pub objects: Vec<serde_json::Value>,
     pub addresses: Option<Addresses>,
+    pub tokens: Option<Tokens>,
     pub password: Option<Password>,
     pub login: Option<Login>,
     pub certificates: Option<Certificates>,
@@ -26,6 +27,13 @@ pub enum Addresses {
     Denylist,
     LocationSnippet,
     ServerSnippet,
+}
+
+/// Values for the header `field`.
+pub struct Tokens {
+    pub field: &'static str,
+    pub valid: String,
+    pub invalid: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -58,6 +66,7 @@ pub enum Login {
 #[derive(Clone, Copy, Default)]
 pub struct Credentials {
     pub address: bool,
+    pub token: bool,
     pub password: bool,
     pub session: bool,
     pub certificate: bool,
@@ -143,15 +152,16 @@ impl Site {
             Login::OtherHostForOffice => has.session && has.address,
             _ => has.session,
         });
+        let token = self.tokens.as_ref().map(|_| has.token);
         let password = self.password.map(|_| has.password);
         let address = self.addresses.map(|_| has.address);
-        if !self.satisfy_any || (login.is_none() && password.is_none()) {
-            let fails = [address, password, login].contains(&Some(false));
+        if !self.satisfy_any || (login.is_none() && token.is_none() && password.is_none()) {
+            let fails = [address, token, password, login].contains(&Some(false));
             return if fails { Expectation::Refuse } else { Expectation::Admit };
         }
         // A denylist only denies: an address that is not in it is no credential.
         let allowlist = address.filter(|_| self.addresses != Some(Addresses::Denylist));
-        if ![allowlist, password, login].contains(&Some(true)) {
+        if ![allowlist, token, password, login].contains(&Some(true)) {
             return Expectation::Refuse;
         }
         match (self.addresses, self.login) {

@@ -1,10 +1,11 @@
 //! Random routes, each with its model.
 
 use fastrand::Rng;
+use portcullis_tokens::testing::Signer;
 use serde_json::{Value as Json, json};
 
 use super::cluster::{CACHE_KEYS, Cluster, LOGIN_SERVICE};
-use super::model::{Addresses, Certificates, Header, Login, Password, Site, Value, rule};
+use super::model::{Addresses, Certificates, Header, Login, Password, Site, Tokens, Value, rule};
 use crate::properties::client::{OFFICE_NETWORK, OUTSIDE, PASSWORD};
 use crate::properties::objects::{Route, backend_ref, parent};
 use crate::properties::{one_in, pick};
@@ -21,6 +22,7 @@ pub fn random(rng: &mut Rng, cluster: &Cluster, number: usize) -> Site {
         host: format!("site-{number}.shop.test"),
         objects: Vec::new(),
         addresses: None,
+        tokens: None,
         password: None,
         login: None,
         certificates: None,
@@ -35,6 +37,7 @@ pub fn random(rng: &mut Rng, cluster: &Cluster, number: usize) -> Site {
     let mut builder = Builder { cluster, rng, number, parent, site, route, rule: json!({}) };
     builder.login();
     builder.restrictions();
+    builder.tokens();
     builder.header_rules();
     builder.features();
     builder.finish()
@@ -204,6 +207,40 @@ impl Builder<'_> {
         if site.satisfy_any {
             route.annotate("satisfy", "any");
         }
+    }
+
+    fn tokens(&mut self) {
+        let Self { cluster: Cluster { issuer, .. }, rng, site, route, .. } = self;
+        if !one_in(rng, 3) {
+            return;
+        }
+        route.annotate("jwt-issuer", &issuer.url).annotate("jwt-audiences", &site.host);
+        route
+            .annotate("jwt-required-claims", "role = staff")
+            .annotate("jwt-claim-headers", "X-Subject: sub, X-Team: team");
+        let (field, scheme) = if site.password.is_some() {
+            route.annotate("jwt-source", "header X-Token");
+            ("x-token", "")
+        } else {
+            ("authorization", "Bearer ")
+        };
+        let claims = json!({"aud": site.host, "role": "staff"});
+        let with = |name: &str, value| {
+            let mut claims = claims.clone();
+            claims[name] = value;
+            issuer.token(claims)
+        };
+        let forged = ["first", "unknown"].map(|key| Signer::new(key).sign(&issuer.claims(claims.clone())));
+        let invalid = [with("aud", json!("shop")), with("role", json!("guest")), with("exp", json!(1))];
+        let invalid = invalid.iter().chain(&forged).map(|token| format!("{scheme}{token}")).collect();
+        site.tokens = Some(Tokens { field, valid: format!("{scheme}{}", issuer.token(claims)), invalid });
+
+        let origin = "jwt-claim-headers";
+        let value = if site.satisfy_any { Value::Own } else { Value::Exactly("ann".into()) };
+        site.backend_headers
+            .extend([Header { name: "x-subject", value, origin }, rule("x-team", "", origin)]);
+        // The route of the public page has the same login service, but no such annotation.
+        site.login_headers.extend((!site.has_public_page).then(|| rule("x-subject", "", origin)));
     }
 
     fn header_rules(&mut self) {

@@ -5,7 +5,7 @@ use fastrand::Rng;
 use md5::{Digest, Md5};
 
 use super::cluster::{DIGEST, DIGEST_HOST};
-use super::model::{Credentials, Expectation, Password, Site, forged};
+use super::model::{Credentials, Expectation, Password, Site, Tokens, forged};
 use crate::properties::client::{Certificate, Client, OFFICE, Outcome, PASSWORD, Probe, Protocol};
 use crate::properties::{one_in, pick};
 
@@ -42,7 +42,7 @@ const DISGUISED_PATHS: &[&str] = &[
 /// Strangers have a session for `other_host`.
 pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
     let stranger = Credentials::default();
-    let user = Credentials { address: true, password: true, session: true, certificate: true };
+    let user = Credentials { address: true, token: true, password: true, session: true, certificate: true };
     let mut visits = Vec::new();
     // The language changes, so that cached refusals of the first strangers do not hide a leak to the later ones.
     for (has, language) in [(stranger, "de"), (user, "en"), (stranger, "en")] {
@@ -51,9 +51,9 @@ pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
         }
     }
     for _ in 0..4 {
-        let [address, password, session, certificate] = [(); 4].map(|()| !one_in(rng, 3));
+        let [address, token, password, session, certificate] = [(); 5].map(|()| !one_in(rng, 3));
         let (has, protocol) =
-            (Credentials { address, password, session, certificate }, pick(rng, &Protocol::ALL));
+            (Credentials { address, token, password, session, certificate }, pick(rng, &Protocol::ALL));
         visits.push(visit(rng, site, other_host, has, protocol, "en"));
     }
     if site.has_public_page {
@@ -84,9 +84,13 @@ fn visit(
     if has.certificate {
         probe.peer.certificate = Some(Certificate::Trusted);
     }
+    let tokens = site.tokens.as_ref().filter(|_| has.token || !one_in(rng, 4));
+    if let Some(Tokens { field, valid, invalid }) = tokens {
+        probe.field(*field, if has.token { valid } else { &invalid[rng.usize(..invalid.len())] });
+    }
     if has.password && site.password == Some(Password::Basic) {
         probe.field("authorization", PASSWORD);
-    } else if !has.password && one_in(rng, 3) {
+    } else if !has.password && tokens.is_none_or(|it| it.field != "authorization") && one_in(rng, 3) {
         probe.field("authorization", "Basic YW5uOndyb25n");
     }
     let mut cookies = vec![format!("lang={language}")];

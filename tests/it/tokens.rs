@@ -1,0 +1,255 @@
+//! Routes that require a JSON Web Token. `properties::access` combines them with all other features.
+
+use std::sync::{Arc, Mutex};
+
+use portcullis::testing::backend::{After, Backend};
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::eventually;
+use portcullis::testing::message::{Request, Response};
+use portcullis::testing::wire::Wire;
+use portcullis_base::clock;
+use portcullis_tokens::testing::Signer;
+use serde_json::{Value, json};
+
+use crate::gateway::{Gateway, Setup};
+use crate::manifests::Ingress;
+use crate::verdicts::api;
+
+/// An issuer with a discovery document.
+pub struct Issuer {
+    pub url: String,
+    pub server: Backend,
+    signer: Signer,
+    /// `None` makes the server fail.
+    published: Arc<Mutex<Option<String>>>,
+}
+
+impl Issuer {
+    pub fn start() -> Self {
+        Self::with_tls(None)
+    }
+
+    fn with_tls(pair: Option<&PemPair>) -> Self {
+        let (signer, origin) =
+            (Signer::new("first"), if pair.is_some() { "https://localhost" } else { "http://127.0.0.1" });
+        let published = Arc::new(Mutex::new(Some(signer.key_set())));
+        let keys = published.clone();
+        let handler = move |request: &mut Request, wire: &mut Wire| {
+            let url = format!("{origin}:{}", request.field("host").unwrap().rsplit_once(':').unwrap().1);
+            let (status, body) = match (keys.lock().unwrap().clone(), &*request.target) {
+                (Some(_), "/.well-known/openid-configuration") => {
+                    (200, json!({"issuer": url, "jwks_uri": format!("{url}/keys")}).to_string())
+                }
+                (Some(keys), "/keys") => (200, keys),
+                _ => (500, String::new()),
+            };
+            _ = wire.send(format!("HTTP/1.1 {status} \r\nContent-Length: {}\r\n\r\n{body}", body.len()));
+            After::Close
+        };
+        let server = match pair {
+            Some(pair) => Backend::secured(pair, handler),
+            None => Backend::on_request(handler),
+        };
+        Self { url: format!("{origin}:{}", server.address().port()), server, signer, published }
+    }
+
+    /// `changes` replace the claims of a valid token for the audience `shop`.
+    pub fn claims(&self, changes: Value) -> Value {
+        let mut claims = json!({"iss": self.url, "aud": "shop", "sub": "ann", "exp": clock::now() + 86_400});
+        claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        claims
+    }
+
+    pub fn token(&self, changes: Value) -> String {
+        self.signer.sign(&self.claims(changes))
+    }
+
+    pub fn key_set(&self) -> String {
+        self.signer.key_set()
+    }
+
+    fn publish(&self, keys: Option<String>) {
+        *self.published.lock().unwrap() = keys;
+    }
+
+    fn ingress(&self, name: &str) -> Ingress {
+        site(name).own_annotation("jwt-issuer", &self.url).own_annotation("jwt-audiences", "shop")
+    }
+}
+
+fn site(name: &str) -> Ingress {
+    Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web")
+}
+
+fn ask(gateway: &Gateway, name: &str, fields: &str) -> Response {
+    gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: {name}.example\r\n{fields}\r\n"))
+}
+
+fn bearer(token: &str) -> String {
+    format!("Authorization: Bearer {token}\r\n")
+}
+
+#[test]
+fn admits_valid_tokens_and_tells_other_clients_why_not() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let admins = issuer.ingress("admin").own_annotation("jwt-required-claims", "realm.roles = admin or root");
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(
+            &issuer
+                .ingress("a")
+                .own_annotation("jwt-claim-headers", "X-User: sub, X-Roles: realm.roles, X-Mail: email"),
+        )
+        .ingress(&admins)
+        .ingress(&issuer.ingress("cookie").own_annotation("jwt-source", "cookie token"))
+        .start();
+    let token = issuer.token(json!({"realm": {"roles": ["dev", "ops"]}}));
+    // The second comes from the cache.
+    for _ in 0..2 {
+        assert_eq!(
+            ask(&gateway, "a", &(bearer(&token) + "X-User: root\r\nX-Mail: root@a.example\r\n")).status,
+            200
+        );
+        let seen = backend.requests().pop().unwrap();
+        assert_eq!(
+            ["x-user", "x-roles", "x-mail"].map(|name| seen.field(name)),
+            [Some("ann"), Some("dev,ops"), None]
+        );
+        assert_eq!(seen.field("authorization"), Some(&*format!("Bearer {token}")));
+    }
+    assert_eq!(ask(&gateway, "cookie", &format!("Cookie: a=b; token={token}\r\n")).status, 200);
+
+    let invalid = "Bearer error=\"invalid_token\"";
+    for (name, fields, status, challenge, text) in [
+        ("a", String::new(), 401, "Bearer", "authentication required"),
+        ("cookie", bearer(&token), 401, "Bearer", "authentication required"),
+        ("a", bearer(&issuer.token(json!({"exp": 1}))), 401, invalid, "expired"),
+        ("a", bearer(&issuer.token(json!({"aud": "blog"}))), 401, invalid, "audience"),
+        ("a", bearer(&Signer::new("first").sign(&issuer.claims(json!({})))), 401, invalid, "signature"),
+        ("admin", bearer(&token), 403, "Bearer error=\"insufficient_scope\"", "realm.roles"),
+    ] {
+        let response = ask(&gateway, name, &fields);
+        assert_eq!(
+            (response.status, response.field("www-authenticate")),
+            (status, Some(challenge)),
+            "{text}"
+        );
+        assert!(response.text().contains(text), "{}", response.text());
+    }
+    assert_eq!((backend.requests().len(), issuer.server.requests().len()), (3, 2));
+    let reasons = ["token_missing", "token_invalid", "claim_missing"];
+    eventually("the reasons are logged", || reasons.iter().all(|reason| gateway.log().contains(reason)));
+    assert!(!gateway.log().contains("eyJ"), "the start of a header or a payload");
+
+    let explained = api(&gateway, "explain?client=127.0.0.1&url=http://admin.example/");
+    assert_eq!(explained["status"], 401);
+    assert!(explained.to_string().contains("for the audience shop is required, with the claims realm.roles"));
+}
+
+#[test]
+fn follows_a_new_key_and_outlasts_an_outage_and_a_restart() {
+    let (backend, issuer, next) = (Backend::echo(), Issuer::start(), Signer::new("next"));
+    let gateway =
+        Setup::new().workers(2).service("web", &[backend.address()]).ingress(&issuer.ingress("a")).start();
+    let status = |token: &str| ask(&gateway, "a", &bearer(token)).status;
+    let old = issuer.token(json!({}));
+    assert_eq!(status(&old), 200);
+
+    issuer.publish(Some(next.key_set()));
+    assert_eq!(status(&next.sign(&issuer.claims(json!({})))), 200, "the first request with the new key");
+    eventually("the cached token of the withdrawn key is rejected", || status(&old) == 401);
+
+    issuer.publish(None);
+    gateway.restart();
+    assert_eq!(status(&old), 401);
+    eventually("a failed fetch", || gateway.log().contains("the last ones stay in use"));
+    assert_eq!(status(&next.sign(&issuer.claims(json!({"sub": "bob"})))), 200);
+}
+
+#[test]
+fn keys_come_only_from_a_verified_server() {
+    let (backend, authority) = (Backend::echo(), Authority::new("login"));
+    let issuer = Issuer::with_tls(Some(&authority.leaf(&["localhost"]).issue()));
+    let ca = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ca"}, "stringData": {"ca.crt": authority.pem()}});
+    let direct = site("direct")
+        .own_annotation("jwt-issuer", "not-a-url")
+        .own_annotation("jwt-audiences", "*")
+        .own_annotation("jwt-jwks-url", &format!("{}/keys", issuer.url))
+        .own_annotation("jwt-ca-secret", "ca");
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .manifest(ca.to_string())
+        .ingress(&issuer.ingress("private").own_annotation("jwt-ca-secret", "ca"))
+        .ingress(&issuer.ingress("public"))
+        .ingress(&direct)
+        .start();
+    let status = |name, changes| ask(&gateway, name, &bearer(&issuer.token(changes))).status;
+    assert_eq!(status("private", json!({})), 200);
+    assert_eq!(status("direct", json!({"iss": "not-a-url", "aud": "other"})), 200);
+    assert_eq!(status("public", json!({})), 503);
+    let is_logged = |text| gateway.log().contains(text);
+    eventually("the cause is logged", || is_logged("provider_unavailable") && is_logged("unknown authority"));
+}
+
+#[test]
+fn bad_configuration_closes_the_route_and_says_why() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let with = |name, annotation, value| issuer.ingress(name).own_annotation(annotation, value);
+    let cases = [
+        (site("n0").own_annotation("jwt-issuer", &issuer.url), "jwt-issuer requires jwt-audiences"),
+        (site("n1").own_annotation("jwt-audiences", "shop"), "require jwt-issuer"),
+        (
+            site("n2").own_annotation("jwt-issuer", "me").own_annotation("jwt-audiences", "*"),
+            "scheme is not http",
+        ),
+        (with("n3", "jwt-required-claims", "role != guest"), "jwt-required-claims must be"),
+        (with("n4", "jwt-required-claim", "role = admin"), "did you mean jwt-required-claims?"),
+        (with("n5", "jwt-claim-headers", "Host: sub"), "jwt-claim-headers must be"),
+        (with("n6", "jwt-ca-secret", "absent"), "Secret default/absent does not exist"),
+    ];
+    let setup = Setup::new().service("web", &[backend.address()]);
+    let gateway = cases.iter().fold(setup, |setup, (ingress, _)| setup.ingress(ingress)).start();
+    let diagnostics = gateway.admin("/api/v1/diagnostics");
+    for (number, (_, text)) in cases.iter().enumerate() {
+        assert_eq!(
+            ask(&gateway, &format!("n{number}"), &bearer(&issuer.token(json!({})))).status,
+            503,
+            "{text}"
+        );
+        assert!(diagnostics.contains(text), "{text}: {diagnostics}");
+    }
+    assert_eq!(issuer.server.connections(), 0);
+}
+
+#[test]
+fn nothing_that_lifts_a_login_of_ingress_nginx_lifts_the_token() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let redirecting = Backend::answering(
+        "HTTP/1.1 200 OK\r\nX-Accel-Redirect: /file\r\nContent-Length: 0\r\n\r\n",
+        After::KeepAlive,
+    );
+    let location = "location /inner { auth_request off; auth_basic off; proxy_pass http://web.default.svc; }";
+    let protected =
+        issuer.ingress("a").annotation("enable-cors", "true").annotation("configuration-snippet", location);
+    let gateway = Setup::new()
+        .setting("controller-class: k8s.io/ingress-nginx\nno-auth-locations: /open")
+        .service("web", &[backend.address()])
+        .service("redirecting", &[redirecting.address()])
+        .ingress(&protected.path("Prefix", "/open", "web"))
+        .ingress(&Ingress::new("download", "a.example").path("Prefix", "/download", "redirecting"))
+        .start();
+    let token = bearer(&issuer.token(json!({})));
+    for path in ["/open", "/inner", "/download"] {
+        let status = |fields| {
+            gateway.client().ask(format!("GET {path} HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n")).status
+        };
+        assert_eq!((status(""), status(&token)), (401, 200), "{path}");
+    }
+    let origin = "Origin: https://b.example\r\n";
+    let preflight = format!(
+        "OPTIONS / HTTP/1.1\r\nHost: a.example\r\n{origin}Access-Control-Request-Method: PUT\r\n\r\n"
+    );
+    assert_eq!(gateway.client().ask(preflight).status, 204);
+    assert_eq!(ask(&gateway, "a", origin).field("access-control-allow-origin"), Some("*"));
+    assert_eq!(backend.requests().len(), 3);
+}
