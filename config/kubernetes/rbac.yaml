@@ -61,7 +61,7 @@ rules:
   resources: [pods]
   verbs: [list, watch]
 - apiGroups: [security.istio.io]
-  resources: [peerauthentications, authorizationpolicies]
+  resources: [peerauthentications, authorizationpolicies, requestauthentications]
   verbs: [list, watch]
 - apiGroups: [security.istio.io]
   resources: [authorizationpolicies/status]

@@ -36,3 +36,22 @@ spec:
           spec: { type: object, x-kubernetes-preserve-unknown-fields: true }
           status: { type: object, x-kubernetes-preserve-unknown-fields: true }
     subresources: { status: {} }
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: { name: requestauthentications.security.istio.io }
+spec:
+  group: security.istio.io
+  scope: Namespaced
+  names: { kind: RequestAuthentication, plural: requestauthentications, singular: requestauthentication }
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec: { type: object, x-kubernetes-preserve-unknown-fields: true }
+          status: { type: object, x-kubernetes-preserve-unknown-fields: true }
+    subresources: { status: {} }

@@ -18,7 +18,7 @@ const WEB: &str = "spiffe://cluster.local/ns/mesh/sa/web";
 
 pub fn apply_crds(plane: &ControlPlane) {
     plane.apply(CRDS);
-    for kind in ["peerauthentications", "authorizationpolicies"] {
+    for kind in ["peerauthentications", "authorizationpolicies", "requestauthentications"] {
         let crd = format!("crd/{kind}.security.istio.io");
         plane.kubectl(&["wait", "--for=condition=Established", "--timeout=60s", &crd]);
     }
@@ -127,7 +127,7 @@ fn enforces_policies_while_their_kinds_exist() {
     assert_eq!(mesh.gateway.status()["policies"]["dangling"], 0);
     let diagnostics = mesh.gateway.general_diagnostics();
     let absent: Vec<_> = diagnostics.iter().filter(|(_, reason, _)| reason == "KindNotFound").collect();
-    assert_eq!(absent.len(), 2, "{diagnostics:?}");
+    assert_eq!(absent.len(), 3, "{diagnostics:?}");
     assert!(absent.iter().all(|(severity, ..)| severity == "info"), "{absent:?}");
     let is_absent = |gateway: &Gateway, kind: &str| {
         let status = gateway.status();
@@ -143,7 +143,7 @@ fn enforces_policies_while_their_kinds_exist() {
     );
     mesh.expect(403, 200);
     // The kinds are detected separately.
-    eventually("both kinds are there", || {
+    eventually("all kinds are there", || {
         let diagnostics = mesh.gateway.general_diagnostics();
         if diagnostics.iter().any(|(_, reason, _)| reason == "KindNotFound") {
             Err(format!("{diagnostics:?}"))

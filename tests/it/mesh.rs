@@ -9,6 +9,7 @@ mod services;
 mod setup;
 mod waypoint;
 mod waypoint_policies;
+mod waypoint_tokens;
 
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

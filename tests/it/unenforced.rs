@@ -81,6 +81,9 @@ fn warns_of_policies_of_other_implementations() {
         let [message] = &found(kind, spec)[..] else { panic!("{kind}") };
         assert!(message.contains(&format!("{kind} default/staff")) && message.contains(target), "{message}");
     }
+    let tokens = "{apiVersion: security.istio.io/v1, kind: RequestAuthentication, metadata: {name: staff},
+        spec: {targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]}}";
+    assert!(warnings("OF_ROUTE", "", tokens).concat().contains("Gateway default/edge is not a waypoint"));
     assert_eq!(found("VerticalPodAutoscaler", "targetRef: {kind: Deployment, name: web}"), [""; 0]);
     assert_eq!(found("DNSPolicy", "targetRef: {kind: Gateway, name: edge}"), [""; 0]);
 }

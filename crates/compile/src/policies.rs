@@ -113,7 +113,9 @@ impl Policies {
         if let Some(targets) = &policy.targets {
             let compiled = Arc::new(TargetedPolicy::new(mesh, policy));
             [&compiled.http, &compiled.tcp].into_iter().for_each(|it| self.targeted_graphs.add(it));
-            for target in targets.iter().filter_map(|target| Target::of(mesh, &name.namespace, target)) {
+            for target in
+                targets.iter().filter_map(|target| Target::of(&mesh.root_namespace, &name.namespace, target))
+            {
                 self.targeted.entry(target).or_default().push(compiled.clone());
             }
             let object = ObjectRef::new(Kind::AuthorizationPolicy, name);

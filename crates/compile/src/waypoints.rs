@@ -3,6 +3,7 @@
 //! All waypoints share the HBONE port. The destination of a tunnel determines the policies.
 
 mod status;
+mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
-use portcullis_snapshot::mesh_services::Waypoint;
+use portcullis_snapshot::mesh_services::{Waypoint, WaypointRoutes};
 use portcullis_snapshot::policies::{SharedGraphs, WorkloadPolicies};
 use portcullis_store::objects::gateway::{AllowedNamespaces, ListenerSpec};
 use portcullis_store::objects::{Gateway, GatewayClass, Kind, Metadata, ObjectName};
@@ -20,6 +21,7 @@ use super::Compiled;
 use super::policies::{Policies, Target, TargetedPolicy};
 use super::report::Subject;
 pub(super) use status::AllAssessments;
+pub(super) use tokens::Authentications;
 
 const USE_WAYPOINT: &str = "istio.io/use-waypoint";
 const USE_WAYPOINT_NAMESPACE: &str = "istio.io/use-waypoint-namespace";
@@ -63,7 +65,13 @@ impl Compiled {
         }
         if all || changes.policies {
             let mut found = self.waypoints.diagnose();
-            found.extend(self.waypoints.unenforced(store, settings, self.policies.policies()));
+            self.authentications = Authentications::new(store, settings, &mut found);
+            found.extend(self.waypoints.unenforced(
+                store,
+                settings,
+                self.policies.policies(),
+                &self.authentications,
+            ));
             self.report.set(Subject::Waypoints, found);
         }
         let has_moved =
@@ -92,18 +100,21 @@ impl Compiled {
                     (Some(Arc::new(Waypoint::Other)), vec![not_allowed(service, gateway)])
                 }
                 Binding::Own(gateway) => {
-                    let policies = self.policies.policies().targeting(&[
+                    let targets = [
                         Target::Service(service.clone()),
                         Target::Gateway(gateway.metadata.name.clone()),
                         Target::GatewayClass(gateway.class.as_str().into()),
-                    ]);
-                    let names: Vec<_> = policies.keys().copied().collect();
+                    ];
+                    let policies = self.policies.policies().targeting(&targets);
+                    let tokens = self.authentications.targeting(&targets);
+                    let names = (policies.keys().copied().collect::<Vec<_>>(), tokens.names());
                     let graphs = &self.policies.policies().targeted_graphs;
-                    let waypoint = by_policies.entry(names).or_insert_with(|| enforcing(&policies, graphs));
-                    (
-                        Some(waypoint.clone()),
-                        policies.values().flat_map(|it| it.diagnostics.clone()).collect(),
-                    )
+                    let waypoint = by_policies.entry(names).or_insert_with(|| {
+                        let routes = self.snapshot.mesh_services.routes.as_ref();
+                        enforcing(&policies, graphs, routes.and_then(|usual| tokens.routes(usual)))
+                    });
+                    let found = policies.values().flat_map(|it| it.diagnostics.clone());
+                    (Some(waypoint.clone()), found.chain(tokens.diagnose(service)).collect())
                 }
             };
             found.extend(super::mesh_services::diagnose(store, service));
@@ -140,7 +151,13 @@ impl Waypoints {
     }
 
     /// Reports the policies that target a Gateway of this controller other than a waypoint.
-    fn unenforced(&self, store: &Store, settings: &Settings, policies: &Policies) -> Vec<Diagnostic> {
+    fn unenforced(
+        &self,
+        store: &Store,
+        settings: &Settings,
+        policies: &Policies,
+        authentications: &Authentications,
+    ) -> Vec<Diagnostic> {
         let classes = store.gateways().classes().filter(|it| it.controller == settings.gateway_controller);
         let classes: BTreeSet<_> = classes.map(|class| &*class.metadata.name.name).collect();
         let mut found = Vec::new();
@@ -150,12 +167,15 @@ impl Waypoints {
                 continue;
             }
             let targets = [Target::Gateway(name.clone()), Target::GatewayClass(class.into())];
-            found.extend(policies.targeting(&targets).into_keys().map(|policy| {
+            let policies = policies.targeting(&targets).into_keys().map(|it| (Kind::AuthorizationPolicy, it));
+            let tokens = authentications.targeting(&targets).names();
+            let tokens = tokens.into_iter().map(|it| (Kind::RequestAuthentication, it));
+            found.extend(policies.chain(tokens).map(|(kind, policy)| {
                 let message = format!(
                     "Gateway {name} is not a waypoint, so its routes are served without the policy. Set annotations \
                      that do the same (docs/gateway-api.md)."
                 );
-                let object = ObjectRef::new(Kind::AuthorizationPolicy, policy);
+                let object = ObjectRef::new(kind, policy);
                 Diagnostic::new(Severity::Warning, object, "spec.targetRefs", "UnenforcedPolicy", message)
             }));
         }
@@ -236,10 +256,15 @@ fn named_by(labelled: &Metadata, service: &ObjectName) -> Option<ObjectName> {
     Some(ObjectName::new(namespace, name.as_str()))
 }
 
-fn enforcing(policies: &BTreeMap<&ObjectName, &TargetedPolicy>, graphs: &SharedGraphs) -> Arc<Waypoint> {
+fn enforcing(
+    policies: &BTreeMap<&ObjectName, &TargetedPolicy>,
+    graphs: &SharedGraphs,
+    routes: Option<WaypointRoutes>,
+) -> Arc<Waypoint> {
     Arc::new(Waypoint::Own {
         http: WorkloadPolicies::sharing(policies.values().map(|policy| policy.http.clone()), graphs).into(),
         tcp: WorkloadPolicies::sharing(policies.values().map(|policy| policy.tcp.clone()), graphs).into(),
+        routes,
     })
 }
 

@@ -195,7 +195,7 @@ fn same(before: &[Workload], after: &[Workload]) -> bool {
     before.len() == after.len() && before.iter().zip(after).all(same)
 }
 
-fn outdated<'a>(kind: Kind, names: impl Iterator<Item = &'a ObjectName>) -> Vec<Diagnostic> {
+pub(super) fn outdated<'a>(kind: Kind, names: impl Iterator<Item = &'a ObjectName>) -> Vec<Diagnostic> {
     let message = "the newest version is invalid, so the last valid one stays in use until it is fixed";
     let diagnostic =
         |name| Diagnostic::new(Severity::Warning, ObjectRef::new(kind, name), "", LAST_GOOD_STAYS, message);

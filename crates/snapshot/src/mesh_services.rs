@@ -1,5 +1,6 @@
 //! Services as destinations of HBONE tunnels. Empty without an HBONE port.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ pub struct MeshServices {
     pub by_name: SharedMap<ObjectName, Arc<MeshService>>,
     /// By ClusterIP.
     pub by_address: SharedMap<IpAddr, ObjectName>,
-    /// The routes of all requests at a waypoint.
+    /// The routes of requests at a waypoint, unless their Service has its own.
     pub routes: Option<WaypointRoutes>,
 }
 
@@ -24,6 +25,12 @@ pub struct MeshServices {
 pub struct WaypointRoutes {
     pub http1: Arc<Route>,
     pub http2: Arc<Route>,
+}
+
+impl fmt::Debug for WaypointRoutes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("WaypointRoutes").field(&self.http1.policy.mesh_tokens).finish()
+    }
 }
 
 pub struct MeshService {
@@ -51,8 +58,9 @@ pub enum AppProtocol {
 /// The waypoint that a Service names with `istio.io/use-waypoint`.
 #[derive(Debug)]
 pub enum Waypoint {
-    /// This gateway, with the policies for HTTP requests and for other connections.
-    Own { http: Box<WorkloadPolicies>, tcp: Box<WorkloadPolicies> },
+    /// This gateway, with the policies for HTTP requests and for other connections. A Service with a
+    /// RequestAuthentication has routes of its own.
+    Own { http: Box<WorkloadPolicies>, tcp: Box<WorkloadPolicies>, routes: Option<WaypointRoutes> },
     /// Tunnels are denied, because they would bypass its policies.
     Other,
 }
@@ -64,11 +72,16 @@ impl MeshServices {
 }
 
 impl Waypoint {
+    pub fn routes(&self) -> Option<&WaypointRoutes> {
+        if let Self::Own { routes, .. } = self { routes.as_ref() } else { None }
+    }
+
     /// Whether both make the same decisions.
     pub fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Own { http, tcp }, Self::Own { http: other_http, tcp: other_tcp }) => {
-                http.is_same(other_http) && tcp.is_same(other_tcp)
+            (Self::Own { http, tcp, .. }, Self::Own { http: other_http, tcp: other_tcp, .. }) => {
+                let [ours, theirs] = [self, other].map(|it| it.routes().map(|routes| &routes.http1.policy));
+                http.is_same(other_http) && tcp.is_same(other_tcp) && ours == theirs
             }
             (Self::Other, Self::Other) => true,
             _ => false,

@@ -20,7 +20,7 @@ use super::limits::{DownloadRate, Limits};
 use super::mirror::Mirrors;
 use super::passwords::PasswordAuth;
 use super::retries::RetryRules;
-use super::tokens::TokenAuth;
+use super::tokens::{MeshTokens, TokenAuth};
 
 /// Declares [`RoutePolicy`] and [`StatedPolicy`] from lines of the form `name: Type = default`.
 macro_rules! options {
@@ -115,6 +115,8 @@ options! {
         sources: Option<Arc<SourceRanges>> = None,
         /// The JSON Web Token that requests need.
         token: Option<Arc<TokenAuth>> = None,
+        /// At a waypoint: the tokens that requests may have.
+        mesh_tokens: Option<Arc<MeshTokens>> = None,
         /// Basic or digest authentication.
         auth: Option<Arc<PasswordAuth>> = None,
         /// The service that authenticates requests, if any.
@@ -137,15 +139,19 @@ options! {
 }
 
 impl RoutePolicy {
-    /// Whether a client must prove who it is.
+    /// Whether a client must pass a rule that checks its credentials.
     #[inline]
     pub fn authenticates(&self) -> bool {
-        self.token.is_some() || self.auth.is_some() || self.external_auth.is_some()
+        self.token.is_some()
+            || self.mesh_tokens.is_some()
+            || self.auth.is_some()
+            || self.external_auth.is_some()
     }
 
     /// The request fields in which the backend learns who the client is. No client may send them.
     pub fn identity_fields(&self) -> impl Iterator<Item = &HeaderName> {
         let of_token = self.token.iter().flat_map(|auth| &auth.fields).map(|(name, _)| name);
+        let of_token = of_token.chain(self.mesh_tokens.iter().flat_map(|tokens| &tokens.reserved));
         of_token.chain(self.external_auth.iter().flat_map(|auth| &auth.response_fields))
     }
 }

@@ -1,8 +1,9 @@
-//! Routes that require a JSON Web Token (`jwt-issuer`).
+//! JSON Web Tokens: on routes that require one (`jwt-issuer`), and at a waypoint (`RequestAuthentication`).
 
 use std::sync::Arc;
 
 use http::HeaderName;
+use http::header::AUTHORIZATION;
 use portcullis_tokens::claims::ClaimName;
 use portcullis_tokens::rules::ClaimRules;
 use portcullis_tokens::token::Audiences;
@@ -28,4 +29,60 @@ pub enum TokenSource {
     /// With the text that precedes the token.
     Field(HeaderName, Box<str>),
     Cookie(Box<str>),
+}
+
+/// The tokens that a waypoint accepts for a Service. Requests without one pass; only a policy can require it.
+#[derive(Debug, PartialEq)]
+pub struct MeshTokens {
+    pub rules: Box<[(Arc<Provider>, TokenUsage)]>,
+    /// The fields from which some rule removes its token.
+    pub consumed: Box<[HeaderName]>,
+    /// Those, and the fields that some rule writes.
+    pub reserved: Box<[HeaderName]>,
+}
+
+/// An entry of `jwtRules`, without its issuer.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TokenUsage {
+    pub audiences: Audiences,
+    /// Never empty.
+    pub sources: Box<[TokenSource]>,
+    /// `forwardOriginalToken`.
+    pub is_forwarded: bool,
+    /// `outputPayloadToHeader`.
+    pub payload_field: Option<HeaderName>,
+    /// `outputClaimToHeaders`.
+    pub fields: Box<[(HeaderName, ClaimName)]>,
+    /// The claims that policies see as lists of words.
+    pub word_lists: Box<[Box<str>]>,
+}
+
+impl TokenSource {
+    /// `None` for a cookie.
+    pub fn field(&self) -> Option<&HeaderName> {
+        static BEARER: HeaderName = AUTHORIZATION;
+        match self {
+            Self::Bearer => Some(&BEARER),
+            Self::Field(name, _) => Some(name),
+            Self::Cookie(_) => None,
+        }
+    }
+}
+
+impl MeshTokens {
+    pub fn new(rules: Box<[(Arc<Provider>, TokenUsage)]>) -> Self {
+        let usages = rules.iter().map(|(_, usage)| usage);
+        let sources = usages.clone().filter(|usage| !usage.is_forwarded).flat_map(|usage| &usage.sources);
+        let written = usages.flat_map(|it| it.fields.iter().map(|(name, _)| name).chain(&it.payload_field));
+        let (written, read) = (distinct(written), distinct(sources.filter_map(TokenSource::field)));
+        let consumed: Box<[_]> = read.into_iter().filter(|name| !written.contains(name)).collect();
+        Self { reserved: [&*consumed, &written].concat().into(), consumed, rules }
+    }
+}
+
+fn distinct<'a>(names: impl Iterator<Item = &'a HeaderName>) -> Vec<HeaderName> {
+    let mut names: Vec<_> = names.cloned().collect();
+    names.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));
+    names.dedup();
+    names
 }

@@ -102,6 +102,8 @@ impl Resource {
                 ..required
             },
             Kind::PeerAuthentication => policy,
+            // Without them no request has a verified token, so policies that require one deny.
+            Kind::RequestAuthentication => Self { mesh: true, ..optional },
             Kind::AuthorizationPolicy => Self { has_status: true, ..policy },
             Kind::GatewayClass | Kind::Gateway | Kind::ListenerSet | Kind::BackendTlsPolicy => {
                 Self { has_status: true, ..optional }
@@ -125,7 +127,10 @@ impl Resource {
 
     /// Whether its objects can apply to the whole mesh.
     fn is_policy(&self) -> bool {
-        matches!(self.kind, Kind::PeerAuthentication | Kind::AuthorizationPolicy)
+        matches!(
+            self.kind,
+            Kind::PeerAuthentication | Kind::AuthorizationPolicy | Kind::RequestAuthentication
+        )
     }
 }
 

@@ -41,6 +41,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_settings::snippets::places::Place;
 
 pub use documentation::documentation;
+pub(crate) use external_auth::identity_field;
 pub use external_auth::{global_login, service_of_url};
 pub use health_check::{health_check, health_check_of_grpc};
 pub use options::{AnnotationOptions, NGINX_PREFIX};

@@ -41,7 +41,8 @@ use gateways::GatewayObjects;
 use index::Index;
 use objects::{
     AuthorizationPolicy, ConfigMap, EndpointSlice, IngressClass, Kind, Namespace, Object, ObjectName,
-    PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, Secret, Service,
+    PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy, RequestAuthentication,
+    Secret, Service,
 };
 pub use policies::PolicyTable;
 use shared_variables::SharedVariables;
@@ -116,6 +117,7 @@ pub struct Store {
     peer_authentications: PolicyTable<PeerAuthentication>,
     pods: Table<Pod>,
     ready_policies: PolicyTable<ReadyPolicy>,
+    request_authentications: PolicyTable<RequestAuthentication>,
     secrets: Table<Secret>,
     services: Table<Service>,
     staples: HashMap<[u8; 32], Arc<OcspStatus>>,
@@ -225,6 +227,10 @@ impl Store {
 
     pub fn authorization_policies(&self) -> &PolicyTable<AuthorizationPolicy> {
         &self.authorization_policies
+    }
+
+    pub fn request_authentications(&self) -> &PolicyTable<RequestAuthentication> {
+        &self.request_authentications
     }
 
     pub fn peer_authentications(&self) -> &PolicyTable<PeerAuthentication> {

@@ -25,6 +25,7 @@ pub mod policy_document;
 pub mod raw;
 mod ready_policy;
 pub mod reference_grant;
+mod request_authentication;
 mod secret;
 mod selector;
 mod service;
@@ -59,6 +60,7 @@ pub use portcullis_base::names::kind::Kind;
 pub use portcullis_base::names::object::{ObjectName, PortProtocol, ServicePortRef, is_label, is_subdomain};
 pub use ready_policy::ReadyPolicy;
 pub use reference_grant::ReferenceGrant;
+pub use request_authentication::RequestAuthentication;
 pub use secret::{Authorities, PairFields, Secret, SecretOrigin, TICKET_KEYS_TYPE, UserLists};
 pub use service::{Service, ServiceKind, ServicePort};
 
@@ -93,6 +95,7 @@ with_kinds!(objects {
     PeerAuthentication(PeerAuthentication),
     Pod(Pod),
     ReferenceGrant(ReferenceGrant),
+    RequestAuthentication(RequestAuthentication),
     Secret(Secret),
     Service(Service),
 });

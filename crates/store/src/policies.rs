@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::objects::{AuthorizationPolicy, ObjectName, PeerAuthentication, ReadyPolicy};
+use super::objects::{
+    AuthorizationPolicy, ObjectName, PeerAuthentication, ReadyPolicy, RequestAuthentication,
+};
 
 pub trait Policy: PartialEq {
     fn name(&self) -> &ObjectName;
@@ -89,6 +91,16 @@ impl Policy for ReadyPolicy {
 }
 
 impl Policy for PeerAuthentication {
+    fn name(&self) -> &ObjectName {
+        &self.metadata.name
+    }
+
+    fn refused(&self) -> bool {
+        self.refused
+    }
+}
+
+impl Policy for RequestAuthentication {
     fn name(&self) -> &ObjectName {
         &self.metadata.name
     }

@@ -33,6 +33,9 @@ impl Store {
         match object {
             Object::AuthorizationPolicy(new) => self.changes.policies |= self.authorization_policies.put(new),
             Object::PeerAuthentication(new) => self.changes.policies |= self.peer_authentications.put(new),
+            Object::RequestAuthentication(new) => {
+                self.changes.policies |= self.request_authentications.put(new)
+            }
             Object::ReadyPolicy(new) => self.changes.policies |= self.ready_policies.put(new),
             Object::UnreadablePolicy(Kind::PeerAuthentication, _) => {
                 self.changes.policies |= self.peer_authentications.put_unreadable(name);
@@ -80,6 +83,7 @@ impl Store {
             Kind::Authorization => self.changes.policies |= self.ready_policies.remove(name),
             Kind::AuthorizationPolicy => self.changes.policies |= self.authorization_policies.remove(name),
             Kind::PeerAuthentication => self.changes.policies |= self.peer_authentications.remove(name),
+            Kind::RequestAuthentication => self.changes.policies |= self.request_authentications.remove(name),
             Kind::BackendTlsPolicy
             | Kind::Gateway
             | Kind::GatewayClass

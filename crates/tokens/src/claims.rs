@@ -63,6 +63,29 @@ impl Claims {
         }
     }
 
+    /// The string at `path`, or the strings of the list there.
+    pub fn strings_at(&self, path: &[Box<str>]) -> impl Iterator<Item = &str> {
+        let outer = path.split_first().and_then(|(first, rest)| Some((self.0.get(&**first)?, rest)));
+        let value = outer.and_then(|(outer, rest)| rest.iter().try_fold(outer, |it, name| it.get(&**name)));
+        value.into_iter().flat_map(items).filter_map(Value::as_str)
+    }
+
+    /// Turns a string into the list of its words. Dots in `name` lead into objects.
+    pub fn split_into_words(&mut self, name: &str) {
+        let mut path = name.split('.');
+        let outer = path.next().and_then(|first| self.0.get_mut(first));
+        if let Some(value) = outer.and_then(|outer| path.try_fold(outer, |it, name| it.get_mut(name)))
+            && let Some(text) = value.as_str()
+        {
+            *value = text.split_ascii_whitespace().collect();
+        }
+    }
+
+    /// Roughly the bytes of memory that they take.
+    pub fn size(&self) -> usize {
+        size_of_object(&self.0)
+    }
+
     /// A claim for a header field. The items of a list are separated by commas, so their own are escaped. A value is
     /// left out if a recipient would read another one: with control characters or outer whitespace.
     pub fn field_value(&self, name: &ClaimName) -> Option<HeaderValue> {
@@ -76,6 +99,25 @@ impl Claims {
             value => scalar(value).filter(is_exact)?.into_owned(),
         };
         HeaderValue::try_from(text).ok().filter(|value| !value.is_empty())
+    }
+}
+
+/// The items of a list, or else the value itself.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
+fn size_of_object(members: &Map<String, Value>) -> usize {
+    // Even one member takes a whole node of a B-tree.
+    640 + members.iter().map(|(name, value)| 48 + name.len() + size_of_value(value)).sum::<usize>()
+}
+
+fn size_of_value(value: &Value) -> usize {
+    48 + match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(size_of_value).sum(),
+        Value::Object(members) => size_of_object(members),
+        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
     }
 }
 

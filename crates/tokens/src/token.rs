@@ -6,11 +6,13 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value};
 
-use crate::claims::Claims;
+use crate::claims::{Claims, items};
 use crate::keys::{Algorithm, KeySet};
 
 /// In bytes. An ID token with 100 groups has about 6,000.
 pub const MAX_TOKEN: usize = 32 * 1024;
+/// Bytes of memory for the claims of a token. Nested objects take a hundred times their text.
+const MAX_CLAIMS: usize = 256 * 1024;
 /// Seconds by which `nbf` may be in the future, because the issuer's clock may be ahead.
 pub const CLOCK_SKEW: i64 = 60;
 /// Signature checks for one token. There are several if the token or the keys have no key ID.
@@ -20,7 +22,7 @@ const MAX_ATTEMPTS: usize = 8;
 pub enum TokenError {
     #[error("not a signed JWT")]
     Malformed,
-    #[error("longer than {MAX_TOKEN} bytes")]
+    #[error("longer than {MAX_TOKEN} bytes, or with too many claims")]
     TooLarge,
     #[error("unsupported signature algorithm")]
     Algorithm,
@@ -82,6 +84,9 @@ impl<'a> Token<'a> {
             Some(_) => return Err(TokenError::Malformed),
         };
         let claims = Claims::from_json(&decode(payload)?).ok_or(TokenError::Malformed)?;
+        if claims.size() > MAX_CLAIMS {
+            return Err(TokenError::TooLarge);
+        }
         Ok(Self { algorithm, key_id, signed, claims, signature: decode(signature)? })
     }
 
@@ -90,9 +95,8 @@ impl<'a> Token<'a> {
         self.claims.text("iss")
     }
 
-    /// Whether a newer key set of the issuer could remove `error`.
-    pub fn may_need_new_key(&self, error: TokenError) -> bool {
-        error == TokenError::UnknownKey || (error == TokenError::Signature && self.key_id.is_none())
+    pub fn has_key_id(&self) -> bool {
+        self.key_id.is_some()
     }
 
     /// Checks the signature, `iss`, `aud`, `exp` and `nbf`. `now` is Unix time in seconds.
@@ -104,10 +108,7 @@ impl<'a> Token<'a> {
         now: i64,
     ) -> Result<&Claims, TokenError> {
         self.check_signature(keys)?;
-        if self.unverified_issuer() != Some(issuer) {
-            return Err(TokenError::Issuer);
-        }
-        self.check_audience(audiences)?;
+        self.check_purpose(issuer, audiences)?;
         self.check_times(now)?;
         Ok(&self.claims)
     }
@@ -120,12 +121,13 @@ impl<'a> Token<'a> {
         if is_signed { Ok(()) } else { Err(TokenError::Signature) }
     }
 
-    fn check_audience(&self, audiences: &Audiences) -> Result<(), TokenError> {
+    /// Checks `iss` and `aud` alone, to select the keys and to avoid needless work.
+    pub fn check_purpose(&self, issuer: &str, audiences: &Audiences) -> Result<(), TokenError> {
+        if self.unverified_issuer() != Some(issuer) {
+            return Err(TokenError::Issuer);
+        }
         let Audiences::OneOf(accepted) = audiences else { return Ok(()) };
-        let named = match self.claims.as_map().get("aud").ok_or(TokenError::NoAudience)? {
-            Value::Array(several) => several.as_slice(),
-            one => std::slice::from_ref(one),
-        };
+        let named = items(self.claims.as_map().get("aud").ok_or(TokenError::NoAudience)?);
         if !named.iter().all(Value::is_string) {
             return Err(TokenError::Malformed);
         }

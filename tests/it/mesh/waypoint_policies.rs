@@ -120,8 +120,8 @@ fn rules_that_the_waypoint_cannot_evaluate_fail_closed() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
     for (action, rule, diagnostic) in [
-        ("ALLOW", "from: [{source: {notRequestPrincipals: [a/b]}}]", "allow nothing"),
-        ("DENY", "when: [{key: 'request.auth.claims[role]', values: [guest]}]", "deny regardless"),
+        ("ALLOW", "when: [{key: connection.sni, notValues: [a]}]", "allow nothing"),
+        ("DENY", "when: [{key: 'request.auth.claims[role', values: [guest]}]", "deny regardless"),
     ] {
         it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &targeted(SERVICE, action, rule)]);
         assert_eq!(status(&it, "GET /"), 403, "{rule}");

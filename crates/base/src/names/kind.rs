@@ -54,6 +54,7 @@ macro_rules! with_kinds {
             PeerAuthentication: "PeerAuthentication", "peerauthentications", ISTIO, Namespaced;
             Pod: "Pod", "pods", CORE, Namespaced;
             ReferenceGrant: "ReferenceGrant", "referencegrants", GATEWAY_BETA, Namespaced;
+            RequestAuthentication: "RequestAuthentication", "requestauthentications", ISTIO, Namespaced;
             Secret: "Secret", "secrets", CORE, Namespaced;
             Service: "Service", "services", CORE, Namespaced;
             TcpRoute: "TCPRoute", "tcproutes", GATEWAY_OR_ALPHA, Namespaced, route Tcp;

@@ -38,12 +38,12 @@ pub struct TargetedPolicy {
 
 impl Target {
     /// `None` for other kinds, and for targets that a policy in `namespace` must not affect.
-    pub(super) fn of(mesh: &Mesh, namespace: &str, target: &Referent) -> Option<Self> {
+    pub(crate) fn of(root_namespace: &str, namespace: &str, target: &Referent) -> Option<Self> {
         match (&*target.group, &*target.kind) {
             _ if *target.name.namespace != *namespace => None,
             ("" | "core", "Service") => Some(Self::Service(target.name.clone())),
             (GROUP, "Gateway") => Some(Self::Gateway(target.name.clone())),
-            (GROUP, "GatewayClass") if namespace == mesh.root_namespace => {
+            (GROUP, "GatewayClass") if namespace == root_namespace => {
                 Some(Self::GatewayClass(target.name.name.clone()))
             }
             _ => None,
@@ -113,6 +113,13 @@ impl Compiler<'_> {
                 value: string_match(text),
                 lines,
             }),
+            HttpValues::TokenPrincipals(texts) => {
+                each(texts, |text| RequestMatch::TokenPrincipal(string_match(text)))
+            }
+            HttpValues::Claim(path, texts) => {
+                let path: Arc<[_]> = path.as_slice().into();
+                each(texts, |text| RequestMatch::Claim(path.clone(), string_match(text)))
+            }
         };
         Some(Condition { negated: clause.negated, values })
     }

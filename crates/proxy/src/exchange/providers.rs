@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use portcullis_base::fair_queue::FairSlots;
 use portcullis_snapshot::providers::Provider;
+use portcullis_tokens::claims::Claims;
 use portcullis_tokens::discovery::Metadata;
 use portcullis_tokens::keys::KeySet;
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,13 @@ impl Documents {
             keys.to_json().len() + metadata.as_ref().map_or(0, |it| it.to_json().len() + 48 * strings(it));
         Self { keys, metadata: metadata.map(Arc::new), size }
     }
+}
+
+/// A valid token.
+pub struct Verified {
+    pub claims: Claims,
+    /// Dangles once the keys have changed. `None` for keys in the configuration.
+    pub documents: Option<Weak<Documents>>,
 }
 
 pub struct Providers {

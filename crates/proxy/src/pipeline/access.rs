@@ -13,6 +13,7 @@ pub mod digest;
 mod external;
 mod limits;
 pub mod login_cache;
+mod mesh_token;
 mod outcome;
 mod password;
 pub mod password_checks;
@@ -86,6 +87,9 @@ async fn authenticate(
 ) -> Result<Identity, Box<Refusal>> {
     let policy = &matched.route.policy;
     let mut tally = Tally::new(policy.either_suffices);
+    if let Some(tokens) = &policy.mesh_tokens {
+        tally.add(mesh_token::check(request, tokens, &mut context.claims).await)?;
+    }
     if let Some(auth) = &policy.token {
         tally.add(token::check(request, auth, context.grpc.as_ref()).await)?;
     }

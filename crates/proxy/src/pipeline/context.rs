@@ -8,6 +8,7 @@ use http::{HeaderValue, Request, Version};
 use portcullis_base::work::Allowance;
 use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::hosts::Route;
+use portcullis_tokens::claims::Claims;
 
 use super::accel::Accel;
 use super::connection::ClientConnection;
@@ -45,6 +46,8 @@ pub struct RequestContext<'a> {
     pub cors: Option<CrossOrigin>,
     pub rules: Option<Box<ResponseRules>>,
     pub login_cookies: Option<Box<LoginCookies>>,
+    /// At a waypoint: of the verified token, for the policies.
+    pub claims: Option<Arc<Claims>>,
     /// Set if the default backend can replace error responses.
     pub error_page: Option<Box<ErrorPage>>,
     pub is_from_backend: bool,
@@ -90,6 +93,7 @@ impl<'a> RequestContext<'a> {
             cors: None,
             rules: None,
             login_cookies: None,
+            claims: None,
             error_page: None,
             is_from_backend: false,
             accel: None,

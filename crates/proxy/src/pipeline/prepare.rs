@@ -81,6 +81,9 @@ pub fn prepare<'a>(
     limit_body(head, policy, record);
     if let Some(configured) = configured {
         configured.apply(&admitted, head, &mut about_client);
+        if let Some(claims) = context.claims.take() {
+            head.extensions_mut().insert(claims);
+        }
     }
     if destination.is_fallback() && context.settings.settings.controller_class == NGINX_CONTROLLER {
         let mut writer = FieldWriter { headers: head.headers_mut(), about_client: &mut about_client };

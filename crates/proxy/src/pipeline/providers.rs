@@ -12,7 +12,6 @@ use http::{Request, StatusCode};
 use portcullis_base::clock;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_snapshot::providers::{KeySource, Provider};
-use portcullis_tokens::claims::Claims;
 use portcullis_tokens::discovery::{self, Metadata};
 use portcullis_tokens::keys::KeySet;
 use portcullis_tokens::token::{Audiences, Token, TokenError};
@@ -21,16 +20,11 @@ use tokio::time::timeout;
 
 pub use self::client::FetchError;
 use super::shared::Pipeline;
+pub use crate::exchange::providers::Verified;
 use crate::exchange::providers::{Documents, Fetch, Lookup};
 
 /// How long a request waits for a fetch. After that, it uses the known keys.
 const MAX_WAIT: Duration = Duration::from_secs(5);
-
-pub struct Verified {
-    pub claims: Claims,
-    /// Dangles once the keys have changed. `None` for keys in the configuration.
-    pub documents: Option<Weak<Documents>>,
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
@@ -47,12 +41,14 @@ pub async fn verify(
     token: &str,
     audiences: &Audiences,
 ) -> Result<Verified, VerifyError> {
-    let token = Token::parse(token)?;
-    // Tokens of other issuers must not cause fetches.
-    if token.unverified_issuer() != Some(&provider.issuer) {
-        return Err(TokenError::Issuer.into());
-    }
-    let check = |keys: &KeySet| token.verify(keys, &provider.issuer, audiences, clock::now()).cloned();
+    // Tokens for others must not cause fetches. A decoded token can be large, so none is kept while waiting.
+    let has_key_id = {
+        let token = Token::parse(token)?;
+        token.check_purpose(&provider.issuer, audiences)?;
+        token.has_key_id()
+    };
+    let check =
+        |keys: &KeySet| Token::parse(token)?.verify(keys, &provider.issuer, audiences, clock::now()).cloned();
     if let KeySource::Inline(keys) = &provider.keys {
         return Ok(Verified { claims: check(keys)?, documents: None });
     }
@@ -60,7 +56,8 @@ pub async fn verify(
         documents.map(|it| (check(&it.keys), Arc::downgrade(&it))).ok_or(VerifyError::Unavailable)
     };
     let (mut claims, mut used) = check_with(documents(pipeline, provider, None).await)?;
-    if claims.as_ref().is_err_and(|error| token.may_need_new_key(*error)) {
+    if matches!((&claims, has_key_id), (Err(TokenError::UnknownKey), _) | (Err(TokenError::Signature), false))
+    {
         let newer = documents(pipeline, provider, Some(&used)).await;
         if newer.as_ref().is_some_and(|newer| Arc::as_ptr(newer) != used.as_ptr()) {
             (claims, used) = check_with(newer)?;

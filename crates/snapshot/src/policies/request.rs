@@ -1,10 +1,12 @@
 //! Conditions on HTTP requests, which a waypoint evaluates.
 
 use std::fmt;
+use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use portcullis_base::names::canonical_host;
 use portcullis_base::work;
+use portcullis_tokens::claims::Claims;
 
 use super::StringMatch;
 use crate::paths::canonical_path;
@@ -18,6 +20,8 @@ pub struct RequestAttributes {
     /// Canonical, without the query.
     pub path: String,
     pub headers: HeaderMap,
+    /// Of the token that a RequestAuthentication has verified.
+    pub claims: Option<Arc<Claims>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +36,10 @@ pub enum RequestMatch {
         value: StringMatch,
         lines: Lines,
     },
+    /// `ISSUER/SUBJECT` of the token.
+    TokenPrincipal(StringMatch),
+    /// The string at this path in the claims, or one in the list there.
+    Claim(Arc<[Box<str>]>, StringMatch),
 }
 
 /// Backends differ in which line of a repeated header they read, so the choice must never help the client.
@@ -52,6 +60,8 @@ impl RequestMatch {
             Self::Header { name, .. } => {
                 name.as_str().len() + 30 * request.headers.get_all(name).iter().count()
             }
+            Self::TokenPrincipal(_) => 300,
+            Self::Claim(path, _) => 100 * path.len(),
         };
         work::spend(60 + cost) && self.holds(request)
     }
@@ -78,6 +88,16 @@ impl RequestMatch {
                     (_, Lines::Any) => texts().any(|text| value.matches(text)) || matches_joined(),
                 }
             }
+            Self::TokenPrincipal(principal) => {
+                let parts = request.claims.as_ref().and_then(|it| it.text("iss").zip(it.text("sub")));
+                parts.is_some_and(|(issuer, subject)| {
+                    work::spend(subject.len() / 4) && principal.matches([issuer, subject].join("/"))
+                })
+            }
+            Self::Claim(path, value) => {
+                let strings = request.claims.iter().flat_map(|claims| claims.strings_at(path));
+                strings.take_while(|_| work::spend(20)).any(|text| value.matches(text))
+            }
         }
     }
 }
@@ -90,6 +110,8 @@ impl fmt::Display for RequestMatch {
             Self::Path(path) => write!(f, "path {path}"),
             Self::PathTemplate(template) => write!(f, "path /{}", template.0.join("/")),
             Self::Header { name, value, .. } => write!(f, "header {name}: {value}"),
+            Self::TokenPrincipal(principal) => write!(f, "request principal {principal}"),
+            Self::Claim(path, value) => write!(f, "claim {}: {value}", path.join(".")),
         }
     }
 }

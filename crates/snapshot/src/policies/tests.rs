@@ -108,8 +108,13 @@ fn a_request_that_takes_too_much_work_is_denied() {
         ConnectionAttributes { principal: None, source: address, destination: address, port: 80 };
     for (lines, expected) in [(1, (true, Reason::NoAllowPolicy)), (30, (false, Reason::Undecidable))] {
         let headers = (0..lines).map(|_| (name.clone(), "b".repeat(2000).parse().unwrap())).collect();
-        let request =
-            RequestAttributes { method: http::Method::GET, authority: "a".into(), path: "/".into(), headers };
+        let request = RequestAttributes {
+            method: http::Method::GET,
+            authority: "a".into(),
+            path: "/".into(),
+            headers,
+            claims: None,
+        };
         let decision = policies.decide_request(&connection, Some(&request));
         assert_eq!((decision.allowed, decision.reason), expected);
     }

@@ -33,6 +33,9 @@ pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
             "action": field("action"), "refused": true,
         }),
         Kind::PeerAuthentication => json!({ "selector": field("selector"), "refused": true }),
+        Kind::RequestAuthentication => {
+            json!({ "targetRef": field("targetRef"), "targetRefs": field("targetRefs"), "refused": true })
+        }
         Kind::BackendTlsPolicy => json!({
             "targetRefs": field("targetRefs"), "validation": { "hostname": "refused.invalid" }, "refused": true,
         }),

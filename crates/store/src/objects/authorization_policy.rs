@@ -11,6 +11,7 @@ use super::{Diagnostics, Element, Field, Metadata, quoted, selector};
 
 const DRY_RUN: &str = "istio.io/dry-run";
 const HEADERS: &str = "request.headers[";
+const CLAIMS: &str = "request.auth.claims[";
 
 /// `security.istio.io AuthorizationPolicy` (v1, v1beta1).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +78,11 @@ pub enum HttpValues {
     Paths(Vec<String>),
     Header(HeaderName, Vec<String>),
     RemoteIps(Vec<IpNet>),
-    /// Claims of tokens, SNI and the metadata of Envoy.
+    /// `ISSUER/SUBJECT`.
+    TokenPrincipals(Vec<String>),
+    /// With the path of the claim.
+    Claim(Vec<Box<str>>, Vec<String>),
+    /// SNI and the metadata of Envoy.
     Unsupported,
 }
 
@@ -96,6 +101,8 @@ enum Attribute {
     Path,
     Header,
     RemoteIp,
+    TokenPrincipal,
+    Claim,
     Unsupported,
 }
 
@@ -112,7 +119,7 @@ const FROM: Side = Side {
     term: "source",
     fields: &[
         ("principals", "notPrincipals", Attribute::Principal),
-        ("requestPrincipals", "notRequestPrincipals", Attribute::Unsupported),
+        ("requestPrincipals", "notRequestPrincipals", Attribute::TokenPrincipal),
         ("namespaces", "notNamespaces", Attribute::Namespace),
         ("ipBlocks", "notIpBlocks", Attribute::SourceIp),
         ("remoteIpBlocks", "notRemoteIpBlocks", Attribute::RemoteIp),
@@ -143,13 +150,12 @@ fn attribute_of_key(key: &str) -> Option<Attribute> {
         "destination.ip" => Attribute::DestinationIp,
         "destination.port" => Attribute::DestinationPort,
         "remote.ip" => Attribute::RemoteIp,
-        "request.auth.principal" | "request.auth.audiences" | "request.auth.presenter" | "connection.sni" => {
-            Attribute::Unsupported
-        }
+        "request.auth.principal" => Attribute::TokenPrincipal,
+        "request.auth.audiences" | "request.auth.presenter" => Attribute::Claim,
+        "connection.sni" => Attribute::Unsupported,
         _ if key.starts_with(HEADERS) => Attribute::Header,
-        _ if key.starts_with("request.auth.claims[") || key.starts_with("experimental.envoy.filters.") => {
-            Attribute::Unsupported
-        }
+        _ if key.starts_with(CLAIMS) => Attribute::Claim,
+        _ if key.starts_with("experimental.envoy.filters.") => Attribute::Unsupported,
         _ => return None,
     })
 }
@@ -186,7 +192,7 @@ impl AuthorizationPolicy {
     }
 }
 
-fn decode_targets(
+pub(super) fn decode_targets(
     spec: &Field<'_>,
     namespace: &str,
     is_selected: bool,
@@ -372,7 +378,14 @@ impl Attribute {
                 ClauseValues::ServiceAccounts(values(field, diagnostics, "InvalidServiceAccount", account))
             }
             Self::TrustDomain => ClauseValues::TrustDomains(values(field, diagnostics, "InvalidValue", text)),
-            Self::Host | Self::Method | Self::Path | Self::Header | Self::RemoteIp | Self::Unsupported => {
+            Self::Host
+            | Self::Method
+            | Self::Path
+            | Self::Header
+            | Self::RemoteIp
+            | Self::TokenPrincipal
+            | Self::Claim
+            | Self::Unsupported => {
                 let texts = values(field, diagnostics, "InvalidValue", text);
                 ClauseValues::Http(
                     name.into(),
@@ -397,9 +410,22 @@ impl Attribute {
             Self::RemoteIp => {
                 HttpValues::RemoteIps(texts.iter().map(|text| network(text).ok()).collect::<Option<_>>()?)
             }
+            Self::TokenPrincipal => HttpValues::TokenPrincipals(texts),
+            Self::Claim => HttpValues::Claim(claim_path(name)?, texts),
             _ => return None,
         })
     }
+}
+
+fn claim_path(key: &str) -> Option<Vec<Box<str>>> {
+    let path = match key {
+        "request.auth.audiences" => "aud",
+        "request.auth.presenter" => "azp",
+        _ => key.strip_prefix(CLAIMS)?.strip_suffix(']')?,
+    };
+    path.split("][")
+        .map(|name| (!name.is_empty() && !name.contains(['[', ']'])).then(|| name.into()))
+        .collect()
 }
 
 /// Parses the items of a list. Errors are reported with `reason`.

@@ -49,6 +49,7 @@ fn checks_issuer_audience_and_times() {
         ("iss", Some(json!(["https://issuer"])), Err(Issuer)),
         ("groups", Some(json!(vec!["/company/department/team/a-group-with-a-long-name"; 200])), Ok(())),
         ("groups", Some(json!("a".repeat(MAX_TOKEN))), Err(TooLarge)),
+        ("groups", Some(json!(vec![json!({"a": 1}); 500])), Err(TooLarge)),
     ] {
         assert_eq!(with(name, value, api()), expected, "{name}");
     }

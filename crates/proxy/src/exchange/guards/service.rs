@@ -33,7 +33,9 @@ impl ServiceExchange {
         match snapshot.workloads.waypoints.get(&self.tunnel.service).map(|waypoint| &**waypoint) {
             None => Ok(None),
             Some(Waypoint::Other) => Err(Reason::OtherWaypoint),
-            Some(Waypoint::Own { http, tcp }) => Ok(Some(if self.request.is_some() { http } else { tcp })),
+            Some(Waypoint::Own { http, tcp, .. }) => {
+                Ok(Some(if self.request.is_some() { http } else { tcp }))
+            }
         }
     }
 

@@ -66,7 +66,7 @@ async fn verify(
     RuleOutcome::Allow(Identity(fields))
 }
 
-fn failure(error: VerifyError) -> RuleOutcome {
+pub(super) fn failure(error: VerifyError) -> RuleOutcome {
     match error {
         VerifyError::Invalid(_) => RuleOutcome::Challenge(invalid(&error)),
         VerifyError::Unavailable => {
@@ -83,7 +83,7 @@ fn missing() -> Challenge {
     }
 }
 
-fn invalid(fault: &impl ToString) -> Challenge {
+pub(super) fn invalid(fault: &impl ToString) -> Challenge {
     Challenge {
         lines: vec![HeaderValue::from_static("Bearer error=\"invalid_token\"")],
         reason: Some(Reason::TokenInvalid),
@@ -100,10 +100,13 @@ pub fn has_token(headers: &HeaderMap, source: &TokenSource) -> bool {
 /// A backend could read another value than the one that is verified.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("the header or cookie with the token is repeated")]
-struct Repeated;
+pub(super) struct Repeated;
 
 #[inline]
-fn find<'a>(headers: &'a HeaderMap, source: &'a TokenSource) -> Result<Option<&'a [u8]>, Repeated> {
+pub(super) fn find<'a>(
+    headers: &'a HeaderMap,
+    source: &'a TokenSource,
+) -> Result<Option<&'a [u8]>, Repeated> {
     let token = match source {
         TokenSource::Bearer => {
             only(headers.get_all(AUTHORIZATION).iter())?.and_then(|line| after(b"bearer ", line))

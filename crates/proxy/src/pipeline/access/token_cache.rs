@@ -1,14 +1,15 @@
-//! Results for the tokens that a worker has verified. A signature check costs as much as ten requests.
+//! Results for the tokens that a worker has verified. A signature check costs more than all the rest of a request.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
 use ahash::{AHashMap, RandomState};
 use http::{HeaderName, HeaderValue};
-use portcullis_snapshot::tokens::TokenAuth;
+use portcullis_snapshot::tokens::{MeshTokens, TokenAuth};
+use portcullis_tokens::claims::Claims;
 
-use crate::exchange::providers::Documents;
-use crate::pipeline::providers::Verified;
+use crate::exchange::providers::{Documents, Verified};
 
 /// In seconds. Verifying a token again is also what keeps the keys of its issuer fresh.
 const LIFETIME: i64 = 60;
@@ -21,6 +22,15 @@ const ENTRY_BYTES: usize = 256;
 pub struct TokenCaches {
     /// The fields for the backend, of tokens that a route admits.
     pub of_routes: TokenCache<TokenAuth, Vec<(HeaderName, HeaderValue)>>,
+    pub of_waypoints: TokenCache<MeshTokens, Rc<MeshToken>>,
+}
+
+/// A token that a rule of a waypoint has verified.
+pub struct MeshToken {
+    /// The position of the rule.
+    pub rule: usize,
+    pub fields: Vec<(HeaderName, HeaderValue)>,
+    pub claims: Arc<Claims>,
 }
 
 /// A result holds for one version of the rules `R`.
@@ -93,7 +103,6 @@ impl<R, T: Clone> TokenCache<R, T> {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_tokens::claims::Claims;
     use portcullis_tokens::keys::KeySet;
     use portcullis_tokens::testing::Signer;
 

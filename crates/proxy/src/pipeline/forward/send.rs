@@ -76,6 +76,7 @@ fn prepare_guard(
         // An earlier stage rejected invalid paths.
         path: canonical_path(request.uri().path()).unwrap_or_default().into_owned(),
         headers,
+        claims: request.extensions().get().cloned(),
     };
     guard.set_service(tunnel, Some(attributes));
 }

@@ -25,8 +25,9 @@ pub fn destination(
         return Err(Refusal::bad_request("the method must be in upper case"));
     }
     let services = &snapshot.mesh_services;
+    let own = snapshot.workloads.waypoints.get(&tunnel.service).and_then(|waypoint| waypoint.routes());
     let Some((port, routes)) =
-        services.port(&tunnel.service, tunnel.address.port()).zip(services.routes.as_ref())
+        services.port(&tunnel.service, tunnel.address.port()).zip(own.or(services.routes.as_ref()))
     else {
         return Err(Refusal::new(Reason::NoBackend, "the port of the Service no longer exists"));
     };

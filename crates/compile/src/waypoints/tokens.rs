@@ -1,0 +1,127 @@
+//! RequestAuthentications: the tokens that a waypoint verifies for its Services.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_settings::Settings;
+use portcullis_snapshot::hosts::{REFUSED_OBJECT, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::mesh_services::WaypointRoutes;
+use portcullis_snapshot::providers::Provider;
+use portcullis_snapshot::tokens::{MeshTokens, TokenUsage};
+use portcullis_store::Store;
+use portcullis_store::objects::{Kind, ObjectName, RequestAuthentication};
+
+use crate::policies::Target;
+use crate::{providers, workloads};
+
+/// For one Service, of all objects together. Each request is searched for the tokens of all of them.
+const MAX_RULES: usize = 64;
+
+/// `None` closes the targets.
+type Rules = Option<Arc<[(Arc<Provider>, TokenUsage)]>>;
+
+#[derive(Clone, Default)]
+pub(crate) struct Authentications(Arc<BTreeMap<Target, Vec<(ObjectName, Rules)>>>);
+
+/// Those that apply to a Service.
+pub(super) struct Applicable<'a>(BTreeMap<&'a ObjectName, &'a Rules>);
+
+impl Authentications {
+    pub(super) fn new(store: &Store, settings: &Settings, found: &mut Vec<Diagnostic>) -> Self {
+        let (objects, mut by_target) = (store.request_authentications(), BTreeMap::<_, Vec<_>>::new());
+        found.extend(workloads::outdated(Kind::RequestAuthentication, objects.outdated()));
+        for object in objects.active() {
+            let (name, rules) = (&object.metadata.name, compile(object, store, settings, found));
+            for referent in &object.targets {
+                if let Some(target) = Target::of(&settings.mesh_root_namespace, &name.namespace, referent) {
+                    by_target.entry(target).or_default().push((name.clone(), rules.clone()));
+                } else {
+                    let message = "a target has no effect: it must be a Service or a Gateway of this namespace, with \
+                                   its group, or in the root namespace a GatewayClass";
+                    found.push(about(
+                        name,
+                        Severity::Warning,
+                        "spec.targetRefs",
+                        "UnenforcedPolicy",
+                        message,
+                    ));
+                }
+            }
+        }
+        Self(by_target.into())
+    }
+
+    pub(super) fn targeting(&self, targets: &[Target]) -> Applicable<'_> {
+        let all = targets.iter().filter_map(|target| self.0.get(target)).flatten();
+        Applicable(all.map(|(name, rules)| (name, rules)).collect())
+    }
+}
+
+impl<'a> Applicable<'a> {
+    pub fn names(&self) -> Vec<&'a ObjectName> {
+        self.0.keys().copied().collect()
+    }
+
+    pub fn diagnose(&self, service: &ObjectName) -> Option<Diagnostic> {
+        let name = self.0.keys().next_back().filter(|_| self.has_too_many_rules())?;
+        let message = format!(
+            "Service {service} has more than {MAX_RULES} jwtRules in all, so its requests get 503: merge the rules \
+             of an issuer, or target single Services"
+        );
+        Some(about(name, Severity::Error, "spec.jwtRules", "OverBudget", &message))
+    }
+
+    /// `usual` with the rules. `None` if there is no object.
+    pub fn routes(&self, usual: &WaypointRoutes) -> Option<WaypointRoutes> {
+        self.0.first_key_value()?;
+        let all = self.0.values().map(|rules| rules.as_deref()).collect::<Option<Vec<_>>>();
+        let tokens = all
+            .filter(|_| !self.has_too_many_rules())
+            .map(|all| Arc::new(MeshTokens::new(all.concat().into())));
+        let [http1, http2] = [&usual.http1, &usual.http2].map(|route| {
+            let action =
+                if tokens.is_some() { route.action.clone() } else { RouteAction::Refuse(REFUSED_OBJECT) };
+            let policy = RoutePolicy { mesh_tokens: tokens.clone(), ..RoutePolicy::clone(&route.policy) };
+            Arc::new(Route { action, policy: policy.into(), ..Route::clone(route) })
+        });
+        Some(WaypointRoutes { http1, http2 })
+    }
+
+    fn has_too_many_rules(&self) -> bool {
+        self.0.values().filter_map(|rules| rules.as_deref()).map(<[_]>::len).sum::<usize>() > MAX_RULES
+    }
+}
+
+fn compile(
+    object: &RequestAuthentication,
+    store: &Store,
+    settings: &Settings,
+    found: &mut Vec<Diagnostic>,
+) -> Rules {
+    let mut close = |field: &str, reason, problem: &dyn std::fmt::Display| {
+        let message = format!("{problem}. Requests for its targets get 503 until this is corrected.");
+        found.push(about(&object.metadata.name, Severity::Error, field, reason, &message));
+    };
+    if object.refused {
+        close("spec", "Invalid", &"The object is invalid");
+        return None;
+    }
+    let rules = object.rules.iter().enumerate().map(|(at, (provider, usage))| {
+        let provider = providers::resolve(provider, store, settings);
+        let provider =
+            provider.map_err(|error| close(&format!("spec.jwtRules[{at}]"), error.reason(), &error));
+        Some((provider.ok()?, usage.clone()))
+    });
+    rules.collect()
+}
+
+fn about(
+    name: &ObjectName,
+    severity: Severity,
+    field: &str,
+    reason: &'static str,
+    message: &str,
+) -> Diagnostic {
+    Diagnostic::new(severity, ObjectRef::new(Kind::RequestAuthentication, name), field, reason, message)
+}

@@ -1,0 +1,138 @@
+//! Tokens at a waypoint (`RequestAuthentication`). An invalid one is rejected. A request without one passes, and the
+//! policies decide.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use http::HeaderValue;
+use percent_encoding::percent_decode_str;
+use portcullis_base::clock;
+use portcullis_snapshot::tokens::{MeshTokens, TokenSource, TokenUsage};
+use portcullis_tokens::claims::Claims;
+use portcullis_tokens::token::{Token, TokenError};
+
+use super::outcome::{Identity, RuleOutcome};
+use super::token::{failure, find, invalid};
+use super::token_cache::MeshToken;
+use crate::pipeline::providers::{self, Verified, VerifyError};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::shared::Pipeline;
+
+/// Rules with the issuer and the audience of a token whose keys are tried.
+const MAX_ATTEMPTS: usize = 4;
+
+/// Sets `claims` if the request has a valid token.
+pub async fn check(
+    request: &ClientRequest<'_>,
+    tokens: &Arc<MeshTokens>,
+    claims: &mut Option<Arc<Claims>>,
+) -> RuleOutcome {
+    let found = match Found::in_request(request, tokens) {
+        Ok(found) => found,
+        Err(fault) => return RuleOutcome::Challenge(invalid(&fault)),
+    };
+    let (mut fields, mut removed) = (Vec::new(), Vec::new());
+    if let Some(token) = found.token {
+        let pipeline = &request.visitor().connection.pipeline;
+        // A token in another place is one for other rules.
+        let cached = pipeline.tokens.of_waypoints.get(tokens, token, clock::now());
+        let valid = match cached.filter(|it| found.sources.iter().any(|(rule, _)| *rule == it.rule)) {
+            Some(valid) => valid,
+            None => match Box::pin(verify(pipeline, tokens, token, &found.sources)).await {
+                Ok(valid) => valid,
+                Err(error) => return failure(error),
+            },
+        };
+        if tokens.rules.get(valid.rule).is_some_and(|(_, usage)| !usage.is_forwarded) {
+            removed.extend(found.sources.iter().filter_map(|(_, source)| source.field()));
+        }
+        (fields, *claims) = (valid.fields.clone(), Some(valid.claims.clone()));
+    }
+    // `prepare` removes all these fields, but one without a token can have other credentials.
+    let kept = tokens.consumed.iter().filter(|name| !removed.contains(name));
+    fields.extend(kept.filter_map(|name| Some((name.clone(), request.headers().get(name)?.clone()))));
+    RuleOutcome::Allow(Identity(fields))
+}
+
+struct Found<'a> {
+    token: Option<&'a [u8]>,
+    /// Where it is, with the position of the rule that reads it there.
+    sources: Vec<(usize, &'a TokenSource)>,
+}
+
+impl<'a> Found<'a> {
+    /// Fails if the backend would get a token that is not verified.
+    fn in_request(request: &'a ClientRequest<'_>, tokens: &'a MeshTokens) -> Result<Self, &'static str> {
+        const SEVERAL: &str = "the request has more than one token";
+        let (mut found, mut has_default_source) = (Self { token: None, sources: Vec::new() }, false);
+        for (rule, (_, usage)) in tokens.rules.iter().enumerate() {
+            for source in &usage.sources {
+                has_default_source |= *source == TokenSource::Bearer;
+                let Some(token) = find(request.headers(), source).map_err(|_| SEVERAL)? else { continue };
+                if *found.token.get_or_insert(token) != token {
+                    return Err(SEVERAL);
+                }
+                found.sources.push((rule, source));
+            }
+        }
+        // Istio verifies this parameter too, so a backend may rely on it.
+        let is_token = |pair: &str| percent_decode_str(pair).take(13).eq(*b"access_token=");
+        if has_default_source && request.uri().query().is_some_and(|query| query.split('&').any(is_token)) {
+            return Err("a token in the query is not accepted: send it as Authorization: Bearer");
+        }
+        Ok(found)
+    }
+}
+
+async fn verify(
+    pipeline: &Rc<Pipeline>,
+    tokens: &Arc<MeshTokens>,
+    token: &[u8],
+    sources: &[(usize, &TokenSource)],
+) -> Result<Rc<MeshToken>, VerifyError> {
+    let text = str::from_utf8(token).map_err(|_| TokenError::Malformed)?;
+    let (mut candidates, mut error) = (Vec::new(), VerifyError::Invalid(TokenError::Issuer));
+    {
+        let parsed = Token::parse(text)?;
+        let rules =
+            tokens.rules.iter().enumerate().filter(|(at, _)| sources.iter().any(|(rule, _)| rule == at));
+        for (at, (provider, usage)) in rules {
+            match parsed.check_purpose(&provider.issuer, &usage.audiences) {
+                Ok(()) => candidates.push((at, provider, usage)),
+                Err(TokenError::Issuer) => {}
+                Err(other) => error = other.into(),
+            }
+        }
+    }
+    for (rule, provider, usage) in candidates.into_iter().take(MAX_ATTEMPTS) {
+        match providers::verify(pipeline, provider, text, &usage.audiences).await {
+            Ok(verified) => {
+                let valid = Rc::new(accept(rule, usage, text, &verified));
+                let fields = valid.fields.iter().map(|field| size_of_val(field) + field.1.len());
+                let size = valid.claims.size() + fields.sum::<usize>();
+                pipeline.tokens.of_waypoints.put(
+                    tokens,
+                    token,
+                    &verified,
+                    (valid.clone(), size),
+                    clock::now(),
+                );
+                return Ok(valid);
+            }
+            Err(failed) => error = failed,
+        }
+    }
+    Err(error)
+}
+
+fn accept(rule: usize, usage: &TokenUsage, token: &str, Verified { claims, .. }: &Verified) -> MeshToken {
+    let payload = usage
+        .payload_field
+        .clone()
+        .zip(token.split('.').nth(1).and_then(|it| HeaderValue::from_str(it).ok()));
+    let fields =
+        usage.fields.iter().filter_map(|(name, claim)| Some((name.clone(), claims.field_value(claim)?)));
+    let (fields, mut claims) = (fields.chain(payload).collect(), claims.clone());
+    usage.word_lists.iter().for_each(|name| claims.split_into_words(name));
+    MeshToken { rule, fields, claims: claims.into() }
+}

@@ -1,0 +1,159 @@
+use http::HeaderName;
+use portcullis_snapshot::providers::KeySource;
+use portcullis_snapshot::tokens::{TokenSource, TokenUsage};
+use portcullis_tokens::claims::ClaimName;
+use portcullis_tokens::keys::KeySet;
+use portcullis_tokens::token::Audiences;
+
+use super::authorization_policy::decode_targets;
+use super::reference_grant::Referent;
+use super::{Diagnostics, Field, Metadata, quoted};
+use crate::annotations::identity_field;
+use crate::routes::effects::StatedProvider;
+
+/// Entries in each list of a rule.
+const MAX_ENTRIES: usize = 32;
+
+const RULE_FIELDS: [&str; 13] = [
+    "audiences",
+    "forwardOriginalToken",
+    "fromCookies",
+    "fromHeaders",
+    "fromParams",
+    "issuer",
+    "jwks",
+    "jwksUri",
+    "jwks_uri",
+    "outputClaimToHeaders",
+    "outputPayloadToHeader",
+    "spaceDelimitedClaims",
+    "timeout",
+];
+
+/// `security.istio.io RequestAuthentication` (v1, v1beta1).
+#[derive(Clone, Debug, PartialEq)]
+pub struct RequestAuthentication {
+    pub metadata: Metadata,
+    /// Empty if it is for sidecars, which is no matter of a waypoint.
+    pub targets: Vec<Referent>,
+    pub rules: Vec<(StatedProvider, TokenUsage)>,
+    /// The object is invalid. It has no rules and closes its targets.
+    pub refused: bool,
+}
+
+impl RequestAuthentication {
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        diagnostics.be_strict();
+        let spec = object.member("spec");
+        let targets =
+            decode_targets(&spec, &metadata.name.namespace, spec.get("selector").is_some(), diagnostics);
+        spec.only(&["selector", "targetRef", "targetRefs", "jwtRules"], diagnostics);
+        let rules = list(&spec.member("jwtRules"), usize::MAX, diagnostics, |rule, diagnostics| {
+            targets.as_ref()?;
+            rule.only(&RULE_FIELDS, diagnostics);
+            provider(rule, &metadata, diagnostics).zip(Some(usage(rule, diagnostics)))
+        });
+        let refused = diagnostics.is_refused();
+        let rules = if refused { Vec::new() } else { rules };
+        Some(Self { metadata, targets: targets.unwrap_or_default(), rules, refused })
+    }
+}
+
+fn provider(rule: &Field<'_>, metadata: &Metadata, diagnostics: &mut Diagnostics) -> Option<StatedProvider> {
+    let field = rule.member("issuer");
+    let Some(issuer) = optional_text(&field, diagnostics) else {
+        diagnostics.error(&field, "InvalidValue", "issuer is required");
+        return None;
+    };
+    let (inline, url) = (rule.member("jwks"), rule.get("jwksUri").unwrap_or_else(|| rule.member("jwks_uri")));
+    let keys = match (optional_text(&inline, diagnostics), optional_text(&url, diagnostics)) {
+        (None, None) => Ok(KeySource::Discovery),
+        (None, Some(url)) => Ok(KeySource::Url(url.into())),
+        (Some(keys), None) => KeySet::from_json(keys.as_bytes())
+            .map(|it| KeySource::Inline(it.into()))
+            .map_err(|it| it.to_string()),
+        (Some(_), Some(_)) => Err("only one of jwks and jwksUri is allowed".into()),
+    };
+    let keys = keys.map_err(|message| diagnostics.error(&inline, "InvalidValue", message)).ok()?;
+    Some(StatedProvider {
+        issuer: issuer.into(),
+        keys,
+        ca_secret: None,
+        namespace: metadata.name.namespace.clone(),
+    })
+}
+
+fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
+    let texts = |name, diagnostics: &mut Diagnostics| {
+        list(&rule.member(name), MAX_ENTRIES, diagnostics, |it, found| {
+            it.some_text(found).map(Box::<str>::from)
+        })
+    };
+    if !texts("fromParams", diagnostics).is_empty() {
+        let message =
+            "tokens in the query are not supported, because logs would contain them: use fromHeaders";
+        diagnostics.error(&rule.member("fromParams"), "UnsupportedValue", message);
+    }
+    let mut sources = list(&rule.member("fromHeaders"), MAX_ENTRIES, diagnostics, |entry, diagnostics| {
+        entry.only(&["name", "prefix"], diagnostics);
+        let prefix = optional_text(&entry.member("prefix"), diagnostics).unwrap_or_default().into();
+        Some(TokenSource::Field(header(&entry.member("name"), diagnostics)?, prefix))
+    });
+    sources.extend(texts("fromCookies", diagnostics).into_iter().map(TokenSource::Cookie));
+    let fields =
+        list(&rule.member("outputClaimToHeaders"), MAX_ENTRIES, diagnostics, |entry, diagnostics| {
+            entry.only(&["header", "claim"], diagnostics);
+            let claim = parsed(&entry.member("claim"), "the name of a claim", diagnostics, ClaimName::parse);
+            header(&entry.member("header"), diagnostics).zip(claim)
+        });
+    let audiences = texts("audiences", diagnostics);
+    let word_lists = texts("spaceDelimitedClaims", diagnostics);
+    TokenUsage {
+        audiences: if audiences.is_empty() { Audiences::Any } else { Audiences::OneOf(audiences.into()) },
+        sources: if sources.is_empty() { [TokenSource::Bearer].into() } else { sources.into() },
+        is_forwarded: rule.get("forwardOriginalToken").and_then(|it| it.bool(diagnostics)) == Some(true),
+        payload_field: rule.get("outputPayloadToHeader").and_then(|it| header(&it, diagnostics)),
+        fields: fields.into(),
+        word_lists: word_lists.into_iter().chain(["scope".into(), "permission".into()]).collect(),
+    }
+}
+
+fn list<T>(
+    field: &Field<'_>,
+    limit: usize,
+    diagnostics: &mut Diagnostics,
+    decode: impl Fn(&Field<'_>, &mut Diagnostics) -> Option<T>,
+) -> Vec<T> {
+    let entries = if field.is_null() { Vec::new() } else { field.list(diagnostics, decode) };
+    if entries.len() > limit {
+        diagnostics.error(field, "InvalidValue", format!("the list can have at most {limit} entries"));
+    }
+    entries
+}
+
+fn optional_text(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    if field.is_null() { None } else { field.text(diagnostics).filter(|it| !it.is_empty()).map(Into::into) }
+}
+
+fn header(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<HeaderName> {
+    let expected = "the name of a header other than Host and those for framing and the connection";
+    parsed(field, expected, diagnostics, |name| identity_field(name).ok())
+}
+
+fn parsed<T>(
+    field: &Field<'_>,
+    expected: &str,
+    diagnostics: &mut Diagnostics,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Option<T> {
+    let text = optional_text(field, diagnostics).unwrap_or_default();
+    let value = parse(&text);
+    if value.is_none() {
+        diagnostics.error(field, "InvalidValue", format!("{} is not {expected}", quoted(&text)));
+    }
+    value
+}
