@@ -95,10 +95,7 @@ fn token(effects: &Effects, store: &Store, settings: &Settings, policy: &mut Rou
         return Err(missing("jwt-issuer", "The other jwt annotations require jwt-issuer"));
     }
     let audiences = audiences.ok_or_else(|| {
-        missing(
-            "jwt-audiences",
-            "jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *",
-        )
+        missing("jwt-issuer", "jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *")
     })?;
     let provider = providers::resolve(&provider, store, settings).map_err(|error| {
         let annotation = match provider.keys {
