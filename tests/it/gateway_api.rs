@@ -1,6 +1,7 @@
 //! Objects of the Gateway API in a folder of manifests, beside Ingresses.
 
 mod annotations;
+mod external_auth;
 mod filters;
 mod incremental;
 mod issued;
@@ -24,7 +25,7 @@ use serde_json::Value;
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
 
-const GATEWAY: &str = "\
+pub const GATEWAY: &str = "\
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: portcullis}

@@ -14,6 +14,7 @@ use portcullis::testing::{eventually, ports};
 use serde_json::{Value, json};
 
 use crate::gateway::Setup;
+use crate::gateway_api::GATEWAY;
 use crate::required;
 
 fn id_token(key: &EcdsaKeyPair, issuer: &str) -> String {
@@ -67,16 +68,15 @@ impl Drop for Process {
     }
 }
 
-#[test]
-#[ignore = "requires oauth2-proxy: cargo xtask test it"]
-fn a_browser_logs_in_and_returns_to_its_page() {
+/// `example` is the position of the manifests in the guide.
+fn log_in(example: usize, flags: &[&str]) {
     const HOST: &str = "shop.example.com";
     let program = required::tool("oauth2-proxy");
     let (provider, shop) = (provider(), Backend::echo());
     let [address] = ports::free_addresses();
     let mut proxy = Command::new(program);
     proxy.args(["--provider=oidc", "--client-id=shop", "--client-secret=test", "--email-domain=example.com"]);
-    proxy.args(["--cookie-secret=0123456789abcdef", "--reverse-proxy", "--set-xauthrequest"]);
+    proxy.args(["--cookie-secret=0123456789abcdef", "--reverse-proxy", "--set-xauthrequest"]).args(flags);
     proxy.args([
         format!("--http-address={address}"),
         format!("--oidc-issuer-url=http://{}", provider.address()),
@@ -85,15 +85,18 @@ fn a_browser_logs_in_and_returns_to_its_page() {
     eventually("oauth2-proxy", || TcpStream::connect(address).is_ok());
 
     let guide = include_str!("../../docs/external-authentication.md");
-    let manifests = guide.split("```").nth(1).unwrap().trim_start_matches("yaml").replace("4180", "80");
-    let gateway = Setup::new()
-        .manifest(manifests)
+    let manifests = guide.split("```yaml").nth(1 + example).unwrap().split("```").next().unwrap();
+    let setup = Setup::new()
+        .manifest(manifests.replace("4180", "80"))
         .service("shop", &[shop.address()])
         .service("oauth2-proxy", &[address])
-        .secret("tls", &Authority::new("test").leaf(&[HOST]).issue())
-        .setting("default-ssl-certificate: default/tls")
-        .start();
-    assert_eq!(gateway.tls_client(HOST).get(HOST, "/cart").status, 302);
+        .secret("edge-tls", &Authority::new("test").leaf(&[HOST]).issue())
+        .setting("default-ssl-certificate: default/edge-tls");
+    let gateway = if manifests.contains("HTTPRoute") { setup.manifest(GATEWAY) } else { setup }.start();
+    // oauth2-proxy answers the last two with 200 for any client.
+    for path in ["/cart", "/ping", "/robots.txt"] {
+        assert_eq!(gateway.tls_client(HOST).get(HOST, path).status, 302, "{path}");
+    }
     assert_eq!(shop.connections(), 0);
 
     let mut curl = Command::new("curl");
@@ -106,4 +109,16 @@ fn a_browser_logs_in_and_returns_to_its_page() {
     assert_eq!(String::from_utf8(curl.output().unwrap().stdout).unwrap(), "GET /cart?a=1&b=2");
     let request = shop.only_request();
     assert_eq!(request.fields.all("x-auth-request-email").collect::<Vec<_>>(), ["staff@example.com"]);
+}
+
+#[test]
+#[ignore = "requires oauth2-proxy: cargo xtask test it"]
+fn a_browser_logs_in_and_returns_to_its_page() {
+    log_in(0, &[]);
+}
+
+#[test]
+#[ignore = "requires oauth2-proxy: cargo xtask test it"]
+fn a_browser_logs_in_behind_the_filter() {
+    log_in(1, &["--upstream=static://200", "--skip-provider-button"]);
 }

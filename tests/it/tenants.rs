@@ -254,17 +254,18 @@ fn forbidden_snippets_do_not_run_and_migrate_reports_them() {
 }
 
 #[test]
-fn listeners_with_filters_forward_nothing() {
+fn listeners_with_unsupported_filters_forward_nothing() {
     let tenants @ [shop, _] = &tenants();
-    let filters = "filters: {requests: [{type: ExternalAuth, \
-                   externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}}]}";
+    let filters = "filters: {requests: [{type: ExtensionRef, extensionRef: {kind: Login, name: staff}}]}";
     let site = shop.site("HTTPRoute", &[&format!("{HTTP}, {filters}"), &format!("{HTTPS}, {filters}")]);
     let gateway = setup(tenants).named("shop.yaml", &site).start();
     assert_eq!(answers(&gateway, ["/", "/.well-known/acme-challenge/token"]), ["500"; 2]);
     assert!(Client::try_tls(gateway.https, Some(HOST), &[]).is_err());
     let (status, output) = run("check", &format!("{CLASS}{site}"), &[], "");
-    assert!(status == Some(1) && output.contains("spec.listeners[0].filters is not supported"), "{output}");
+    assert!(status == Some(1) && output.contains("filters.requests[0] is not supported"), "{output}");
 
+    let filters = "filters: {requests: [{type: ExternalAuth, \
+                   externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}}]}";
     let passthrough = format!("name: tls, protocol: TLS, port: 443, tls: {{mode: Passthrough}}, {filters}");
     gateway.write("shop.yaml", &shop.site("TLSRoute", &[&passthrough]));
     eventually("the HTTP listener is removed", || answers(&gateway, ["/"]) == ["404"]);

@@ -47,6 +47,8 @@ pub(crate) enum Change {
     HeaderFilter(Identity),
     Cors(Identity),
     Attempts(Identity),
+    /// The first `ExternalAuth` filter of a rule, and the digest of the gateway's client certificate.
+    AuthFilters(Identity, Option<[u8; 32]>),
     NoGlobalAuth,
     NoLogin,
     DefaultBackend,

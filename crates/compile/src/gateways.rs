@@ -11,6 +11,7 @@
 mod addresses;
 pub mod assessments;
 mod attach;
+mod auth_filters;
 mod backend_tls;
 mod backends;
 mod certificates;

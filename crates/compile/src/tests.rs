@@ -7,6 +7,7 @@ mod canaries;
 mod certificates;
 mod client_auth;
 mod gateway_advice;
+mod gateway_auth;
 mod gateway_fields;
 mod gateway_grpc;
 mod gateway_limits;

@@ -110,5 +110,5 @@ fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
     let outcome = passthrough::admit(pipeline, &passed.passthrough, None, client, &mut record)
         .map(|(cluster, _)| Forwarding { cluster, target: None, authenticates: false })
         .map_err(|(status, reason)| LocalResponse { status, reason, location: None });
-    Routing { route: Some(passed.passthrough.route.clone()), outcome }
+    Routing { listener_filters: None, route: Some(passed.passthrough.route.clone()), outcome }
 }

@@ -15,8 +15,14 @@ pub use self::http3::{http3_frames, qpack_block};
 use crate::client::http1::head::{HeadLimits, take_head};
 use crate::exchange::chunked::{ChunkDecoder, Decoded};
 use crate::http2;
+use crate::pipeline::access::auth_filter::by_grpc;
 use crate::pipeline::access::digest::DigestCredentials;
 use crate::testing::frames::{SETTINGS, frame};
+
+/// The response of an authentication service to a gRPC call.
+pub fn check_response(bytes: &[u8]) {
+    by_grpc::check_invariants(bytes);
+}
 
 /// The decoded data must not be longer than the input.
 pub fn chunked_body(bytes: &[u8]) {

@@ -155,13 +155,37 @@ async fn decide(
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<(Matched, Admitted), Box<Refusal>> {
-    let matched = route::select(request, context)?;
+    let matched = match route::select(request, context) {
+        // Boxed, to keep the future of the common case small.
+        Err(_) if context.due_filters().is_some() => Box::pin(select_after_filters(request, context)).await?,
+        selected => selected?,
+    };
     let admitted = access::decide(request, &matched, context).await?;
     if buffering::applies(request, &matched.route.policy) {
         // Boxed, to keep the future of the common case small.
         Box::pin(buffering::buffer(request, &matched.route, &mut context.record)).await?;
     }
     Ok((matched, admitted))
+}
+
+/// Runs the filters of the listener, and again if they were replaced in the meantime.
+async fn select_after_filters(
+    request: &mut ClientRequest<'_>,
+    context: &mut RequestContext<'_>,
+) -> Result<Matched, Box<Refusal>> {
+    const MAX_REPETITIONS: usize = 2;
+    let (of_client, mut repetitions) = (request.headers().clone(), 0);
+    let matched = loop {
+        access::listener::run(request, context).await?;
+        match route::select(request, context) {
+            Err(_) if context.due_filters().is_some() && repetitions < MAX_REPETITIONS => repetitions += 1,
+            selected => break selected?,
+        }
+    };
+    if matched.route.policy.follows_accel {
+        context.accel.get_or_insert_default().client_fields = Some(of_client);
+    }
+    Ok(matched)
 }
 
 impl Service for ClientConnection {

@@ -3,18 +3,23 @@
 //! The cookie has no address, only 64 bits that select an endpoint and 32 that identify the backend. The selection
 //! depends on nothing but the endpoints, so all workers and replicas agree.
 
+use http::HeaderName;
 use portcullis_settings::snippets::request_text::RequestText;
 
 use super::clusters::Cluster;
 use super::split::WeightedShare;
 
 /// Session affinity of a route.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Affinity {
     pub mode: AffinityMode,
     /// After a failure, a session moves to another endpoint permanently.
     pub change_on_failure: bool,
     pub cookie: SessionCookie,
+    /// Carries the token in place of the cookie, in responses and requests.
+    pub header: Option<HeaderName>,
+    /// Seconds after which a session ends. The token is then followed by `-` and that time.
+    pub lifetime: Option<u32>,
     /// Set for one of several backends of a rule.
     pub share: Option<WeightedShare>,
 }
@@ -74,6 +79,25 @@ impl SameSite {
             Self::None => "None",
             Self::Lax => "Lax",
             Self::Strict => "Strict",
+        }
+    }
+}
+
+impl Affinity {
+    /// The token in a value that a client sent, unless its session has ended by `now`.
+    pub fn read(&self, value: &[u8], now: impl FnOnce() -> u64) -> Option<Token> {
+        if self.lifetime.is_none() {
+            return Token::parse(value);
+        }
+        let (token, end) = str::from_utf8(value).ok()?.split_once('-')?;
+        Token::parse(token.as_bytes()).filter(|_| end.parse().is_ok_and(|end: u64| end > now()))
+    }
+
+    /// The value for a session that starts `now`, in seconds since the Unix epoch.
+    pub fn write(&self, token: Token, now: u64) -> String {
+        match self.lifetime {
+            Some(lifetime) => format!("{token}-{}", now + u64::from(lifetime)),
+            None => token.to_string(),
         }
     }
 }
@@ -221,6 +245,15 @@ mod tests {
         {
             assert_eq!(Token::parse(other.as_bytes()), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_session_with_a_lifetime_ends() {
+        let (affinity, token) =
+            (Affinity { lifetime: Some(60), ..Affinity::default() }, Token { key: 1, tag: 2 });
+        let value = affinity.write(token, 1000);
+        assert_eq!([1059, 1060].map(|now| affinity.read(value.as_bytes(), || now)), [Some(token), None]);
+        assert_eq!(affinity.read(token.to_string().as_bytes(), || 0), None);
     }
 
     proptest! {

@@ -12,9 +12,10 @@ use portcullis_certs::map::{self, Certificate, HostCertificates};
 use portcullis_tls::policy::TlsPolicy;
 
 use super::Snapshot;
+use super::auth_filter::AuthService;
 use super::clusters::ClusterMap;
 use super::host_tree::HostTree;
-use super::hosts::{Host, PassedHost, Passthrough, Route, Tenure};
+use super::hosts::{Host, PassedHost, Passthrough, Route, RoutePolicy, Tenure};
 
 /// The local port of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,6 +78,16 @@ pub struct Listener {
     pub backends: HostTree<Arc<Passthrough>>,
     /// Hosts that stay with a wider listener, because they belong to another namespace.
     pub ceded: Option<HostTree<()>>,
+    pub filters: Option<Arc<ListenerFilters>>,
+}
+
+/// The `ExternalAuth` filters that run before a request is routed.
+#[derive(Debug, PartialEq)]
+pub struct ListenerFilters {
+    /// Of the Gateway or ListenerSet.
+    pub namespace: Arc<str>,
+    /// In order. `None` if one cannot be resolved: all requests are refused.
+    pub services: Option<Box<[AuthService<RoutePolicy>]>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

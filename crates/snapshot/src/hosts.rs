@@ -315,7 +315,7 @@ impl Route {
     /// Whether it can deny a client.
     pub fn restricts_access(&self) -> bool {
         let policy = &self.policy;
-        let has_rule = policy.sources.is_some() || policy.authenticates() || policy.snippet.is_some();
+        let has_rule = policy.sources.is_some() || policy.identifies() || policy.snippet.is_some();
         has_rule || matches!(self.action, RouteAction::Refuse(_) | RouteAction::Fail)
     }
 

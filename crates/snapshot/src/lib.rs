@@ -10,6 +10,7 @@ pub mod access;
 pub mod address_certificates;
 pub mod address_rule;
 pub mod affinity;
+pub mod auth_filter;
 pub mod canary;
 pub mod challenges;
 pub mod client_auth;

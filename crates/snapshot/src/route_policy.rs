@@ -13,6 +13,7 @@ use portcullis_tls::client::ClientTls;
 
 use super::access::SourceRanges;
 use super::affinity::{Affinity, Hashing};
+use super::auth_filter::AuthService;
 use super::cors::Cors;
 use super::error_pages::ErrorPages;
 use super::external_auth::ExternalAuth;
@@ -121,6 +122,8 @@ options! {
         auth: Option<Arc<PasswordAuth>> = None,
         /// The service that authenticates requests, if any.
         external_auth: Option<Arc<ExternalAuth>> = None,
+        /// `ExternalAuth` filters of a rule, in order. They apply regardless of `either_suffices`.
+        auth_filters: Option<Arc<[AuthService<Self>]>> = None,
         /// Rate and concurrency limits per client address.
         limits: Option<Arc<Limits>> = None,
         /// Bandwidth limit for responses.
@@ -146,6 +149,12 @@ impl RoutePolicy {
             || self.mesh_tokens.is_some()
             || self.auth.is_some()
             || self.external_auth.is_some()
+    }
+
+    /// Like [`Self::authenticates`], which covers the annotations, but also for filters.
+    #[inline]
+    pub fn identifies(&self) -> bool {
+        self.authenticates() || self.auth_filters.is_some()
     }
 
     /// The request fields in which the backend learns who the client is. No client may send them.

@@ -19,7 +19,7 @@ use super::objects::{
 use super::table::{IndexUpdate, Table};
 use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
 pub use dependencies::named_objects;
-use dependencies::{Dependent, clusters_of, grants_beside};
+use dependencies::{Dependent, clusters_of, clusters_of_listeners, grants_beside};
 
 /// Label of the Services that the leader creates for Gateways. Its value is the name in `publish-service`.
 pub const SERVICE_LABEL: &str = "portcullis.dev/gateway-of";
@@ -37,7 +37,7 @@ pub struct GatewayObjects {
     grants: BTreeMap<ObjectName, ReferenceGrant>,
     /// By dependency and kind of the dependent object.
     dependents: Index<(ObjectKey, Kind)>,
-    /// Backends of routes, with the number of routes.
+    /// Backends of routes and listeners, with the number of objects.
     clusters: BTreeMap<ClusterKey, usize>,
     listening: HashMap<GatewayPort, Result<(), Arc<str>>>,
 }
@@ -79,6 +79,7 @@ impl GatewayObjects {
     fn set_gateway(&mut self, key: &ObjectKey, new: Option<Arc<Gateway>>, changes: &mut Changes) {
         for (gateway, entry) in self.gateways.replace(&key.1, new) {
             self.index(key, &*gateway, entry);
+            self.count(clusters_of_listeners(&gateway.listeners), entry, changes);
             changes.gateways = true;
         }
     }
@@ -86,6 +87,7 @@ impl GatewayObjects {
     fn set_listener_set(&mut self, key: &ObjectKey, new: Option<Arc<ListenerSet>>, changes: &mut Changes) {
         for (set, entry) in self.sets.replace(&key.1, new) {
             self.index(key, &*set, entry);
+            self.count(clusters_of_listeners(&set.listeners), entry, changes);
             changes.gateways = true;
         }
     }
@@ -106,16 +108,20 @@ impl GatewayObjects {
     ) {
         for (route, entry) in self.routes.entry(key.0).or_default().replace(&key.1, new) {
             self.index(key, &*route, entry);
-            for cluster in clusters_of(&route) {
-                let count = self.clusters.entry(cluster.clone()).or_default();
-                match entry {
-                    IndexUpdate::In => *count += 1,
-                    IndexUpdate::Out if *count > 1 => *count -= 1,
-                    IndexUpdate::Out => _ = self.clusters.remove(&cluster),
-                }
-                changes.clusters.insert(cluster);
-            }
+            self.count(clusters_of(&route), entry, changes);
             changes.gateway_objects.insert(key.clone());
+        }
+    }
+
+    fn count(&mut self, clusters: BTreeSet<ClusterKey>, entry: IndexUpdate, changes: &mut Changes) {
+        for cluster in clusters {
+            let count = self.clusters.entry(cluster.clone()).or_default();
+            match entry {
+                IndexUpdate::In => *count += 1,
+                IndexUpdate::Out if *count > 1 => *count -= 1,
+                IndexUpdate::Out => _ = self.clusters.remove(&cluster),
+            }
+            changes.clusters.insert(cluster);
         }
     }
 
@@ -137,7 +143,7 @@ impl GatewayObjects {
             }
             changes.gateway_objects.insert(key);
         }
-        for key in self.dependents(&changed, [Kind::Gateway, Kind::ListenerSet]) {
+        for key in self.parents_using(&changed) {
             let client = self.gateways.get(&key.1).and_then(|gateway| gateway.client_certificate.as_ref());
             // The certificate of a listener affects no other object.
             if changed.0 == Kind::Secret && client.is_none_or(|client| client.name != changed.1) {
@@ -220,6 +226,11 @@ impl GatewayObjects {
     /// Routes that refer to a parent, a Service or another object.
     pub fn routes_using(&self, object: &ObjectKey) -> Vec<ObjectKey> {
         self.dependents(object, Kind::routes())
+    }
+
+    /// Gateways and ListenerSets that refer to an object.
+    pub fn parents_using(&self, object: &ObjectKey) -> Vec<ObjectKey> {
+        self.dependents(object, [Kind::Gateway, Kind::ListenerSet])
     }
 
     /// Whether `from` may refer to `to`. References within a namespace need no grant.

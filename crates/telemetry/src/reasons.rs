@@ -48,6 +48,22 @@ reasons! {
         "Let the backend send a path of the same host that does not redirect in a loop.";
     AcmeChallenge: "acme_challenge", OK, "The gateway answers a challenge of its ACME server.";
     AmbiguousPath: "ambiguous_path", BAD_REQUEST, "A backend could take the path for another one.";
+    AuthFilterBodyTooLarge: "auth_filter_body_too_large", PAYLOAD_TOO_LARGE,
+        "The request body is larger than forwardBody.maxSize of an ExternalAuth filter.",
+        "Raise maxSize, or give uploads a rule without forwardBody.";
+    AuthFilterBufferFull: "auth_filter_buffer_full", SERVICE_UNAVAILABLE,
+        "There is no memory to hold the request body for an ExternalAuth filter.",
+        "Lower forwardBody.maxSize, or add workers or replicas.";
+    AuthFilterDenied: "auth_filter_denied", FORBIDDEN, "The Service of an ExternalAuth filter denied the request.";
+    AuthFilterInvalid: "auth_filter_invalid", INTERNAL_SERVER_ERROR,
+        "The backendRef of an ExternalAuth filter of the listener cannot be resolved.",
+        "Correct what the condition ResolvedRefs of the listener reports.";
+    AuthFilterNot200: "auth_filter_not_200", FORBIDDEN,
+        "The Service of an ExternalAuth filter responded with a success other than 200, which is a denial.",
+        "Let it allow requests with 200; for oauth2-proxy, use --upstream=static://200.";
+    AuthFilterUnavailable: "auth_filter_unavailable", INTERNAL_SERVER_ERROR,
+        "The Service of an ExternalAuth filter is unavailable or sent an unexpected response.",
+        "Check its endpoints, its BackendTLSPolicy and the protocol of the filter; the debug log has the error.";
     AuthUnavailable: "auth_unavailable", INTERNAL_SERVER_ERROR,
         "The authentication service is unavailable or sent an unexpected response.",
         "Check that auth-url responds with 2xx, 401 or 403.";

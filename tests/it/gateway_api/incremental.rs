@@ -74,7 +74,7 @@ impl World {
                         .values()
                         .map(|it| format!("{id} {} {}", it.pattern, it.client_auth.is_some())),
                 );
-                lines.push(id);
+                lines.push(format!("{id} {:?}", listener.filters));
             }
         }
         for host in ["a.example", "b.example"] {
@@ -101,8 +101,10 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     for (host, tls) in
         [("a.example", "HTTPS"), ("'*.example'", "TLS, tls: {mode: Passthrough}"), ("null", "HTTPS")]
     {
+        let auth = "{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: web, port: 80}}}";
+        let filters = format!("filters: {{requests: [{}]}}", if host == "null" { auth } else { "" });
         let listeners = format!(
-            "listeners: [{{name: http, protocol: HTTP, port: 80, hostname: {host}, allowedRoutes: {selector}}},
+            "listeners: [{{name: http, protocol: HTTP, port: 80, hostname: {host}, allowedRoutes: {selector}, {filters}}},
              {{name: tls, port: 443, hostname: {host}, protocol: {tls}}}]"
         );
         let frontend = format!("tls: {{frontend: {{default: {{validation: {{{ca}}}}}}}}}");
@@ -118,6 +120,8 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
             "hostnames: [{hosts}], parentRefs: [{{name: edge, namespace: default}}, {{kind: ListenerSet, name: set}}],
              rules: [{{backendRefs: [{{name: web, namespace: default, port: 80}}]}}]"
         );
+        yaml +=
+            &object("HTTPRoute", "a", &spec.replace("rules: [{", &format!("rules: [{{filters: [{auth}], ")));
         for metadata in ["a", "b, namespace: team", "a, annotations: {portcullis.dev/auth-secret: users}"] {
             yaml += &object("HTTPRoute", metadata, &spec);
         }

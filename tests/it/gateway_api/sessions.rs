@@ -92,3 +92,48 @@ fn backends_with_one_service_and_rules_with_one_cookie_keep_their_sessions() {
         }
     }
 }
+
+#[test]
+fn session_persistence_keeps_the_endpoint_by_cookie_or_header() {
+    let [one, two] = ["one", "two"].map(backend);
+    let rules = [
+        ("generated", "type: Cookie, cookie: {}"),
+        ("named", "absoluteTimeout: 1h, cookie: {name: cart, path: /named, lifetimeType: Permanent}"),
+        ("earlier", "sessionName: old, absoluteTimeout: 1m, cookieConfig: {lifetimeType: Permanent}"),
+        ("header", "type: Header, header: {name: X-Session}"),
+        ("invalid", "cookie: {name: 'a b'}"),
+    ]
+    .map(|(path, sessions)| {
+        let backends = "backendRefs: [{name: both, port: 80}]";
+        format!("{{matches: [{{path: {{value: /{path}}}}}], sessionPersistence: {{{sessions}}}, {backends}}}")
+    });
+    let gateway = setup(&one)
+        .service("both", &[one.address(), two.address()])
+        .manifest(http_route("web", &rules.join(",")))
+        .start();
+    let client = &mut gateway.client();
+    for (path, start, end) in [
+        ("/generated", "session-", "; Path=/; HttpOnly"),
+        ("/named", "cart=", "; Max-Age=3600; Path=/named; HttpOnly"),
+        ("/earlier", "old=", "; Max-Age=60; Path=/; HttpOnly"),
+        ("/header", "", ""),
+    ] {
+        let first = client.get("a.example", path);
+        let (set, sent) =
+            if path == "/header" { ("x-session", "x-session") } else { ("set-cookie", "cookie") };
+        let value = first.field(set).unwrap();
+        assert!(value.starts_with(start) && value.ends_with(end), "{value}");
+        let token = value.split(';').next().unwrap();
+        for _ in 0..10 {
+            let next =
+                client.ask(format!("GET {path} HTTP/1.1\r\nHost: a.example\r\n{sent}: {token}\r\n\r\n"));
+            assert_eq!((next.text(), next.field(set)), (first.text(), None), "{path}");
+        }
+    }
+    let without = client.get("a.example", "/invalid");
+    assert_eq!((without.status, without.field("set-cookie")), (200, None));
+    assert_eq!(
+        diagnostics(&gateway, "web"),
+        ["UnsupportedValue: the name of the cookie is invalid; the rule has no sessions"]
+    );
+}

@@ -10,8 +10,9 @@ use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::endpoint_health::FailureKind;
 use portcullis_snapshot::gateways::Listener;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_snapshot::tokens::TokenAuth;
+use portcullis_snapshot::auth_filter::AuthService;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::HandshakeError;
 use portcullis_tokens::token::Audiences;
@@ -121,7 +122,13 @@ impl<'a> Steps<'a> {
     }
 
     /// Returns the status, if the gateway determines it.
-    pub fn request(&mut self, Routing { route, outcome }: &Routing) -> Option<StatusCode> {
+    pub fn request(&mut self, routing: &Routing) -> Option<StatusCode> {
+        let Routing { listener_filters, route, outcome } = routing;
+        if let Some(status) =
+            self.filters("listener", listener_filters.as_ref().and_then(|it| it.services.as_deref()))
+        {
+            return Some(status);
+        }
         let shares = route.as_ref().map(|route| self.shares_of(route)).unwrap_or_default();
         match (shares.first(), outcome) {
             (Some(first), _) => self.route(first, shares.len()),
@@ -132,6 +139,10 @@ impl<'a> Steps<'a> {
         match outcome {
             Ok(forwarding) => self.forwarded(route.as_deref(), &shares, forwarding),
             Err(response) => {
+                let redirecting = route.as_deref().filter(|_| response.reason == Reason::Redirect);
+                if let Some(status) = self.filters_of_rule(redirecting) {
+                    return Some(status);
+                }
                 self.local_response(&shares, response);
                 Some(response.status)
             }
@@ -224,6 +235,9 @@ impl<'a> Steps<'a> {
     ) -> Option<StatusCode> {
         let request = &self.question.request;
         let challenge = route.and_then(|route| self.access(route, forwarding.authenticates));
+        if let Some(status) = self.filters_of_rule(route.filter(|_| challenge.is_none())) {
+            return Some(status);
+        }
         if let Some(target) = forwarding.target.as_ref().filter(|target| *target != request.uri()) {
             self.add(Stage::Rewrite, State::Works, format!("The backend gets {target}"));
         }
@@ -278,6 +292,27 @@ impl<'a> Steps<'a> {
             let is_replaced = needs_password && policy.either_suffices;
             (lacks_token == Some(true) && !is_replaced).then_some("The request has no token.")
         }
+    }
+
+    fn filters_of_rule(&mut self, route: Option<&Route>) -> Option<StatusCode> {
+        self.filters("rule", route?.policy.auth_filters.as_deref())
+    }
+
+    /// Returns the status if a Service has no endpoint to decide.
+    fn filters(&mut self, owner: &str, services: Option<&[AuthService<RoutePolicy>]>) -> Option<StatusCode> {
+        for AuthService { cluster, .. } in services? {
+            let text = format!("The ExternalAuth filter of the {owner} must allow the request.");
+            self.add_about(Stage::Access, text, Some(format!("Service {cluster}")));
+            let known = self.survey.configuration.snapshot.clusters.get(cluster);
+            if known.is_none_or(|cluster| cluster.endpoints.is_empty()) {
+                self.add(Stage::Access, State::Fails, format!("Service {cluster} has no ready endpoint."));
+                let (reason, status) =
+                    (Reason::AuthFilterUnavailable, Reason::AuthFilterUnavailable.status());
+                self.local_response(&[], &LocalResponse { status, reason, location: None });
+                return Some(status);
+            }
+        }
+        None
     }
 
     /// Returns the status if no endpoint would get the request.

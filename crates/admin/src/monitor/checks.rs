@@ -38,7 +38,8 @@ impl<'a> Checks<'a> {
         for shares in host.routes.chunk_by(|a, b| Arc::ptr_eq(&a.rule, &b.rule)) {
             // The paths of an object often have the same backend, and so the same problem.
             if let [ServedRoute { route, share: Share::Main, .. }] = shares {
-                let causes = (route.kind, &route.ingress, &route.action, &route.fallback);
+                let causes =
+                    (route.kind, &route.ingress, &route.action, &route.fallback, &route.policy.auth_filters);
                 if previous.replace(causes) == Some(causes) {
                     continue;
                 }
@@ -57,7 +58,7 @@ impl<'a> Checks<'a> {
 
     pub fn route(&mut self, served: &ServedRoute) -> Option<Problem> {
         match &served.route.action {
-            RouteAction::Forward(key) => self.backend(served, key),
+            RouteAction::Forward(key) => self.auth_services(served).or_else(|| self.backend(served, key)),
             RouteAction::Refuse(annotation) => Some(self.closed(served, annotation)),
             RouteAction::Fail => Some(self.without_backend(served, "500 response")),
             RouteAction::NotFound => Some(self.without_backend(served, "404 response")),

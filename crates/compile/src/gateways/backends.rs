@@ -3,10 +3,11 @@
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::PortProtocol;
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::hosts::BackendProtocol;
 use portcullis_store::Store;
 use portcullis_store::objects::ServicePort;
 use portcullis_store::objects::reference_grant::Referent;
-use portcullis_store::routes::gateway::{BackendRef, GatewayRoute};
+use portcullis_store::routes::gateway::{BackendRef, GatewayRoute, ObjectKey};
 
 use super::assessments::GatewayProblem;
 use super::backend_tls;
@@ -18,29 +19,8 @@ pub(super) fn resolve<'a>(
     route: &GatewayRoute,
     backend: &BackendRef,
 ) -> Result<(ClusterKey, Option<&'a ServicePort>), GatewayProblem> {
-    let name = &backend.name;
-    let to = Referent { group: backend.group.clone(), kind: backend.kind.clone(), name: name.clone() };
-    check_reference(store, &route.key(), &to, Kind::Service, "InvalidKind")?;
-    let Some(service) = store.service(name) else {
-        return Err(GatewayProblem::new("BackendNotFound", format!("Service {name} does not exist.")));
-    };
-    let Some((cluster, number)) = route.cluster(backend).zip(backend.port) else {
-        return Err(GatewayProblem::new(
-            "UnsupportedValue",
-            format!("The reference to Service {name} has no port."),
-        ));
-    };
-    let (protocol, label) = match route.owner.kind {
-        Kind::UdpRoute => (PortProtocol::Udp, "UDP"),
-        _ => (PortProtocol::Tcp, "TCP"),
-    };
-    let port = service.ports.iter().find(|port| (port.protocol, port.port) == (protocol, number));
-    if port.is_none() && !service.ports.is_empty() {
-        return Err(GatewayProblem::new(
-            "BackendNotFound",
-            format!("Service {name} has no {label} port {number}."),
-        ));
-    }
+    let (name, port) = (&backend.name, port(store, &route.key(), backend)?);
+    let (cluster, number) = route.cluster(backend).zip(backend.port).ok_or_else(|| without_port(backend))?;
     let options = &route.effects().backend;
     if options.tls.is_some()
         && options.protocol.is_none()
@@ -56,9 +36,56 @@ pub(super) fn resolve<'a>(
     Ok((cluster, port))
 }
 
-/// Whether the `appProtocol` of a port names HTTP over TLS.
+/// Checks that `from` may refer to the Service, and that it has the port.
+pub(super) fn port<'a>(
+    store: &'a Store,
+    from: &ObjectKey,
+    backend: &BackendRef,
+) -> Result<Option<&'a ServicePort>, GatewayProblem> {
+    let name = &backend.name;
+    let to = Referent { group: backend.group.clone(), kind: backend.kind.clone(), name: name.clone() };
+    check_reference(store, from, &to, Kind::Service, "InvalidKind")?;
+    let Some(service) = store.service(name) else {
+        return Err(GatewayProblem::new("BackendNotFound", format!("Service {name} does not exist.")));
+    };
+    let number = backend.port.ok_or_else(|| without_port(backend))?;
+    let (protocol, label) = match from.0 {
+        Kind::UdpRoute => (PortProtocol::Udp, "UDP"),
+        _ => (PortProtocol::Tcp, "TCP"),
+    };
+    let port = service.ports.iter().find(|port| (port.protocol, port.port) == (protocol, number));
+    if port.is_none() && !service.ports.is_empty() {
+        return Err(GatewayProblem::new(
+            "BackendNotFound",
+            format!("Service {name} has no {label} port {number}."),
+        ));
+    }
+    Ok(port)
+}
+
+pub(super) fn without_port(backend: &BackendRef) -> GatewayProblem {
+    GatewayProblem::new("UnsupportedValue", format!("The reference to Service {} has no port.", backend.name))
+}
+
 pub(super) fn expects_tls(route: &GatewayRoute, port: Option<&ServicePort>) -> bool {
+    route.is_http() && names_tls(port)
+}
+
+/// Whether the `appProtocol` of a port names HTTP over TLS.
+pub(super) fn names_tls(port: Option<&ServicePort>) -> bool {
     let protocol = port.and_then(|port| port.app_protocol.as_deref()).unwrap_or_default();
-    route.is_http()
-        && ["https", "wss", "kubernetes.io/wss"].iter().any(|it| protocol.eq_ignore_ascii_case(it))
+    ["https", "wss", "kubernetes.io/wss"].iter().any(|it| protocol.eq_ignore_ascii_case(it))
+}
+
+pub(super) fn expects_h2c(port: Option<&ServicePort>) -> bool {
+    port.is_some_and(|port| port.app_protocol.as_deref() == Some("kubernetes.io/h2c"))
+}
+
+pub(super) fn protocol(is_http2: bool, is_tls: bool) -> BackendProtocol {
+    match (is_http2, is_tls) {
+        (false, false) => BackendProtocol::Http1,
+        (false, true) => BackendProtocol::Https,
+        (true, false) => BackendProtocol::H2c,
+        (true, true) => BackendProtocol::Grpcs,
+    }
 }

@@ -234,6 +234,7 @@ fn has_certificate(listener: &CheckedListener) -> bool {
 
 fn resolved(listener: &CheckedListener) -> ConditionResult {
     listener.certificates.resolved.clone()?;
+    listener.filters.as_ref().map_or(Ok(()), |(_, resolved)| resolved.clone())?;
     if let Some(protocol) = listener.protocol.filter(|_| listener.kinds.len() < listener.spec.kinds.len()) {
         let kinds: Vec<_> = protocol.route_kinds().map(Kind::as_str).collect();
         let message = format!("{} listeners only accept {}.", listener.spec.protocol, kinds.join(" and "));

@@ -7,7 +7,7 @@ use portcullis_base::names::kind::Kind;
 
 use portcullis_settings::Settings;
 use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::gateways::{ListenerFilters, SiteKey};
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::{AllowedNamespaces, ClientValidation, ListenerSpec};
 use portcullis_store::routes::gateway::{GROUP, ObjectKey};
@@ -42,6 +42,8 @@ pub(super) struct CheckedListener {
     pub kinds: Vec<Kind>,
     pub certificates: Certificates,
     pub clients: Option<Arc<Clients>>,
+    /// With the outcome of resolving their Services.
+    pub filters: Option<(Arc<ListenerFilters>, ConditionResult)>,
     /// Fields that are not understood and could restrict access. The listener keeps its hostname, and serves nothing.
     pub closed_by: Option<GatewayProblem>,
     /// A younger listener of another namespace that conflicts with this one.
@@ -86,6 +88,7 @@ impl CheckedListener {
             kinds: protocol.into_iter().flat_map(Protocol::route_kinds).filter(is_listed).collect(),
             certificates: Certificates::NONE,
             clients: None,
+            filters: None,
             closed_by: None,
             contested_by: None,
             overlaps: false,

@@ -1,5 +1,6 @@
 //! Parents of routes: the Gateways of this controller and their ListenerSets.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,6 +17,8 @@ use portcullis_store::routes::gateway::ObjectKey;
 
 use super::addresses::{AddressPool, Placement};
 use super::assessments::{ConditionResult, GatewayProblem};
+use super::auth_filters::AuthServices;
+use super::backend_tls::TlsPolicies;
 use super::certificates::{Certificates, LastServed};
 use super::conflicts;
 use super::listeners::{CheckedListener, Clients, is_allowed};
@@ -107,7 +110,7 @@ pub(super) fn check_all(
     let classes: BTreeMap<_, _> = classes.map(|class| (&*class.metadata.name.name, class)).collect();
     let gateways = store.gateways().gateways().into_iter();
     let gateways: Vec<_> = gateways.filter_map(|it| Some((it, *classes.get(&*it.class)?))).collect();
-    let checker = Checker { store, snapshot, previous, inherited };
+    let checker = Checker { store, snapshot, previous, inherited, tls: RefCell::default() };
     // Without a cluster there is no status to remember the addresses.
     let assigned = gateways.iter().map(|(gateway, _)| {
         let last = checker.previous_gateway(gateway).and_then(|it| it.placement.as_ref().ok()?.addresses());
@@ -139,6 +142,7 @@ struct Checker<'a> {
     snapshot: &'a Snapshot,
     previous: &'a Parents,
     inherited: &'a [Arc<HostCertificates>],
+    tls: RefCell<TlsPolicies>,
 }
 
 impl Checker<'_> {
@@ -225,6 +229,11 @@ impl Checker<'_> {
         let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
         listener.closed_by = fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
         listener.check_certificates(store, served);
+        if !spec.filters.is_empty() {
+            let (tls, client_certificate) = (&mut *self.tls.borrow_mut(), gateway.client_certificate.first());
+            let mut services = AuthServices { store, snapshot, tls, client_certificate };
+            listener.filters = Some(services.of_listener(parent, &spec.filters));
+        }
         if let (Some(Protocol::Https), Some(validation)) =
             (listener.protocol, gateway.spec.frontend.of_port(spec.port))
         {

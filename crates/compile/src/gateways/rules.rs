@@ -18,6 +18,7 @@ use portcullis_store::routes::effects::RouteDefaults;
 use portcullis_store::routes::gateway::{BackendRef, Filters, GatewayRoute, GatewayRule, RuleMatch};
 use portcullis_telemetry::route_stats::RouteStats;
 
+use super::auth_filters::AuthServices;
 use super::backend_tls::TlsPolicies;
 use super::listeners::CheckedListener;
 use super::{backends, redirects, weights};
@@ -110,10 +111,11 @@ impl<'a> RouteBuilder<'a> {
             stats,
         };
         self.apply(&rule.filters, &mut built, target, candidate);
+        let lacks_service = self.authenticate(&mut built.policy, target, candidate).is_none();
         let filter = redirects::compile(&rule.filters, matched, target.listener);
         match (refusal, filter.or_else(|| effects.redirect.clone())) {
             (Some(annotation), _) => Route { action: RouteAction::Refuse(annotation), ..built },
-            _ if rule.unsupported.is_some() || target.listener.closed_by.is_some() => built,
+            _ if rule.unsupported.is_some() || lacks_service || target.listener.closed_by.is_some() => built,
             (None, Some(redirect)) => Route { action: RouteAction::Redirect(redirect), ..built },
             (None, None) => self.forward(built, target, candidate),
         }
@@ -152,7 +154,31 @@ impl<'a> RouteBuilder<'a> {
                 policy.read_timeout = timeout.unwrap_or(policy.read_timeout);
             });
         }
+        if let Some(sessions) = &rule.sessions {
+            let change = Change::Affinity(Some(Identity::of(sessions)));
+            self.derived().change(&mut policy, change, |policy| policy.affinity = Some(sessions.clone()));
+        }
         (fit(policy, matched.kind, self.derived()), refusal)
+    }
+
+    /// Adds the `ExternalAuth` filters of a rule. `None` if a Service or its BackendTLSPolicy is invalid.
+    fn authenticate(
+        &mut self,
+        policy: &mut Arc<RoutePolicy>,
+        RuleTarget { client_certificate, .. }: RuleTarget<'_>,
+        Candidate { route, rule, .. }: Candidate<'_>,
+    ) -> Option<()> {
+        let Some(first) = rule.filters.auth.first() else { return Some(()) };
+        let (store, snapshot) = (self.store, self.snapshot);
+        let mut services = AuthServices { store, snapshot, tls: &mut self.tls, client_certificate };
+        let resolved = rule.filters.auth.iter().map(|filter| {
+            let (cluster, port) = backends::resolve(store, route, &filter.backend).ok()?;
+            services.resolve(filter, cluster, port).ok()
+        });
+        let resolved = resolved.collect::<Option<_>>()?;
+        let change = Change::AuthFilters(Identity::of(&first.filter), client_certificate.map(|it| it.digest));
+        self.derived().change(policy, change, |policy| policy.auth_filters = Some(resolved));
+        Some(())
     }
 
     /// Applies the filters of a rule or of a backend. The policy stays shared unless one changes it.
@@ -255,13 +281,9 @@ impl<'a> RouteBuilder<'a> {
         }
         let is_http2 = route.owner.kind == Kind::GrpcRoute
             || matches!(policy.protocol, H2c | Grpcs)
-            || port.is_some_and(|port| port.app_protocol.as_deref() == Some("kubernetes.io/h2c"));
-        let protocol = match (is_http2, is_tls) {
-            (false, false) => policy.protocol,
-            (false, true) => Https,
-            (true, false) => H2c,
-            (true, true) => Grpcs,
-        };
+            || backends::expects_h2c(port);
+        let protocol =
+            if is_http2 || is_tls { backends::protocol(is_http2, is_tls) } else { policy.protocol };
         if protocol != policy.protocol {
             Arc::make_mut(policy).protocol = protocol;
         }

@@ -42,10 +42,14 @@ impl Compiled {
     }
 
     pub(super) fn update_status(&mut self, store: &Store, before: &Parents, dirty: &Dirty) {
-        let mut gateways = BTreeSet::new();
+        let (mut gateways, mut tls_policies) = (BTreeSet::new(), dirty.tls_policies.clone());
         for key in &dirty.parents {
             let [old, new] =
                 [before, &self.gateways.parents].map(|all| Some(all.get(key)?.gateway_name().clone()));
+            let parents = [before, &self.gateways.parents].into_iter().filter_map(|all| all.get(key));
+            let filters = parents.flat_map(|it| &it.listeners).flat_map(|it| &it.spec.filters);
+            let policies = filters.flat_map(|filter| store.gateways().tls_policies_of(&filter.backend.name));
+            tls_policies.extend(policies.map(|policy| policy.metadata.name.clone()));
             if key.0 == Kind::ListenerSet {
                 self.update_set_status(key, old.as_ref(), new.as_ref());
             }
@@ -53,7 +57,7 @@ impl Compiled {
         }
         gateways.iter().for_each(|name| self.update_gateway_status(store, name));
         dirty.routes.iter().for_each(|key| self.update_route_status(store, key));
-        dirty.tls_policies.iter().for_each(|name| self.update_policy_status(store, name));
+        tls_policies.iter().for_each(|name| self.update_policy_status(store, name));
     }
 
     fn assessments(&mut self) -> &mut Assessments {
@@ -152,7 +156,10 @@ impl Compiled {
                 .into_iter();
             let attachments = routes.filter_map(|key| state.routes.get(&key)).flat_map(|all| all.iter());
             let parents = attachments.filter_map(|it| state.parents.get(&it.listener.parent));
-            let gateways = parents.map(|parent| parent.gateway_name().clone()).collect();
+            let filtering = services.iter().flat_map(|service| objects.parents_using(service));
+            let filtering =
+                filtering.filter_map(|key| state.parents.get(&key)).filter(|it| !it.listeners.is_empty());
+            let gateways = parents.chain(filtering).map(|parent| parent.gateway_name().clone()).collect();
             PolicyAssessment {
                 generation: policy.generation,
                 gateways,

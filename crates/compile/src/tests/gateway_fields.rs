@@ -21,10 +21,10 @@ fn a_listener_is_closed_and_keeps_its_hostname() {
     for (field, value, named) in [
         (
             "listeners/0/filters/requests",
-            json!([external_auth()]),
-            "spec.listeners[0].filters is not supported",
+            json!([{ "type": "ExtensionRef", "extensionRef": { "name": "login" } }]),
+            "spec.listeners[0].filters.requests[0] is not supported",
         ),
-        ("listeners/0/filters", json!([external_auth()]), "spec.listeners[0].filters is not supported"),
+        ("listeners/0/filters", json!([external_auth()]), "spec.listeners[0].filters is not a mapping"),
         ("listeners/0/tls/options", json!({ "example.com/mode": "MUTUAL" }), "tls.options is not supported"),
         ("listeners/0/tls/frontendValidation", json!({}), "tls.frontendValidation is an unknown field"),
         ("listeners/0/tls/mode", json!("Mutual"), "tls.mode is not one of"),
@@ -52,7 +52,7 @@ fn listener_sets_are_closed_by_their_own_fields_and_by_those_of_the_gateway() {
     let (gateway, set) = (gateway("c", 0, None), listener_set("a", 1, "c", HOST));
     let mut world = world([gateway.clone(), set.clone(), route]);
     for (open, field) in
-        [(&set, "spec/listeners/0/filters/requests"), (&set, "spec/filters"), (&gateway, "spec/filters")]
+        [(&set, "spec/listeners/0/filters/connections"), (&set, "spec/filters"), (&gateway, "spec/filters")]
     {
         assert_eq!(answer(&world, HOST, "/"), "a", "{field}");
         world.apply([workloads::decode(&with(open.clone(), field, json!([external_auth()])))]);

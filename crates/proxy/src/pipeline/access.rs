@@ -2,16 +2,18 @@
 //!
 //! Each way to authenticate returns a [`RuleOutcome`](outcome::RuleOutcome), and nothing but `Allow` admits. The
 //! blocklists, client certificates and closed routes always apply. The stage `route` checks the first two as soon as it
-//! knows enough, because they also guard what the gateway answers itself. Mesh policies depend on the endpoint and
-//! apply in `forward`.
+//! knows enough, because they also guard what the gateway answers itself, and it stops for the filters of a
+//! [`listener`]. Mesh policies depend on the endpoint and apply in `forward`.
 
 mod addresses;
+pub mod auth_filter;
 pub mod blocked;
 pub mod certificate;
 pub mod closed;
 pub mod digest;
 mod external;
 mod limits;
+pub mod listener;
 pub mod login_cache;
 mod mesh_token;
 mod outcome;
@@ -27,7 +29,7 @@ pub use self::token::has_token;
 use super::context::RequestContext;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
-use super::route::Matched;
+use super::route::{Matched, redirects};
 
 /// Proof that the access rules of the route allowed the request. Only [`decide`] creates it.
 pub struct Admitted(Identity);
@@ -40,16 +42,33 @@ impl Admitted {
 
 #[inline]
 pub async fn decide(
-    request: &ClientRequest<'_>,
+    request: &mut ClientRequest<'_>,
     matched: &Matched,
     context: &mut RequestContext<'_>,
 ) -> Result<Admitted, Box<Refusal>> {
-    if screen(request, matched, context)? {
+    let authenticates = screen(request, matched, context)?;
+    if authenticates || matched.route.policy.auth_filters.is_some() {
         // Boxed, to keep the future of the common case small.
-        Box::pin(authenticate(request, matched, context)).await.map(Admitted)
+        Box::pin(identify(request, matched, authenticates, context)).await.map(Admitted)
     } else {
         Ok(Admitted(Identity::default()))
     }
+}
+
+/// Applies the rules that wait: those of the annotations, then the filters.
+async fn identify(
+    request: &mut ClientRequest<'_>,
+    matched: &Matched,
+    authenticates: bool,
+    context: &mut RequestContext<'_>,
+) -> Result<Identity, Box<Refusal>> {
+    let mut identity =
+        if authenticates { authenticate(request, matched, context).await? } else { Identity::default() };
+    if let Some(services) = &matched.route.policy.auth_filters {
+        auth_filter::check_rule(request, matched, services, &mut identity, context).await?;
+        redirects::follow(request, &matched.route, context.scripted.as_deref())?;
+    }
+    Ok(identity)
 }
 
 /// Applies the rules that never wait. Returns whether the client must also authenticate.

@@ -117,7 +117,7 @@ impl Overflow<'_> {
     }
 }
 
-fn broken(error: &RequestBodyError) -> Box<Refusal> {
+pub fn broken(error: &RequestBodyError) -> Box<Refusal> {
     let (status, reason) = match error {
         RequestBodyError::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, Reason::BodyTooLarge),
         RequestBodyError::TimedOut => (StatusCode::REQUEST_TIMEOUT, Reason::ClientBody),

@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
-use http::{HeaderValue, Request, Version};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Version};
 use portcullis_base::work::Allowance;
 use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snapshot::gateways::ListenerFilters;
 use portcullis_snapshot::hosts::Route;
 use portcullis_tokens::claims::Claims;
 
@@ -48,6 +49,7 @@ pub struct RequestContext<'a> {
     pub login_cookies: Option<Box<LoginCookies>>,
     /// At a waypoint: of the verified token, for the policies.
     pub claims: Option<Arc<Claims>>,
+    pub filtering: Option<Box<Filtering>>,
     /// Set if the default backend can replace error responses.
     pub error_page: Option<Box<ErrorPage>>,
     pub is_from_backend: bool,
@@ -61,6 +63,25 @@ pub struct RequestContext<'a> {
 pub struct LoginCookies {
     pub lines: Vec<HeaderValue>,
     pub for_all_statuses: bool,
+}
+
+/// State of the `ExternalAuth` filters.
+#[derive(Default)]
+pub struct Filtering {
+    pub listener: Option<ListenerPass>,
+    /// Fields for the response, from the Services that allowed the request.
+    pub for_client: Vec<(HeaderName, HeaderValue)>,
+}
+
+/// The way of a request through the filters of its listener.
+pub struct ListenerPass {
+    pub filters: Arc<ListenerFilters>,
+    /// They have not allowed the request yet.
+    pub is_due: bool,
+    /// The fields about the client certificate.
+    pub certificate: HeaderMap,
+    /// For a subrequest, the route that matched before the filters.
+    pub route: Option<Arc<Route>>,
 }
 
 impl<'a> RequestContext<'a> {
@@ -94,11 +115,17 @@ impl<'a> RequestContext<'a> {
             rules: None,
             login_cookies: None,
             claims: None,
+            filtering: None,
             error_page: None,
             is_from_backend: false,
             accel: None,
             allows_hsts: None,
         }
+    }
+
+    /// Set if the stage `route` has stopped for the filters of a listener.
+    pub fn due_filters(&mut self) -> Option<&mut ListenerPass> {
+        self.filtering.as_mut()?.listener.as_mut().filter(|pass| pass.is_due)
     }
 
     /// Keeps what the response needs of `request`: its header rules with their variables, and the request for an error

@@ -2,11 +2,16 @@
 
 use http::HeaderMap;
 use http::header::COOKIE;
+use portcullis_base::clock;
 use portcullis_snapshot::affinity::{Affinity, Token};
 
-/// Returns the first valid session cookie.
+/// Returns the first valid token of a session.
 pub fn session(headers: &HeaderMap, affinity: &Affinity) -> Option<Token> {
-    all(headers, &affinity.cookie.name).find_map(Token::parse)
+    let read = |value| affinity.read(value, clock::seconds);
+    match &affinity.header {
+        Some(name) => headers.get_all(name).iter().find_map(|value| read(value.as_bytes())),
+        None => all(headers, &affinity.cookie.name).find_map(read),
+    }
 }
 
 /// Returns the values of all cookies with this name, in the order of the request. Browsers send the one with the

@@ -6,6 +6,7 @@ use http::header::LOCATION;
 use http::{HeaderValue, Request, StatusCode, Uri};
 use portcullis_base::work;
 use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::gateways::ListenerFilters;
 use portcullis_snapshot::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
@@ -17,6 +18,8 @@ use super::{access, receive, route};
 use crate::client::body::RequestBody;
 
 pub struct Routing {
+    /// Set if they must allow the request first.
+    pub listener_filters: Option<Arc<ListenerFilters>>,
     pub route: Option<Arc<Route>>,
     pub outcome: Result<Forwarding, LocalResponse>,
 }
@@ -54,7 +57,8 @@ impl ClientConnection {
         });
         // Otherwise the record would export a span, and count the request in the metrics of its route.
         context.record.trace = None;
-        Routing { route: context.record.route.take(), outcome }
+        let listener_filters = context.filtering.take().and_then(|it| it.listener).map(|pass| pass.filters);
+        Routing { listener_filters, route: context.record.route.take(), outcome }
     }
 
     fn rehearse<'a>(
@@ -64,10 +68,18 @@ impl ClientConnection {
         context: &mut RequestContext<'a>,
     ) -> Result<Forwarding, Box<Refusal>> {
         let mut request = receive::receive(self, head, authority, context)?;
-        let matched = route::select(&mut request, context)?;
+        let mut matched = route::select(&mut request, context);
+        if let Some(pass) = context.due_filters() {
+            pass.is_due = false;
+            matched = route::select(&mut request, context);
+        }
+        let matched = matched?;
         let authenticates = access::screen(&request, &matched, context)?;
         if authenticates {
             access::check_login_route(&request, &matched, context.scripted.as_deref())?;
+        }
+        if matched.route.policy.auth_filters.is_some() {
+            route::redirects::follow(&request, &matched.route, context.scripted.as_deref())?;
         }
         let destination = destination::choose(
             &request,

@@ -48,9 +48,11 @@ pub fn vouched<'a>(
     settings: &Settings,
 ) -> Vec<HeaderName> {
     let set = rules.flat_map(|rules| &rules.request).map(|(name, _)| name);
+    let filters = policy.auth_filters.iter().flat_map(|services| &**services);
+    let identity = policy.identity_fields().chain(filters.flat_map(|it| it.filter.response_fields()));
     let keeps_password = policy.auth.is_some() && settings.controller_class == NGINX_CONTROLLER;
     let names =
-        set.chain(policy.identity_fields()).filter(|name| *name != HOST && is_configurable(name)).cloned();
+        set.chain(identity).filter(|name| *name != HOST && is_configurable(name)).cloned();
     names.chain(keeps_password.then_some(AUTHORIZATION)).collect()
 }
 
@@ -101,6 +103,15 @@ impl FieldWriter<'_> {
         } else if value.is_none() || is_configurable(name) {
             self.remove_vouched(std::slice::from_ref(name));
             self.headers.extend(value.map(|value| (name.clone(), value)));
+        }
+    }
+
+    /// Replaces each of `fields`. The lines of one name must be adjacent.
+    pub fn set_all(&mut self, fields: &[(HeaderName, HeaderValue)]) {
+        for lines in fields.chunk_by(|a, b| a.0 == b.0) {
+            let [(name, first), more @ ..] = lines else { continue };
+            self.set(name, Some(first.clone()));
+            more.iter().for_each(|(_, line)| self.append(name, line));
         }
     }
 

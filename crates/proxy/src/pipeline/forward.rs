@@ -46,7 +46,7 @@ pub async fn forward(
                     (&destination.route.ingress.namespace, context.record.as_upstream(response.status()));
                 context.accel.get_or_insert_default().follow(*redirect, namespace, upstream);
             }
-            respond::from_backend(&mut response, destination.cookie(), context);
+            respond::from_backend(&mut response, destination.session_field(), context);
             match backend.policy.download_rate {
                 Some(rate) => {
                     response.map(|body| body.throttled(rate, &connection.pipeline.worker.deadlines))

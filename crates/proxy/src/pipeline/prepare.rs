@@ -54,7 +54,7 @@ pub fn prepare<'a>(
     context.plan_response(&request, selected.as_ref().ok().map(|(destination, _)| &destination.route));
     let (destination, rewritten) = selected?;
     let policy = &destination.route.policy;
-    let is_configured = policy.headers.is_some() || policy.authenticates();
+    let is_configured = policy.headers.is_some() || policy.identifies();
     let configured = (is_configured || context.scripted.is_some())
         .then(|| Configured::new(&request, &destination.route, context));
     let mirrors = policy.mirror.as_ref().map(|mirrors| {
@@ -159,11 +159,7 @@ impl Configured {
         writer.remove_vouched(&vouched);
         set.into_iter().for_each(|(name, value)| writer.set(&name, value));
         added.iter().for_each(|(name, value)| writer.append(name, value));
-        for lines in admitted.identity().0.chunk_by(|a, b| a.0 == b.0) {
-            let [(name, first), more @ ..] = lines else { continue };
-            writer.set(name, Some(first.clone()));
-            more.iter().for_each(|(_, line)| writer.append(name, line));
-        }
+        writer.set_all(&admitted.identity().0);
         let has_reserved_names = !vouched.is_empty() || !input.is_empty();
         if has_reserved_names && !head.body().is_end_stream() {
             let is_vouched = move |name: &HeaderName| {

@@ -16,7 +16,7 @@ use std::mem;
 use std::time::Instant;
 
 use http::header::{SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
 use portcullis_settings::snippets::facts::Upstream;
 use portcullis_telemetry::reasons::Reason;
@@ -124,7 +124,7 @@ pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinish
 
 pub fn from_backend(
     response: &mut Unfinished,
-    session: Option<HeaderValue>,
+    session: Option<Box<(HeaderName, HeaderValue)>>,
     context: &mut RequestContext<'_>,
 ) {
     context.is_from_backend = true;
@@ -143,8 +143,10 @@ pub fn from_backend(
     if !context.settings.settings.allow_backend_server_header {
         headers.remove(SERVER);
     }
-    if let Some(cookie) = session {
-        headers.append(SET_COOKIE, cookie);
+    match session.map(|field| *field) {
+        Some((name, cookie)) if name == SET_COOKIE => _ = headers.append(name, cookie),
+        Some((name, token)) => _ = headers.insert(name, token),
+        None => {}
     }
     if context.allowance.is_exhausted() {
         context.record.discard_upstream(Some(status));
@@ -236,6 +238,11 @@ fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestCont
         && (cookies.for_all_statuses || rules::is_usual(status))
     {
         cookies.lines.iter().for_each(|line| _ = headers.append(SET_COOKIE, line.clone()));
+    }
+    if let Some(filtering) = &context.filtering {
+        let fields = &filtering.for_client;
+        fields.iter().filter(|(name, _)| name != SET_COOKIE).for_each(|(name, _)| _ = headers.remove(name));
+        fields.iter().for_each(|(name, value)| _ = headers.append(name, value.clone()));
     }
     if let Some(cors) = &context.cors {
         cors.mark(headers);

@@ -18,7 +18,7 @@ use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::hosts::Route;
 
 use super::access::certificate::{self, CertificateFields};
-use super::access::closed;
+use super::access::{closed, listener};
 use super::context::RequestContext;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
@@ -63,7 +63,7 @@ pub fn select(
 fn loses_fields(request: &ClientRequest<'_>, matched: &Matched, context: &RequestContext<'_>) -> bool {
     let (route, policy, visitor) = (&matched.route, &matched.route.policy, request.visitor());
     policy.headers.is_some()
-        || policy.authenticates()
+        || policy.identifies()
         || route.rewrite.is_some()
         || route.fallback.is_some()
         || matched.certificate.is_some()
@@ -97,6 +97,9 @@ fn find(
         local::answer_health_check(view)?;
         local::answer_acme_challenge(view)?;
         misdirected::check(view)?;
+    }
+    listener::check(view, context)?;
+    if is_visitor {
         matching::check_escapes(view, route)?;
     }
 
@@ -132,6 +135,9 @@ fn find(
     let certificate =
         certificate.or(unencrypted.inspect_err(|_| guests::bar(host, &route, &mut context.scripted))?);
     closed::check_settings(context.settings, &route)?;
-    redirects::follow(request, &route, context.scripted.as_deref())?;
+    // A rule with `ExternalAuth` redirects only the clients that the filter allows.
+    if route.policy.auth_filters.is_none() {
+        redirects::follow(request, &route, context.scripted.as_deref())?;
+    }
     Ok(Matched { route, certificate, service: None })
 }

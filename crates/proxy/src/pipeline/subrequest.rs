@@ -1,4 +1,4 @@
-//! Requests of the gateway on behalf of a visitor: for `auth-url` and for mirrors.
+//! Requests of the gateway on behalf of a visitor: for authentication and for mirrors.
 //!
 //! [`Snapshot::resolve`] decides who receives one. If that is a route of the gateway, the subrequest passes all stages
 //! on a connection of its own, which has no more rights than that of the visitor.
@@ -14,10 +14,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use http::response::Parts;
-use http::{HeaderValue, Method, Request, Uri};
+use http::{HeaderValue, Method, Request, Response, Uri};
 use http_body::Body;
 use portcullis_base::names::HostName;
 use portcullis_base::names::object::ServicePortRef;
+use portcullis_net::deadlines::Deadlines;
 use portcullis_settings::Settings;
 use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_snapshot::Snapshot;
@@ -36,11 +37,12 @@ use super::receive::request::ClientRequest;
 use super::shared::Pipeline;
 use crate::client::body::RequestBody;
 use crate::client::service::Service;
-use crate::exchange::guards::Peer;
+use crate::exchange::guards::{ExchangeGuard, Peer};
 use crate::exchange::headers::forwarded::ForwardedInfo;
 use crate::exchange::headers::{X_FORWARDED_HOST, strip_response};
 use crate::upstream::SelectedBackend;
 use crate::upstream::admission::admit;
+use crate::upstream::body::ResponseBody;
 use crate::upstream::error::UpstreamError;
 use crate::upstream::retries::Retries;
 
@@ -158,10 +160,8 @@ impl Receiver {
     /// Returns the response head as soon as it has arrived, however slow the body is.
     pub async fn send(self, outgoing: Outgoing, retries: Retries<'_>) -> Result<Parts, SubrequestError> {
         let deadlines = self.pipeline.worker.deadlines.clone();
-        let (head, mut body) = self.exchange(outgoing, retries).await?;
-        if poll_fn(|cx| Poll::Ready(body.as_mut().poll(cx))).await.is_pending() {
-            spawn_local(deadlines.timeout(DRAIN_TIME, body));
-        }
+        let (head, body) = self.exchange(outgoing, retries).await?;
+        drain(body, &deadlines).await;
         Ok(head)
     }
 
@@ -188,19 +188,39 @@ impl Receiver {
                 outside
             }
         };
-        let (cluster, policy) = (&*outside.cluster, &*outside.policy);
-        let guard = pipeline.worker.exchanges.register(peer);
-        let admit =
-            |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, policy.backend_mtls, endpoint);
-        let backend = SelectedBackend { cluster, policy, preference: None, stats: None };
-        let about_client = outgoing.fields.about_client.clone();
-        let request = &mut outgoing.into_request();
-        let response =
-            pipeline.upstream.forward(backend, &retries, &admit, &about_client, None, request, None).await?;
-        let (mut head, body) = response.into_parts();
-        strip_response(&mut head.headers, head.status);
-        // The request is in flight until its body ends.
+        let (response, guard) =
+            send_to(&pipeline, peer, &outside.cluster, &outside.policy, outgoing, retries).await?;
+        let (head, body) = response.into_parts();
         Ok((head, discard(body).map(move |()| drop(guard)).boxed_local()))
+    }
+}
+
+/// Sends a request of `peer` to an endpoint of `cluster`. It is in flight until the guard is dropped.
+pub async fn send_to(
+    pipeline: &Pipeline,
+    peer: Peer,
+    cluster: &Cluster,
+    policy: &RoutePolicy,
+    outgoing: Outgoing,
+    retries: Retries<'_>,
+) -> Result<(Response<ResponseBody<RequestBody>>, ExchangeGuard), UpstreamError> {
+    let guard = pipeline.worker.exchanges.register(peer);
+    let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, policy.backend_mtls, endpoint);
+    let backend = SelectedBackend { cluster, policy, preference: None, stats: None };
+    let about_client = outgoing.fields.about_client.clone();
+    let request = &mut outgoing.into_request();
+    let mut response =
+        pipeline.upstream.forward(backend, &retries, &admit, &about_client, None, request, None).await?;
+    let status = response.status();
+    strip_response(response.headers_mut(), status);
+    Ok((response, guard))
+}
+
+/// Runs a future that discards a body: in the background, if the body has not arrived yet.
+pub async fn drain(body: impl Future<Output = ()> + 'static, deadlines: &Deadlines) {
+    let mut body = Box::pin(body);
+    if poll_fn(|cx| Poll::Ready(body.as_mut().poll(cx))).await.is_pending() {
+        spawn_local(deadlines.timeout(DRAIN_TIME, body));
     }
 }
 
@@ -290,7 +310,7 @@ fn enter(
     })
 }
 
-async fn discard(body: impl Body<Data = Bytes>) {
+pub async fn discard(body: impl Body<Data = Bytes>) {
     let (mut body, mut read) = (pin!(body), 0);
     while read <= MAX_DRAINED
         && let Some(Ok(frame)) = poll_fn(|cx| body.as_mut().poll_frame(cx)).await

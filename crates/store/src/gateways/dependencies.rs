@@ -43,8 +43,15 @@ fn with_grants(owner: &ObjectName, targets: impl Iterator<Item = ObjectKey>) -> 
     targets.flat_map(|target| grants(&target.1).into_iter().chain([target])).collect()
 }
 
-fn secrets_of(listeners: &[Arc<ListenerSpec>]) -> impl Iterator<Item = ObjectKey> {
-    listeners.iter().flat_map(|it| it.certificates()).map(|secret| (Kind::Secret, secret.name.clone()))
+fn targets_of(listeners: &[Arc<ListenerSpec>]) -> impl Iterator<Item = ObjectKey> {
+    let secrets = listeners.iter().flat_map(|it| it.certificates()).map(|it| (Kind::Secret, it.name.clone()));
+    let filters = listeners.iter().flat_map(|it| &it.filters);
+    secrets.chain(filters.map(|filter| (Kind::Service, filter.backend.name.clone())))
+}
+
+/// The Services of the filters of listeners.
+pub(super) fn clusters_of_listeners(listeners: &[Arc<ListenerSpec>]) -> BTreeSet<ClusterKey> {
+    listeners.iter().flat_map(|it| &it.filters).filter_map(|filter| filter.backend.cluster(false)).collect()
 }
 
 impl Dependent for Gateway {
@@ -52,13 +59,13 @@ impl Dependent for Gateway {
         let client = self.client_certificate.iter().map(|secret| (Kind::Secret, secret.name.clone()));
         let authorities = self.frontend.all().flat_map(|validation| &validation.authorities);
         let authorities = authorities.map(|map| (Kind::ConfigMap, map.name.clone()));
-        with_grants(&self.metadata.name, secrets_of(&self.listeners).chain(client).chain(authorities))
+        with_grants(&self.metadata.name, targets_of(&self.listeners).chain(client).chain(authorities))
     }
 }
 
 impl Dependent for ListenerSet {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
-        let mut all = with_grants(&self.metadata.name, secrets_of(&self.listeners));
+        let mut all = with_grants(&self.metadata.name, targets_of(&self.listeners));
         all.extend([namespace_of(&self.metadata.name), (Kind::Gateway, self.parent.name.clone())]);
         all
     }

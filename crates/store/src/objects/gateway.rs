@@ -6,11 +6,12 @@ use portcullis_base::names::HostPattern;
 
 pub use super::gateway_fields::DEFAULT_CERTIFICATE;
 use super::gateway_fields::{self as fields, check, check_object};
+use super::gateway_route::auth_filter;
 use super::label_selector::LabelSelector;
 use super::metadata::decode_map;
 use super::reference_grant::{Referent, decode_referent};
 use super::{Diagnostics, Element, Field, Metadata};
-use crate::routes::gateway::GROUP;
+use crate::routes::gateway::{AuthFilterRef, GROUP};
 
 /// `gateway.networking.k8s.io/v1 GatewayClass`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub struct GatewayClass {
 }
 
 /// `gateway.networking.k8s.io/v1 Gateway`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Gateway {
     pub metadata: Metadata,
     pub generation: i64,
@@ -64,7 +65,7 @@ pub struct ClientValidation {
 }
 
 /// `gateway.networking.k8s.io/v1 ListenerSet`: more listeners for a Gateway.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ListenerSet {
     pub metadata: Metadata,
     pub generation: i64,
@@ -80,7 +81,7 @@ pub struct RequestedAddress {
     pub value: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ListenerSpec {
     pub name: String,
     pub host: HostPattern,
@@ -90,6 +91,8 @@ pub struct ListenerSpec {
     pub namespaces: AllowedNamespaces,
     /// `allowedRoutes.kinds` as group and kind; empty for all that the protocol supports.
     pub kinds: Vec<(String, String)>,
+    /// `filters.requests`.
+    pub filters: Vec<AuthFilterRef>,
     /// Description of fields that could restrict access, in the listener or its ListenerSet.
     pub not_understood: Option<Box<str>>,
 }
@@ -239,6 +242,10 @@ impl ListenerSpec {
             })
         });
         let namespaces = decode_namespaces(&allowed, "Same", diagnostics);
+        let (filters, phases) = (auth_filter::of_listener(item, namespace), item.member("filters"));
+        for filter in phases.member("requests").items(&mut Diagnostics::new()) {
+            auth_filter::check_size(&filter, diagnostics);
+        }
         Some(Self {
             name,
             host,
@@ -247,7 +254,8 @@ impl ListenerSpec {
             tls,
             namespaces,
             kinds,
-            not_understood: check(item, &fields::LISTENER),
+            not_understood: check(item, &fields::LISTENER).or(filters.as_ref().err().cloned()),
+            filters: filters.unwrap_or_default(),
         })
     }
 }

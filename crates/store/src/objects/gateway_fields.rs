@@ -97,7 +97,7 @@ fn collect(field: &Field<'_>, shape: &Shape, problems: &mut Vec<String>) {
     }
 }
 
-/// Also `true` for a mapping of empty lists, such as `filters: {requests: []}`.
+/// Also `true` for a mapping of empty lists.
 fn is_empty(element: &Element<'_>) -> bool {
     let is_nothing =
         |element: &Element<'_>| *element == Element::Null || *element == Element::List(Vec::new());
@@ -163,7 +163,7 @@ pub(super) const LISTENER: Shape = Map(&[
         "allowedRoutes",
         Map(&[("kinds", List(&Map(&[("group", Text), ("kind", Text)]))), ("namespaces", NAMESPACES)]),
     ),
-    ("filters", Unsupported),
+    ("filters", Map(&[("requests", LISTENER_FILTERS)])),
     ("hostname", Text),
     ("name", Text),
     ("port", Number),
@@ -303,6 +303,20 @@ const HEADERS: Shape = List(&Map(&[("name", Text), ("value", Text)]));
 const HEADER_MODIFIER: Shape = Map(&[("add", HEADERS), ("remove", TEXTS), ("set", HEADERS)]);
 const PATH_MODIFIER: Shape = Map(&[("replaceFullPath", Text), ("replacePrefixMatch", Text), ("type", Text)]);
 
+const EXTERNAL_AUTH: Shape = Map(&[
+    (
+        "backendRef",
+        Map(&[("group", Text), ("kind", Text), ("name", Text), ("namespace", Text), ("port", Number)]),
+    ),
+    ("forwardBody", Map(&[("maxSize", Number)])),
+    ("grpc", Map(&[("allowedHeaders", TEXTS)])),
+    ("http", Map(&[("allowedHeaders", TEXTS), ("allowedResponseHeaders", TEXTS), ("path", Text)])),
+    ("protocol", Text),
+]);
+
+const LISTENER_FILTERS: Shape =
+    List(&Map(&[("extensionRef", Harmless), ("externalAuth", EXTERNAL_AUTH), ("type", Text)]));
+
 const FILTERS: Shape = List(&Map(&[
     (
         "cors",
@@ -315,9 +329,9 @@ const FILTERS: Shape = List(&Map(&[
             ("maxAge", Number),
         ]),
     ),
-    // The decoder of filters rejects these two.
+    // The decoder of filters rejects it.
     ("extensionRef", Harmless),
-    ("externalAuth", Harmless),
+    ("externalAuth", EXTERNAL_AUTH),
     ("requestHeaderModifier", HEADER_MODIFIER),
     (
         "requestMirror",

@@ -5,16 +5,18 @@
 
 mod annotated;
 mod attempts;
+pub(super) mod auth_filter;
 mod filters;
 mod ineffective;
 mod matches;
+mod sessions;
 mod values;
 
 use portcullis_snapshot::paths::PathMatch;
 
 use super::gateway::{decode_host, generation};
 use super::gateway_fields::{self as fields, check, check_object};
-use super::{Diagnostics, Element, Field, Kind, Metadata};
+use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName};
 use crate::routes::Owner;
 use crate::routes::gateway::{GatewayRoute, GatewayRule, ParentRef, RuleMatch};
 use filters::{FilterContext, decode_backend, decode_filters};
@@ -43,10 +45,9 @@ impl RouteObject {
             return None;
         }
         let parents = items(&spec, "parentRefs", diagnostics, decode_parent);
-        let namespace = &metadata.name.namespace;
         let patterns = PatternText::default();
         let rule = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
-            Some(decode_rule(kind, item, namespace, &patterns, diagnostics))
+            Some(decode_rule(kind, item, &metadata.name, &patterns, diagnostics))
         };
         let mut rules = spec.get("rules").map_or_else(Vec::new, |list| list.list(diagnostics, rule));
         if let Some(problems) = check_object(object, fields::route(kind)) {
@@ -120,7 +121,7 @@ fn decode_parent(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Pare
 fn decode_rule(
     kind: Kind,
     item: &Field<'_>,
-    namespace: &str,
+    route: &ObjectName,
     patterns: &PatternText,
     diagnostics: &mut Diagnostics,
 ) -> GatewayRule {
@@ -132,7 +133,7 @@ fn decode_rule(
         rule.matches = all_paths();
     }
     let has_pattern = rule.matches.iter().any(|matched| matched.kind == PathMatch::Pattern);
-    let context = FilterContext { namespace, has_pattern };
+    let context = FilterContext { namespace: &route.namespace, has_pattern };
     if let Some(list) = item.get("backendRefs") {
         rule.backends =
             list.list(diagnostics, |item, diagnostics| decode_backend(item, context, diagnostics)).into();
@@ -147,9 +148,6 @@ fn decode_rule(
     } else {
         ineffective::report(item, diagnostics);
     }
-    if let Some(field) = item.get("sessionPersistence") {
-        let message = "sessionPersistence has no effect: use the annotation portcullis.dev/affinity";
-        diagnostics.warning(&field, "UnsupportedValue", message);
-    }
+    rule.sessions = sessions::decode(item, route, diagnostics);
     rule
 }

@@ -7,6 +7,8 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::{Kind, Traffic};
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::snippets::header_rules::HeaderRules;
+use portcullis_snapshot::affinity::Affinity;
+use portcullis_snapshot::auth_filter::AuthFilter;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::conditions::Conditions;
 use portcullis_snapshot::cors::Cors;
@@ -82,20 +84,23 @@ impl GatewayRoute {
         names.find(|name| name.starts_with("auth-") || name.starts_with("jwt-") || name.ends_with("-snippet"))
     }
 
-    /// Backends of all rules, including mirrors.
+    /// Whether an annotation or a filter may restrict HTTP requests.
+    pub fn restricts_http(&self) -> bool {
+        self.http_restriction().is_some() || self.rules.iter().any(|rule| !rule.filters.auth.is_empty())
+    }
+
+    /// Backends of all rules, including mirrors and authentication services.
     pub fn backends(&self) -> impl Iterator<Item = &BackendRef> {
         self.rules.iter().flat_map(|rule| {
             let filters = rule.backends.iter().map(|backend| &backend.filters).chain([&rule.filters]);
             let mirrors = filters.flat_map(|filters| &filters.mirrors).map(|mirror| &mirror.backend);
-            rule.backends.iter().chain(mirrors)
+            rule.backends.iter().chain(mirrors).chain(rule.filters.auth.iter().map(|auth| &auth.backend))
         })
     }
 
     /// `None` if the backend is not a port of a Service.
     pub fn cluster(&self, backend: &BackendRef) -> Option<ClusterKey> {
-        let port = ServicePortRef::Number(backend.port.filter(|_| backend.is_service())?);
-        let by_service = self.effects().backend.by_service == Some(true);
-        Some(ClusterKey { service: backend.name.clone(), port, by_service })
+        backend.cluster(self.effects().backend.by_service == Some(true))
     }
 }
 
@@ -137,6 +142,8 @@ pub struct GatewayRule {
     pub backends: Box<[BackendRef]>,
     /// `retry` and `timeouts`.
     pub attempts: Option<Arc<AttemptRules>>,
+    /// `sessionPersistence`.
+    pub sessions: Option<Arc<Affinity>>,
     /// A value that is not supported: all requests get 500.
     pub unsupported: Option<Box<str>>,
 }
@@ -171,8 +178,16 @@ pub struct Filters {
     pub path: Option<PathFilter>,
     pub cors: Option<Arc<Cors>>,
     pub mirrors: Vec<MirrorFilter>,
+    /// `ExternalAuth`, in order. Only rules have them.
+    pub auth: Vec<AuthFilterRef>,
     /// Bytes of their text.
     pub size: usize,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct AuthFilterRef {
+    pub backend: BackendRef,
+    pub filter: Arc<AuthFilter>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -222,5 +237,11 @@ pub struct BackendRef {
 impl BackendRef {
     pub fn is_service(&self) -> bool {
         self.group.is_empty() && *self.kind == *"Service"
+    }
+
+    /// `None` if it is not a port of a Service.
+    pub fn cluster(&self, by_service: bool) -> Option<ClusterKey> {
+        let port = ServicePortRef::Number(self.port.filter(|_| self.is_service())?);
+        Some(ClusterKey { service: self.name.clone(), port, by_service })
     }
 }

@@ -34,6 +34,14 @@ impl Checks<'_> {
         worst
     }
 
+    /// The first Service of an `ExternalAuth` filter that has no endpoints.
+    pub(super) fn auth_services(&self, served: &ServedRoute) -> Option<Problem> {
+        let clusters = &self.configuration.snapshot.clusters;
+        let mut keys = served.route.policy.auth_filters.as_deref()?.iter().map(|service| &service.cluster);
+        let key = keys.find(|key| clusters.get(key).is_none_or(|cluster| cluster.endpoints.is_empty()))?;
+        Some(Problem { symptom: "500 response", ..self.without_endpoints(served, key) })
+    }
+
     fn without_endpoints(&self, served: &ServedRoute, key: &ClusterKey) -> Problem {
         let service = &key.service;
         let diagnostics = self.configuration.report.about(&Subject::Cluster(key.clone()));

@@ -59,7 +59,7 @@ impl HostBuilder<'_, '_> {
         let Some(oldest) = candidates.iter().find(|it| is_unconditional(it)).map(|it| it.route) else {
             return;
         };
-        if oldest.owner.kind == Kind::GrpcRoute && oldest.http_restriction().is_none() {
+        if oldest.owner.kind == Kind::GrpcRoute && !oldest.restricts_http() {
             return;
         }
         candidates.retain(|candidate| {

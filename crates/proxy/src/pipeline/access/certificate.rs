@@ -37,6 +37,12 @@ impl CertificateFields {
         }
     }
 
+    pub fn to_map(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        self.insert_into(&mut headers);
+        headers
+    }
+
     /// Fields that the client sent under these names must be removed before.
     pub fn insert_into(&self, headers: &mut HeaderMap) {
         headers.insert(SSL_CLIENT_VERIFY, self.verify.clone());

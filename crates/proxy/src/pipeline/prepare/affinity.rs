@@ -1,11 +1,12 @@
 //! Session affinity of a request: selects its endpoint and sets the session cookie.
 
 use std::cell::Cell;
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::time::{Duration, SystemTime};
 
 use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderValue};
+use portcullis_base::clock;
 use portcullis_snapshot::affinity::{Affinity, AffinityMode, SameSite, SessionCookie, Token};
 use portcullis_snapshot::clusters::Cluster;
 
@@ -95,9 +96,9 @@ impl Session {
         })
     }
 
-    /// Returns the cookie to set after a response of the last endpoint, or `None` if the client's cookie is up to
-    /// date.
-    pub fn cookie(&self, cluster: &Cluster, cookie: &SessionCookie, path: &str) -> Option<HeaderValue> {
+    /// Returns the cookie or header to set after a response of the last endpoint, or `None` if the client's token is
+    /// up to date.
+    pub fn field_value(&self, cluster: &Cluster, affinity: &Affinity, path: &str) -> Option<HeaderValue> {
         let key = match self.mode {
             AffinityMode::Balanced => self.key.get(),
             AffinityMode::Persistent if self.may_move(cluster) => self.chosen.get(),
@@ -107,13 +108,17 @@ impl Session {
         let known = self.client_token.is_some_and(|client_token| {
             client_token.key == key && (!self.split || client_token.tag == token.tag)
         });
-        if known { None } else { self.write(token, cookie, path, SystemTime::now()) }
+        let value = (!known).then(|| affinity.write(token, clock::seconds()))?;
+        match affinity.header {
+            Some(_) => HeaderValue::try_from(value).ok(),
+            None => self.write(value, &affinity.cookie, path, SystemTime::now()),
+        }
     }
 
     /// Writes the attributes in the same order as ingress-nginx.
     fn write(
         &self,
-        token: Token,
+        token: impl Display,
         cookie: &SessionCookie,
         path: &str,
         now: SystemTime,

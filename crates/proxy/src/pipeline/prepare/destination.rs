@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, HeaderValue};
+use http::header::SET_COOKIE;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::{Cluster, hash};
 use portcullis_snapshot::hosts::{Route, RouteAction};
@@ -70,10 +71,11 @@ impl Destination {
         session.or_else(hash).or_else(|| self.by_load.as_deref().map(|load| load as &dyn Preference))
     }
 
-    /// Returns the session cookie, if the client needs a new one.
-    pub fn cookie(&self) -> Option<HeaderValue> {
-        let cookie = &self.route.policy.affinity.as_ref()?.cookie;
-        self.session.as_ref()?.cookie(&self.cluster, cookie, &self.route.path)
+    /// Returns the response field with the token of the session, if the client needs a new one.
+    pub fn session_field(&self) -> Option<Box<(HeaderName, HeaderValue)>> {
+        let affinity = self.route.policy.affinity.as_ref()?;
+        let value = self.session.as_ref()?.field_value(&self.cluster, affinity, &self.route.path)?;
+        Some(Box::new((affinity.header.clone().unwrap_or(SET_COOKIE), value)))
     }
 }
 

@@ -24,7 +24,7 @@ use crate::exchange::original_target::OriginalTarget;
 use crate::pipeline::fields::{self, OutgoingFields};
 
 /// Everything that access rules and variables may read. Until it is admitted, only
-/// [`Self::apply_input_rules`] changes it.
+/// [`Self::apply_input_rules`] and the access rules themselves change it.
 pub struct ClientRequest<'a> {
     head: &'a mut Request<RequestBody>,
     visitor: Visitor<'a>,
@@ -70,6 +70,14 @@ impl<'a> ClientRequest<'a> {
     /// Canonical.
     pub fn path(&self) -> &str {
         self.path.of(self.head.uri())
+    }
+
+    /// The canonical path and the query.
+    pub fn canonical_target(&self) -> String {
+        match self.uri().query() {
+            Some(query) => format!("{}?{query}", self.path()),
+            None => self.path().to_owned(),
+        }
     }
 
     /// The values of variables in annotations.
@@ -178,14 +186,24 @@ impl<'a> ClientRequest<'a> {
             };
             fields::remove_all(self.head.headers_mut(), |name| fields::is_changed_by(name, rule));
             if let Some((name, value)) = field {
-                self.set_field(name, value);
+                self.add_field(name, value);
             }
         }
     }
 
-    fn set_field(&mut self, name: &HeaderName, value: HeaderValue) {
+    /// Removes fields in every spelling, from the header and the trailers.
+    pub fn remove_fields(&mut self, names: Vec<HeaderName>) {
+        fields::remove_all(self.head.headers_mut(), |name| fields::is_one_of(name, &names));
+        if !names.is_empty() && !self.head.body().is_end_stream() {
+            *self.head.body_mut() =
+                self.take_body().without_trailers(move |name| fields::is_one_of(name, &names));
+        }
+    }
+
+    /// The values of the client must be removed before.
+    pub fn add_field(&mut self, name: &HeaderName, value: HeaderValue) {
         let headers = self.head.headers_mut();
-        headers.insert(name, value);
+        headers.append(name, value);
         if !work::spend(headers.get_all(CONNECTION).iter().map(|options| 20 * options.len()).sum()) {
             return;
         }

@@ -152,7 +152,7 @@ async fn a_session_returns_to_its_endpoint() {
         mode: AffinityMode::Balanced,
         change_on_failure: false,
         cookie: SessionCookie::default(),
-        share: None,
+        ..Affinity::default()
     };
     let token = "INGRESSCOOKIE=00000000000000070000000a";
     let fields = HeaderMap::from_iter([(header::COOKIE, token.parse().unwrap())]);
@@ -169,7 +169,7 @@ async fn a_session_returns_to_its_endpoint() {
             .forward(backend, &retries, &admit, &client_fields, None, &mut request(Method::GET, ""), None)
             .await
             .unwrap();
-        assert_eq!(session.cookie(&cluster, &affinity.cookie, "/"), None, "the client keeps its cookie");
+        assert_eq!(session.field_value(&cluster, &affinity, "/"), None, "the client keeps its cookie");
     };
     ask().await;
     let at_home = listen_at(home);

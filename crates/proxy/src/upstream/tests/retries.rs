@@ -55,7 +55,8 @@ async fn a_session_retries_its_endpoint_on_a_new_connection() {
     let (one, two) = (closes_on_second().await, closes_on_second().await);
     let (upstream, cluster) = (upstream(), cluster(&[one.0, two.0]));
     let cookie = SessionCookie::default();
-    let affinity = Affinity { mode: AffinityMode::Balanced, change_on_failure: true, cookie, share: None };
+    let affinity =
+        Affinity { mode: AffinityMode::Balanced, change_on_failure: true, cookie, ..Affinity::default() };
     let policy = policy(BackendProtocol::Http1);
     let retries = Retries { tries: 3, non_idempotent: false, ..Retries::default() };
     let fields = HeaderMap::from_iter([(
@@ -72,7 +73,7 @@ async fn a_session_retries_its_endpoint_on_a_new_connection() {
         let mut seen = [one.1.get(), two.1.get()];
         seen.sort_unstable();
         assert_eq!(seen, [0, expected]);
-        assert_eq!(session.cookie(&cluster, &affinity.cookie, "/"), None);
+        assert_eq!(session.field_value(&cluster, &affinity, "/"), None);
     }
 }
 

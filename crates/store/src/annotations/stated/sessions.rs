@@ -24,6 +24,6 @@ impl Sessions {
 
     pub fn finish(self) -> Option<Arc<Affinity>> {
         let Self { by_cookie, mode, change_on_failure, cookie, .. } = self;
-        by_cookie.then(|| Arc::new(Affinity { mode, change_on_failure, cookie, share: None }))
+        by_cookie.then(|| Arc::new(Affinity { mode, change_on_failure, cookie, ..Affinity::default() }))
     }
 }

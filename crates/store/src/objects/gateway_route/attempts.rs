@@ -35,7 +35,7 @@ pub(super) fn decode(rule: &Field<'_>) -> Result<Option<Arc<AttemptRules>>, Unsu
     Ok((rules != AttemptRules::default()).then(|| rules.into()))
 }
 
-fn duration(field: &Field<'_>, key: &str) -> Result<Option<Duration>, Unsupported> {
+pub(super) fn duration(field: &Field<'_>, key: &str) -> Result<Option<Duration>, Unsupported> {
     let parse =
         |text| parse_duration(text).ok_or_else(|| format!("{} is not a duration", quoted(text)).into());
     text(field, key).map(parse).transpose()

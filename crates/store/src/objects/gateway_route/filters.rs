@@ -7,11 +7,13 @@ use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::HostPattern;
 use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snapshot::auth_filter::FieldEdit;
 use portcullis_snapshot::cors::{Cors, OriginPattern, Origins};
 use portcullis_snapshot::mirror::Fraction;
 use portcullis_snapshot::paths::configured_path;
 
-use super::values::{Unsupported, header_name, list, number, text};
+use super::auth_filter;
+use super::values::{Unsupported, header_name, header_names, list, number, text};
 use crate::objects::reference_grant::decode_referent;
 use crate::objects::{Diagnostics, Element, Field};
 use crate::routes::gateway::{BackendRef, Filters, MirrorFilter, PathFilter, RedirectFilter};
@@ -47,7 +49,10 @@ pub(super) fn decode_backend(
         _ => 1,
     };
     let mut filters = Filters::default();
-    let unsupported = decode_filters(item, context, &mut filters).err();
+    let unsupported = decode_filters(item, context, &mut filters).err().or_else(|| {
+        let is_misplaced = !filters.auth.is_empty();
+        is_misplaced.then(|| "ExternalAuth is not supported on a backendRef: move it to the rule".into())
+    });
     if let Some(unsupported) = &unsupported {
         diagnostics.error(item, "UnsupportedValue", format!("{unsupported}; its requests get 500"));
     }
@@ -62,17 +67,20 @@ pub(super) fn decode_filters(
 ) -> Result<(), Unsupported> {
     let Some(listed) = item.get("filters") else { return Ok(()) };
     filters.size = listed.element().size();
-    let mut headers = HeaderRules::default();
+    let (mut headers, mut edits) = (HeaderRules::default(), Vec::new());
     for item in list(&listed) {
         let kind = text(&item, "type").unwrap_or_default();
         match kind {
             "RequestHeaderModifier" => {
                 let modifier = item.member("requestHeaderModifier");
-                let set = named_values(&modifier, "set")?.into_iter();
-                headers.request.extend(set.map(|(name, value)| (name, literal(&value))));
-                headers.added.extend(named_values(&modifier, "add")?);
-                let removed = removed_names(&modifier)?.into_iter();
-                headers.request.extend(removed.map(|name| (name, RequestText::literal(""))));
+                let (set, added) = (named_values(&modifier, "set")?, named_values(&modifier, "add")?);
+                let removed = header_names(&modifier.member("remove"))?;
+                headers.request.extend(set.iter().map(|(name, value)| (name.clone(), literal(value))));
+                headers.added.extend(added.iter().cloned());
+                headers.request.extend(removed.iter().map(|name| (name.clone(), RequestText::literal(""))));
+                edits.extend(set.into_iter().map(|(name, value)| FieldEdit::Set(name, value)));
+                edits.extend(added.into_iter().map(|(name, value)| FieldEdit::Add(name, value)));
+                edits.extend(removed.into_iter().map(FieldEdit::Remove));
             }
             "ResponseHeaderModifier" => {
                 let modifier = item.member("responseHeaderModifier");
@@ -82,7 +90,9 @@ pub(super) fn decode_filters(
                 headers
                     .response
                     .extend(added.map(|(name, value)| ResponseRule::Append(name, literal(&value))));
-                headers.response.extend(removed_names(&modifier)?.into_iter().map(ResponseRule::Remove));
+                headers
+                    .response
+                    .extend(header_names(&modifier.member("remove"))?.into_iter().map(ResponseRule::Remove));
             }
             "RequestRedirect" => {
                 filters.redirect = Some(decode_redirect(&item.member("requestRedirect"), context)?.into())
@@ -97,11 +107,7 @@ pub(super) fn decode_filters(
             }
             "CORS" => filters.cors = Some(Arc::new(decode_cors(&item.member("cors"))?)),
             "ExtensionRef" => return Err(about_extension(&item.member("extensionRef"))),
-            "ExternalAuth" => {
-                return Err("filters of type ExternalAuth are not supported: use the annotation \
-                            portcullis.dev/auth-url"
-                    .into());
-            }
+            "ExternalAuth" => auth_filter::add(&item, context.namespace, &edits, &mut filters.auth)?,
             other => return Err(format!("filters of type {other} are not supported").into()),
         }
         for (other, key) in FILTER_FIELDS {
@@ -119,7 +125,7 @@ fn about_extension(reference: &Field<'_>) -> Unsupported {
     let named =
         named.map(|(kind, name)| format!(" {}", quoted(&format!("{kind}/{name}")))).unwrap_or_default();
     format!(
-        "the ExtensionRef filter{named} belongs to another implementation: replace it with a standard filter, or \
+        "the ExtensionRef filter{named} belongs to another implementation: replace it with a standard filter such as ExternalAuth, or \
          with annotations such as portcullis.dev/auth-url, allowlist-source-range or limit-rps"
     )
     .into()
@@ -191,15 +197,6 @@ fn named_values(modifier: &Field<'_>, key: &str) -> Result<Vec<(HeaderName, Head
         Ok((header_name(text(&item, "name").unwrap_or_default())?, value))
     };
     list(&fields).map(read).collect()
-}
-
-fn removed_names(modifier: &Field<'_>) -> Result<Vec<HeaderName>, Unsupported> {
-    let Some(names) = modifier.get("remove") else { return Ok(Vec::new()) };
-    let name = |item: Field<'_>| match item.element() {
-        Element::String(name) => header_name(name),
-        _ => Err("the name of a header field is invalid".into()),
-    };
-    list(&names).map(name).collect()
 }
 
 fn decode_redirect(redirect: &Field<'_>, context: FilterContext<'_>) -> Result<RedirectFilter, Unsupported> {

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use portcullis_base::diagnostics::quoted;
 
+use super::auth_filter;
 use super::values::{list, text};
 use crate::objects::{Diagnostics, Element, Field};
 
@@ -53,7 +54,7 @@ fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagn
     let (filters, mut seen) = (owner.member("filters"), HashSet::new());
     for filter in list(&filters) {
         let kind = text(&filter, "type").unwrap_or_default();
-        if kind != "RequestMirror" && !seen.insert(kind) {
+        if !matches!(kind, "ExternalAuth" | "RequestMirror") && !seen.insert(kind) {
             warn(
                 diagnostics,
                 &filter,
@@ -71,6 +72,13 @@ fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagn
                 check_headers(&filter.member("responseHeaderModifier"), false, diagnostics)
             }
             "RequestMirror" => check_mirror(&filter.member("requestMirror"), diagnostics),
+            "ExternalAuth" => {
+                if seen.contains("URLRewrite") {
+                    let message = "the Service gets the host and path of the client: list ExternalAuth before URLRewrite";
+                    warn(diagnostics, &filter, message);
+                }
+                auth_filter::check_size(&filter, diagnostics);
+            }
             "CORS" => check_cors(&filter.member("cors"), diagnostics),
             _ => {}
         }

@@ -6,7 +6,7 @@ use portcullis_base::diagnostics::quoted;
 use crate::objects::{Diagnostics, Element, Field};
 
 /// Message about a value that closes its rule.
-pub(super) type Unsupported = Box<str>;
+pub type Unsupported = Box<str>;
 
 pub(super) fn list<'a>(field: &'a Field<'a>) -> impl Iterator<Item = Field<'a>> + use<'a> {
     // The API server has checked the types.
@@ -20,6 +20,14 @@ pub(super) fn text<'a>(field: &Field<'a>, key: &str) -> Option<&'a str> {
 pub(super) fn header_name(text: &str) -> Result<HeaderName, Unsupported> {
     HeaderName::from_bytes(text.as_bytes())
         .map_err(|_| format!("{} is not the name of a header field", quoted(text)).into())
+}
+
+pub(super) fn header_names(listed: &Field<'_>) -> Result<Vec<HeaderName>, Unsupported> {
+    let name = |item: Field<'_>| match item.element() {
+        Element::String(name) => header_name(name),
+        _ => Err("the name of a header field is invalid".into()),
+    };
+    list(listed).map(name).collect()
 }
 
 /// `None` if the field is missing.

@@ -18,7 +18,7 @@ fn cluster(hosts: impl IntoIterator<Item = u8>) -> Cluster {
 }
 
 fn affinity(mode: AffinityMode, change_on_failure: bool) -> Affinity {
-    Affinity { mode, change_on_failure, cookie: SessionCookie::default(), share: None }
+    Affinity { mode, change_on_failure, ..Affinity::default() }
 }
 
 /// Request headers with the given affinity cookie.
@@ -39,7 +39,7 @@ fn send(cluster: &Cluster, affinity: &Affinity, cookie: &str, down: &[usize]) ->
         }
         tried.push(at);
     };
-    let line = session.cookie(cluster, &affinity.cookie, "/");
+    let line = session.field_value(cluster, affinity, "/");
     let value = |line: HeaderValue| line.to_str().unwrap()["INGRESSCOOKIE=".len()..][..24].to_owned();
     (at, line.map(value))
 }
@@ -167,7 +167,7 @@ fn sticky_canaries_add_the_backend_to_the_cookie() {
     let cookie = |split| {
         let session = Session::new(&with(&other.to_string()), &affinity, false, split);
         session.choose(&cluster, |_| false).unwrap();
-        session.cookie(&cluster, &affinity.cookie, "/")
+        session.field_value(&cluster, &affinity, "/")
     };
     assert_eq!(cookie(false), None, "backends without a canary may share a cookie");
     let token = Token { key: 7, tag: cluster.tag() };
@@ -248,7 +248,7 @@ proptest! {
             affinity.cookie.same_site = Some(SameSite::None);
             let session = Session::new(&headers, &affinity, true, true);
             prop_assert!(session.choose(&cluster, |_| false).is_some());
-            session.cookie(&cluster, &affinity.cookie, "/");
+            session.field_value(&cluster, &affinity, "/");
         }
     }
 }

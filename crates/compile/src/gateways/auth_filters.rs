@@ -1,0 +1,67 @@
+//! Resolves the Services of `ExternalAuth` filters.
+
+use std::sync::Arc;
+
+use portcullis_certs::keys::KeyPair;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::auth_filter::{AuthProtocol, AuthService};
+use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::gateways::ListenerFilters;
+use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_store::Store;
+use portcullis_store::objects::ServicePort;
+use portcullis_store::routes::gateway::{AuthFilterRef, ObjectKey};
+
+use super::assessments::{ConditionResult, GatewayProblem};
+use super::backend_tls::TlsPolicies;
+use super::backends;
+
+pub(super) struct AuthServices<'a> {
+    pub store: &'a Store,
+    pub snapshot: &'a Snapshot,
+    pub tls: &'a mut TlsPolicies,
+    /// Presented to Services with a BackendTLSPolicy.
+    pub client_certificate: Option<&'a KeyPair>,
+}
+
+impl AuthServices<'_> {
+    /// Also returns the condition `ResolvedRefs`.
+    pub fn of_listener(
+        &mut self,
+        parent: &ObjectKey,
+        filters: &[AuthFilterRef],
+    ) -> (Arc<ListenerFilters>, ConditionResult) {
+        let service = |filter: &AuthFilterRef| {
+            let port = backends::port(self.store, parent, &filter.backend)?;
+            let cluster =
+                filter.backend.cluster(false).ok_or_else(|| backends::without_port(&filter.backend))?;
+            self.resolve(filter, cluster, port)
+        };
+        let services: Result<Box<[_]>, _> = filters.iter().map(service).collect();
+        let resolved = services.as_ref().map(drop).map_err(|problem: &GatewayProblem| {
+            let message = format!("{} Requests get 500, because ExternalAuth needs it.", problem.message);
+            GatewayProblem::new(problem.reason, message)
+        });
+        let filters = ListenerFilters { namespace: parent.1.namespace.clone(), services: services.ok() };
+        (filters.into(), resolved)
+    }
+
+    /// The Service gets none of the options of a route, which are meant for its backends.
+    pub fn resolve(
+        &mut self,
+        AuthFilterRef { backend, filter }: &AuthFilterRef,
+        cluster: ClusterKey,
+        port: Option<&ServicePort>,
+    ) -> Result<AuthService<RoutePolicy>, GatewayProblem> {
+        let name = port.and_then(|port| port.name.as_deref());
+        let tls = self.tls.of(self.store, &backend.name, name, self.client_certificate).transpose();
+        let backend_tls = tls.map_err(|problem| {
+            let message = format!("The BackendTLSPolicy of Service {} is invalid.", backend.name);
+            GatewayProblem::new(problem.reason, message)
+        })?;
+        let is_http2 = filter.protocol == AuthProtocol::Grpc || backends::expects_h2c(port);
+        let protocol = backends::protocol(is_http2, backend_tls.is_some() || backends::names_tls(port));
+        let policy = RoutePolicy { protocol, backend_tls, ..RoutePolicy::new(&self.snapshot.settings) };
+        Ok(AuthService { filter: filter.clone(), cluster: cluster.into(), policy: policy.into() })
+    }
+}

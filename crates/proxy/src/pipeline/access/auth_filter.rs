@@ -1,0 +1,181 @@
+//! The `ExternalAuth` filter of the Gateway API, for rules and listeners.
+//!
+//! Filters are outside of `satisfy`: each must allow the request. They run in order, and each Service sees the fields
+//! that the ones before it have set.
+
+mod body;
+pub mod by_grpc;
+mod by_http;
+mod messages;
+mod verdict;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, Response};
+use portcullis_snapshot::auth_filter::{AuthFilter, AuthProtocol, AuthService, FieldEdit};
+use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_telemetry::reasons::Reason;
+
+use self::body::ForwardedBody;
+use self::verdict::{Consent, Failure, Verdict};
+use super::outcome::Identity;
+use crate::client::body::RequestBody;
+use crate::exchange::guards::ExchangeGuard;
+use crate::pipeline::context::RequestContext;
+use crate::pipeline::fields::{OutgoingFields, afford, is_one_of};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::route::Matched;
+use crate::pipeline::subrequest::{self, Outgoing};
+use crate::upstream::body::ResponseBody;
+use crate::upstream::error::{FailureReason, UpstreamError};
+use crate::upstream::retries::Retries;
+
+/// What the filters of a rule or listener have in common.
+pub struct Scope<'a> {
+    /// Its budget pays for request bodies.
+    pub namespace: &'a Arc<str>,
+    /// The fields about the client certificate.
+    pub certificate: HeaderMap,
+    /// The fields in which other rules report an identity. The Service must not get those of the client.
+    pub vouched: Vec<HeaderName>,
+    /// Shortens the time for the whole response of a Service.
+    pub timeout: Duration,
+}
+
+/// Runs the filters of a rule, and adds their fields to `identity`.
+pub async fn check_rule(
+    request: &mut ClientRequest<'_>,
+    Matched { route, certificate, .. }: &Matched,
+    services: &[AuthService<RoutePolicy>],
+    identity: &mut Identity,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    let scope = Scope {
+        namespace: &route.ingress.namespace,
+        certificate: certificate.as_ref().map(|it| it.to_map()).unwrap_or_default(),
+        vouched: route.policy.identity_fields().cloned().collect(),
+        timeout: route.policy.read_timeout,
+    };
+    run(request, services, &scope, identity, context).await
+}
+
+/// Removes the client's values of the fields that the Services set or remove, and adds theirs to `identity`.
+pub async fn run(
+    request: &mut ClientRequest<'_>,
+    services: &[AuthService<RoutePolicy>],
+    scope: &Scope<'_>,
+    identity: &mut Identity,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    for service in services {
+        let body =
+            ForwardedBody::read(request, service.filter.max_body, scope.namespace, &mut context.record);
+        let body = body.await?;
+        let fields = fields_for(request, &service.filter, scope, identity);
+        if let Some(id) = request.subrequest_id() {
+            context.record.set_request_id(id);
+        }
+        Refusal::check_work()?;
+        let consent = match ask(request, service, scope, fields, body).await {
+            Ok(Verdict::Allow(consent)) => consent,
+            Ok(Verdict::Deny(denial)) => return Err(denial.into_refusal(context.grpc.as_ref())),
+            Err(failure) => return Err(unavailable(request, service, failure)),
+        };
+        let Consent { replaced, fields, for_client } = consent;
+        afford(replaced.len(), request.headers().len() + identity.0.len());
+        Refusal::check_work()?;
+        identity.0.retain(|(name, _)| !is_one_of(name, &replaced));
+        identity.0.extend(fields.iter().map(|(name, value)| (name.clone(), value.clone())));
+        request.remove_fields(replaced);
+        if !for_client.is_empty() {
+            context.filtering.get_or_insert_default().for_client.extend(for_client);
+        }
+    }
+    Ok(())
+}
+
+/// The header of the request as it is at the place of `filter`.
+fn fields_for(
+    request: &ClientRequest<'_>,
+    filter: &AuthFilter,
+    scope: &Scope<'_>,
+    identity: &Identity,
+) -> OutgoingFields {
+    let mut fields = request.copy_fields();
+    fields.headers.extend(scope.certificate.clone());
+    if afford(scope.vouched.len() + filter.edits.len() + identity.0.len(), fields.headers.len()) {
+        let mut writer = fields.writer();
+        writer.remove_vouched(&scope.vouched);
+        for edit in &filter.edits {
+            match edit {
+                FieldEdit::Set(name, value) => writer.set(name, Some(value.clone())),
+                FieldEdit::Add(name, value) => writer.append(name, value),
+                FieldEdit::Remove(name) => writer.set(name, None),
+            }
+        }
+        writer.set_all(&identity.0);
+    }
+    fields
+}
+
+async fn ask(
+    request: &ClientRequest<'_>,
+    service: &AuthService<RoutePolicy>,
+    scope: &Scope<'_>,
+    fields: OutgoingFields,
+    body: ForwardedBody,
+) -> Result<Verdict, Failure> {
+    let (filter, deadlines) = (&*service.filter, &request.visitor().connection.pipeline.worker.deadlines);
+    let decided = async {
+        match &filter.protocol {
+            AuthProtocol::Http { prefix, response_fields } => {
+                let outgoing = by_http::request(request, prefix, &filter.request_fields, fields, body)?;
+                let (response, _in_flight) = send(request, service, outgoing).await?;
+                by_http::verdict(response, response_fields, deadlines).await
+            }
+            AuthProtocol::Grpc => {
+                let (outgoing, headers) = by_grpc::request(request, service, fields, body)?;
+                let (response, _in_flight) = send(request, service, outgoing).await?;
+                by_grpc::verdict(&by_grpc::message(response).await?, &headers)
+            }
+        }
+    };
+    let decided = deadlines.timeout(scope.timeout.min(service.policy.read_timeout), decided).await;
+    decided.unwrap_or_else(|_| Err(UpstreamError::from(FailureReason::ReadTimeout).into()))
+}
+
+async fn send(
+    request: &ClientRequest<'_>,
+    service: &AuthService<RoutePolicy>,
+    outgoing: Outgoing,
+) -> Result<(Response<ResponseBody<RequestBody>>, ExchangeGuard), Failure> {
+    let (connection, settings) = (request.visitor().connection, request.visitor().settings);
+    let pipeline = &connection.pipeline;
+    let cluster = pipeline.worker.with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
+    let cluster = cluster.ok_or(Failure::Invalid("the Service is not known yet"))?;
+    // A check changes nothing, whatever its method is. A status is a decision, and is not retried.
+    let retries = Retries { non_idempotent: true, statuses: 0, ..settings.retries };
+    let peer = connection.policy_peer();
+    Ok(subrequest::send_to(pipeline, peer, &cluster, &service.policy, outgoing, retries).await?)
+}
+
+fn unavailable(
+    request: &ClientRequest<'_>,
+    service: &AuthService<RoutePolicy>,
+    failure: Failure,
+) -> Box<Refusal> {
+    match failure {
+        Failure::BufferFull => body::buffer_full(request),
+        Failure::Upstream(UpstreamError { reason: FailureReason::Exhausted(budget), .. }) => {
+            Refusal::new(budget.reason(), "too many requests wait for the authentication service")
+        }
+        error => {
+            let (client, service) = (request.visitor().connection.peer, &service.cluster);
+            tracing::debug!(%client, %service, %error, "the Service of an ExternalAuth filter failed");
+            let message = "the authentication service is unavailable or sent an unexpected response";
+            Refusal::new(Reason::AuthFilterUnavailable, message)
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! `forwardBody`: the request body is read into memory, for the Service and then for the backend.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body::Body;
+use http_body_util::BodyExt;
+use portcullis_telemetry::overload::Shedding;
+use portcullis_telemetry::reasons::Reason;
+
+use super::verdict::Failure;
+use crate::client::body::RequestBody;
+use crate::client::body::buffered::BufferedBody;
+use crate::exchange::body_error::RequestBodyError;
+use crate::exchange::budgets::shares::Share;
+use crate::exchange::record::Record;
+use crate::pipeline::buffering;
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+
+/// The body for the Service. It shares its bytes with that of the request, which counts them.
+pub struct ForwardedBody {
+    pub bytes: Bytes,
+    /// For a message that contains a copy.
+    memory: Share,
+}
+
+impl ForwardedBody {
+    /// Empty if `limit` is 0. No kind of request is exempt, because a client could pose as one to hide its body.
+    pub async fn read(
+        request: &mut ClientRequest<'_>,
+        limit: u64,
+        namespace: &Arc<str>,
+        record: &mut Record,
+    ) -> Result<Self, Box<Refusal>> {
+        let budgets = &request.visitor().connection.pipeline.worker.budgets;
+        let mut forwarded = Self { bytes: Bytes::new(), memory: budgets.take_buffer(namespace) };
+        if limit == 0 || request.head().body().is_end_stream() {
+            return Ok(forwarded);
+        }
+        if request.head().body().size_hint().lower() > limit {
+            return Err(refusal(&RequestBodyError::TooLarge));
+        }
+        let (mut kept, mut memory) = (Vec::new(), budgets.take_buffer(namespace));
+        let (mut body, counted) = request.take_body().limited(Some(limit));
+        record.counted = Some(counted);
+        while let Some(frame) = body.frame().await {
+            let Ok(data) = frame.map_err(|error| refusal(&error))?.into_data() else { continue };
+            if !data.is_empty() && !memory.grow(data.len()) {
+                return Err(buffer_full(request));
+            }
+            kept.extend_from_slice(&data);
+        }
+        forwarded.bytes = kept.into_boxed_slice().into();
+        request.set_complete_body(buffered(forwarded.bytes.clone(), memory));
+        Ok(forwarded)
+    }
+
+    pub fn into_body(self) -> RequestBody {
+        buffered(self.bytes, self.memory)
+    }
+
+    /// A body with the message that `encode` makes of the bytes.
+    pub fn encoded(mut self, encode: impl FnOnce(Bytes) -> Vec<u8>) -> Result<RequestBody, Failure> {
+        if !self.bytes.is_empty() && !self.memory.grow(self.bytes.len()) {
+            return Err(Failure::BufferFull);
+        }
+        Ok(buffered(encode(self.bytes).into(), self.memory))
+    }
+}
+
+fn buffered(bytes: Bytes, memory: Share) -> RequestBody {
+    RequestBody::Buffered(Box::new(BufferedBody::new(None, bytes, memory)))
+}
+
+fn refusal(error: &RequestBodyError) -> Box<Refusal> {
+    match error {
+        RequestBodyError::TooLarge => Refusal::new(Reason::AuthFilterBodyTooLarge, error.to_string()),
+        _ => buffering::broken(error),
+    }
+}
+
+pub fn buffer_full(request: &ClientRequest<'_>) -> Box<Refusal> {
+    request.visitor().connection.pipeline.worker.budgets.count(Shedding::RequestBuffer);
+    Refusal::new(Reason::AuthFilterBufferFull, "too many request bodies wait for authentication")
+}

@@ -1,0 +1,230 @@
+//! The protocol `GRPC`: one call of `envoy.service.auth.v3.Authorization/Check`.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut, Bytes};
+use http::header::{CONTENT_TYPE, HOST, TE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri, Version};
+use http_body::Body;
+use http_body_util::{BodyExt, Limited};
+use portcullis_base::clock;
+use portcullis_snapshot::auth_filter::{AuthService, is_control_field};
+use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_telemetry::reasons::Reason;
+use prost::Message;
+
+use super::body::ForwardedBody;
+use super::messages::{
+    Address, Attributes, CheckRequest, CheckResponse, DeniedResponse, HeaderOption, HttpRequest, OkResponse,
+    Peer, SocketAddress, TimedRequest, Timestamp, TlsSession,
+};
+use super::verdict::{Consent, Denial, Failure, MAX_PAGE, Verdict};
+use crate::client::body::RequestBody;
+use crate::exchange::headers::{X_REQUEST_ID, joined};
+use crate::pipeline::fields::OutgoingFields;
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::subrequest::Outgoing;
+use crate::upstream::body::ResponseBody;
+
+const CHECK: &str = "/envoy.service.auth.v3.Authorization/Check";
+/// Bytes of a response: a page, and as much for header fields.
+const MAX_MESSAGE: usize = 2 * MAX_PAGE;
+/// For each list of header fields in a response.
+const MAX_FIELDS: usize = 100;
+/// The flag for compression and the length, before each message.
+const FRAME_HEAD: usize = 5;
+
+/// Returns the call, and the header of the request that it describes.
+pub(super) fn request(
+    request: &ClientRequest<'_>,
+    service: &AuthService<RoutePolicy>,
+    OutgoingFields { mut headers, about_client }: OutgoingFields,
+    body: ForwardedBody,
+) -> Result<(Outgoing, HeaderMap), Failure> {
+    about_client.insert_into(&mut headers);
+    let mut check = describe(request, &headers, &service.filter.request_fields);
+    let body = body.encoded(|bytes| {
+        let http = &mut check.attributes.request.http;
+        let field = if str::from_utf8(&bytes).is_ok() { &mut http.body } else { &mut http.raw_body };
+        *field = bytes;
+        frame(&check)
+    })?;
+    let name = &service.cluster.service;
+    let authority = HeaderValue::try_from(format!("{}.{}.svc", name.name, name.namespace));
+    let of_call = HeaderMap::from_iter([
+        (HOST, authority.map_err(|_| Failure::Invalid("the name of the Service is invalid"))?),
+        (CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
+        (TE, HeaderValue::from_static("trailers")),
+    ]);
+    let fields = OutgoingFields { headers: of_call, about_client };
+    Ok((Outgoing { method: Method::POST, target: Uri::from_static(CHECK), fields, body }, headers))
+}
+
+/// Without `allowed`, the Service gets all fields.
+fn describe(request: &ClientRequest<'_>, headers: &HeaderMap, allowed: &[HeaderName]) -> CheckRequest {
+    let (visitor, now) = (request.visitor(), clock::since_epoch());
+    let (connection, client) = (visitor.connection, visitor.address.client);
+    let text = |name: &HeaderName| {
+        let value = joined(headers, name, b",");
+        value.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()
+    };
+    let mut http = HttpRequest {
+        id: text(&X_REQUEST_ID),
+        method: request.method().as_str().into(),
+        headers: BTreeMap::new(),
+        path: request.canonical_target(),
+        // Canonical, so that no spelling of the name and no port evades a policy for it.
+        host: request.host().unwrap_or_default().into(),
+        scheme: if visitor.is_https() { "https" } else { "http" }.into(),
+        size: request.head().body().size_hint().exact().and_then(|size| size.try_into().ok()).unwrap_or(-1),
+        protocol: protocol_name(request.head().version()).into(),
+        body: Bytes::new(),
+        raw_body: Bytes::new(),
+    };
+    let names =
+        headers.keys().filter(|name| if allowed.is_empty() { *name != HOST } else { allowed.contains(name) });
+    http.headers.extend(names.map(|name| (name.as_str().into(), text(name))));
+    if allowed.is_empty() {
+        let pseudo = [
+            (":authority", &http.host),
+            (":method", &http.method),
+            (":path", &http.path),
+            (":scheme", &http.scheme),
+        ];
+        http.headers.extend(pseudo.map(|(name, value)| (name.into(), value.clone())));
+    }
+    let port = if client == connection.peer.ip() { connection.peer.port().into() } else { 0 };
+    let source = Peer {
+        address: Address { socket: SocketAddress { address: client.to_string(), port } },
+        principal: connection.mesh_client().map(|client| client.id.to_string()).unwrap_or_default(),
+    };
+    let time = Timestamp { seconds: now.as_secs(), nanos: now.subsec_nanos() };
+    let tls_session = connection.sni().map(|sni| TlsSession { sni: sni.into() });
+    CheckRequest { attributes: Attributes { source, request: TimedRequest { time, http }, tls_session } }
+}
+
+fn protocol_name(version: Version) -> &'static str {
+    match version {
+        Version::HTTP_3 => "HTTP/3",
+        Version::HTTP_2 => "HTTP/2",
+        Version::HTTP_11 => "HTTP/1.1",
+        _ => "HTTP/1.0",
+    }
+}
+
+fn frame(message: &impl Message) -> Vec<u8> {
+    let length = message.encoded_len();
+    let mut framed = Vec::with_capacity(FRAME_HEAD + length);
+    framed.put_u8(0);
+    framed.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+    // A vector grows, so this cannot fail.
+    let _ = message.encode(&mut framed);
+    framed
+}
+
+/// The body of a call that succeeded.
+pub(super) async fn message(response: Response<ResponseBody<RequestBody>>) -> Result<Bytes, Failure> {
+    let (head, body) = response.into_parts();
+    if head.status != StatusCode::OK {
+        return Err(Failure::Status(head.status));
+    }
+    let body = Limited::new(body, FRAME_HEAD + MAX_MESSAGE).collect().await;
+    let body = body.map_err(|_| Failure::Invalid("its response is incomplete or too large"))?;
+    let status = body.trailers().unwrap_or(&head.headers).get("grpc-status");
+    match status.and_then(|status| status.to_str().ok()?.parse().ok()) {
+        Some(0) => Ok(body.to_bytes()),
+        Some(code) => Err(Failure::GrpcStatus(code)),
+        None => Err(Failure::Invalid("its response has no grpc-status")),
+    }
+}
+
+/// `body` must be exactly one message. `headers` are those of the request, to which a Service can append.
+pub(super) fn verdict(mut body: &[u8], headers: &HeaderMap) -> Result<Verdict, Failure> {
+    let is_framed = body.try_get_u8().is_ok_and(|is_compressed| is_compressed == 0)
+        && body.try_get_u32().is_ok_and(|length| usize::try_from(length) == Ok(body.len()));
+    let response = CheckResponse::decode(body).ok().filter(|_| is_framed);
+    let CheckResponse { status, denied, ok, error } =
+        response.ok_or(Failure::Invalid("its response is not a CheckResponse"))?;
+    match (status.map(|status| status.code), denied, ok) {
+        _ if error.is_some() => Err(Failure::Invalid("it sent an error_response")),
+        (None, None, None) => Err(Failure::Invalid("its response has no decision")),
+        (None | Some(0), None, ok) => consent(ok.unwrap_or_default(), headers).map(Verdict::Allow),
+        (_, denied, _) => denial(denied.unwrap_or_default()).map(Verdict::Deny),
+    }
+}
+
+/// Fails if the backend would not get the request that the Service has allowed.
+fn consent(ok: OkResponse, headers: &HeaderMap) -> Result<Consent, Failure> {
+    if !ok.parameters_to_set.is_empty() || !ok.parameters_to_remove.is_empty() {
+        return Err(Failure::Invalid("it changes query parameters, which is not supported"));
+    }
+    let mut consent = Consent::default();
+    for (name, value, appends) in fields(&ok.headers)? {
+        if !appends {
+            consent.fields.remove(&name);
+        } else if !consent.fields.contains_key(&name) {
+            headers.get_all(&name).iter().for_each(|line| _ = consent.fields.append(&name, line.clone()));
+        }
+        consent.fields.append(name, value);
+    }
+    let removed = bounded(&ok.headers_to_remove)?.iter().filter_map(|name| HeaderName::try_from(name).ok());
+    for name in removed.filter(|name| !is_control_field(name)) {
+        consent.fields.remove(&name);
+        consent.replaced.push(name);
+    }
+    consent.replaced.extend(consent.fields.keys().cloned());
+    consent
+        .for_client
+        .extend(fields(&ok.response_headers)?.into_iter().map(|(name, value, _)| (name, value)));
+    Ok(consent)
+}
+
+fn denial(denied: DeniedResponse) -> Result<Denial, Failure> {
+    let status = denied.status.and_then(|status| u16::try_from(status.code).ok()).filter(|code| *code < 600);
+    Ok(Denial {
+        reason: Reason::AuthFilterDenied,
+        status: status.and_then(|code| code.try_into().ok()).unwrap_or(StatusCode::FORBIDDEN),
+        fields: fields(&denied.headers)?.into_iter().map(|(name, value, _)| (name, value)).collect(),
+        page: if denied.body.len() <= MAX_PAGE { denied.body } else { Bytes::new() },
+    })
+}
+
+/// Each with whether it is appended. Those that no Service may set are omitted.
+fn fields(options: &[HeaderOption]) -> Result<Vec<(HeaderName, HeaderValue, bool)>, Failure> {
+    let mut fields = Vec::new();
+    for HeaderOption { header, append } in bounded(options)?.iter().filter(|it| it.header.key != ":authority")
+    {
+        let value = if header.raw_value.is_empty() { &header.value } else { &header.raw_value };
+        let field =
+            HeaderName::try_from(&header.key).ok().zip(HeaderValue::from_bytes(value.trim_ascii()).ok());
+        let (name, value) =
+            field.ok_or(Failure::Invalid("it sets a pseudo-header or an invalid header field"))?;
+        if !is_control_field(&name) {
+            fields.push((name, value, append.as_ref().is_some_and(|append| append.value)));
+        }
+    }
+    Ok(fields)
+}
+
+fn bounded<T>(list: &[T]) -> Result<&[T], Failure> {
+    if list.len() <= MAX_FIELDS { Ok(list) } else { Err(Failure::Invalid("it sends too many header fields")) }
+}
+
+/// For any `message`, a denial is no success, and consent replaces what it sets and leaves the framing alone.
+#[cfg(any(test, feature = "testing"))]
+pub fn check_invariants(message: &[u8]) {
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
+    for body in [&[&[0], &length[..], message].concat(), message] {
+        match verdict(body, &HeaderMap::new()) {
+            Ok(Verdict::Deny(denial)) => assert!(denial.into_refusal(None).status().as_u16() >= 300),
+            Ok(Verdict::Allow(Consent { replaced, fields, .. })) => {
+                assert!(fields.keys().all(|name| replaced.contains(name)));
+                assert!(!replaced.iter().any(is_control_field));
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

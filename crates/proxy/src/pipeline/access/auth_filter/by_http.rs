@@ -1,0 +1,99 @@
+//! The protocol `HTTP`: the Service gets the method and the path of the request, and allows it with 200.
+
+use std::time::Duration;
+
+use http::header::{
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_LENGTH,
+    CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, LOCATION, RETRY_AFTER, SET_COOKIE, VARY, WWW_AUTHENTICATE,
+    X_FRAME_OPTIONS,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
+use http_body_util::{BodyExt, Limited};
+use portcullis_net::deadlines::Deadlines;
+use portcullis_telemetry::reasons::Reason;
+
+use super::body::ForwardedBody;
+use super::verdict::{Consent, Denial, Failure, MAX_PAGE, Verdict, resembles_success};
+use crate::client::body::RequestBody;
+use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID};
+use crate::pipeline::fields::{OutgoingFields, remove_all};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::subrequest::{self, Outgoing};
+use crate::upstream::body::ResponseBody;
+
+/// Sent besides `allowedHeaders`, like the fields about the client's connection.
+const ALWAYS_SENT: [HeaderName; 4] = [AUTHORIZATION, HOST, X_FORWARDED_HOST, X_REQUEST_ID];
+
+/// The fields of a denial that the client gets. Others can be meant for the backend.
+const FOR_CLIENT: [HeaderName; 11] = [
+    CACHE_CONTROL,
+    CONTENT_ENCODING,
+    CONTENT_LANGUAGE,
+    CONTENT_SECURITY_POLICY,
+    CONTENT_TYPE,
+    LOCATION,
+    RETRY_AFTER,
+    SET_COOKIE,
+    VARY,
+    WWW_AUTHENTICATE,
+    X_FRAME_OPTIONS,
+];
+
+/// Time for the body of a denial, after its head.
+const PAGE_TIME: Duration = Duration::from_secs(5);
+
+/// The path is the canonical one, by which the request was routed. It cannot leave `prefix`.
+pub fn request(
+    request: &ClientRequest<'_>,
+    prefix: &str,
+    allowed: &[HeaderName],
+    mut fields: OutgoingFields,
+    body: ForwardedBody,
+) -> Result<Outgoing, Failure> {
+    let target = request.canonical_target();
+    remove_all(&mut fields.headers, |name| {
+        name == CONTENT_LENGTH || !(ALWAYS_SENT.contains(name) || allowed.contains(name))
+    });
+    // A login service returns the browser to this URL.
+    let mut writer = fields.writer();
+    for (name, value) in [("x-forwarded-method", request.method().as_str()), ("x-forwarded-uri", &target)] {
+        writer.set(&HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).ok());
+    }
+    let target = Uri::builder().path_and_query(format!("{prefix}{target}")).build();
+    let target = target.map_err(|_| Failure::Invalid("the path is too long with http.path before it"))?;
+    Ok(Outgoing { method: request.method().clone(), target, fields, body: body.into_body() })
+}
+
+/// `copied` are the fields of a 200 for the backend.
+pub async fn verdict(
+    response: Response<ResponseBody<RequestBody>>,
+    copied: &[HeaderName],
+    deadlines: &Deadlines,
+) -> Result<Verdict, Failure> {
+    let (head, body) = response.into_parts();
+    let only = |names: &[HeaderName]| -> Vec<_> {
+        let lines = head.headers.iter().filter(|(name, value)| names.contains(name) && !value.is_empty());
+        lines.map(|(name, value)| (name.clone(), value.clone())).collect()
+    };
+    let status = head.status;
+    if !resembles_success(status) && !status.is_server_error() {
+        let page = deadlines.timeout(PAGE_TIME, Limited::new(body, MAX_PAGE).collect()).await;
+        let page = page.ok().and_then(Result::ok).map(|page| page.to_bytes()).unwrap_or_default();
+        let fields = only(&FOR_CLIENT).into_iter().collect();
+        return Ok(Verdict::Deny(Denial { reason: Reason::AuthFilterDenied, status, fields, page }));
+    }
+    subrequest::drain(subrequest::discard(body), deadlines).await;
+    match status {
+        StatusCode::OK => Ok(Verdict::Allow(Consent {
+            replaced: copied.into(),
+            fields: only(copied).into_iter().collect(),
+            // For example a session that was refreshed.
+            for_client: only(&[SET_COOKIE]),
+        })),
+        _ if status.is_server_error() => Err(Failure::Status(status)),
+        _ => {
+            let (fields, page) = (HeaderMap::new(), Default::default());
+            Ok(Verdict::Deny(Denial { reason: Reason::AuthFilterNot200, status, fields, page }))
+        }
+    }
+}

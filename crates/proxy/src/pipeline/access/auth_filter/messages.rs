@@ -1,0 +1,182 @@
+//! The messages and fields of `envoy.service.auth.v3` that the gateway sends or reads. They contain
+//! credentials, so they do not implement `Debug`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct CheckRequest {
+    #[prost(message, required, tag = 1)]
+    pub attributes: Attributes,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Attributes {
+    #[prost(message, required, tag = 1)]
+    pub source: Peer,
+    #[prost(message, required, tag = 4)]
+    pub request: TimedRequest,
+    #[prost(message, optional, tag = 12)]
+    pub tls_session: Option<TlsSession>,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Peer {
+    #[prost(message, required, tag = 1)]
+    pub address: Address,
+    #[prost(string, tag = 4)]
+    pub principal: String,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Address {
+    #[prost(message, required, tag = 1)]
+    pub socket: SocketAddress,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct SocketAddress {
+    #[prost(string, tag = 2)]
+    pub address: String,
+    #[prost(uint32, required, tag = 3)]
+    pub port: u32,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct TlsSession {
+    #[prost(string, tag = 1)]
+    pub sni: String,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct TimedRequest {
+    #[prost(message, required, tag = 1)]
+    pub time: Timestamp,
+    #[prost(message, required, tag = 2)]
+    pub http: HttpRequest,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Timestamp {
+    #[prost(uint64, tag = 1)]
+    pub seconds: u64,
+    #[prost(uint32, tag = 2)]
+    pub nanos: u32,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct HttpRequest {
+    #[prost(string, tag = 1)]
+    pub id: String,
+    #[prost(string, tag = 2)]
+    pub method: String,
+    #[prost(btree_map = "string, string", tag = 3)]
+    pub headers: BTreeMap<String, String>,
+    /// With the query.
+    #[prost(string, tag = 4)]
+    pub path: String,
+    #[prost(string, tag = 5)]
+    pub host: String,
+    #[prost(string, tag = 6)]
+    pub scheme: String,
+    /// Of the body; -1 if it is unknown.
+    #[prost(int64, tag = 9)]
+    pub size: i64,
+    #[prost(string, tag = 10)]
+    pub protocol: String,
+    /// A string in the protocol, so only for UTF-8.
+    #[prost(bytes = "bytes", tag = 11)]
+    pub body: Bytes,
+    #[prost(bytes = "bytes", tag = 12)]
+    pub raw_body: Bytes,
+}
+
+/// The protocol allows one of `denied`, `ok` and `error`.
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct CheckResponse {
+    #[prost(message, optional, tag = 1)]
+    pub status: Option<Code>,
+    #[prost(message, optional, tag = 2)]
+    pub denied: Option<DeniedResponse>,
+    #[prost(message, optional, tag = 3)]
+    pub ok: Option<OkResponse>,
+    #[prost(message, optional, tag = 5)]
+    pub error: Option<Unread>,
+}
+
+/// A status of gRPC or HTTP.
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Code {
+    #[prost(int32, tag = 1)]
+    pub code: i32,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Unread {}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct DeniedResponse {
+    #[prost(message, optional, tag = 1)]
+    pub status: Option<Code>,
+    #[prost(message, repeated, tag = 2)]
+    pub headers: Vec<HeaderOption>,
+    #[prost(bytes = "bytes", tag = 3)]
+    pub body: Bytes,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct OkResponse {
+    #[prost(message, repeated, tag = 2)]
+    pub headers: Vec<HeaderOption>,
+    #[prost(string, repeated, tag = 5)]
+    pub headers_to_remove: Vec<String>,
+    #[prost(message, repeated, tag = 6)]
+    pub response_headers: Vec<HeaderOption>,
+    #[prost(message, repeated, tag = 7)]
+    pub parameters_to_set: Vec<Unread>,
+    #[prost(string, repeated, tag = 8)]
+    pub parameters_to_remove: Vec<String>,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct HeaderOption {
+    #[prost(message, required, tag = 1)]
+    pub header: Header,
+    #[prost(message, optional, tag = 2)]
+    pub append: Option<Flag>,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Header {
+    #[prost(string, tag = 1)]
+    pub key: String,
+    #[prost(bytes = "vec", tag = 2)]
+    pub value: Vec<u8>,
+    #[prost(bytes = "vec", tag = 3)]
+    pub raw_value: Vec<u8>,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Flag {
+    #[prost(bool, tag = 1)]
+    pub value: bool,
+}

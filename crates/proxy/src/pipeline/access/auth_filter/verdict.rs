@@ -1,0 +1,83 @@
+//! The decision of a Service, whatever its protocol is.
+
+use bytes::Bytes;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use portcullis_telemetry::reasons::Reason;
+
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::responses;
+use crate::upstream::error::UpstreamError;
+
+/// Bytes of the body of a denial. The client gets the text of the gateway in place of a longer one.
+pub const MAX_PAGE: usize = 64 << 10;
+
+pub enum Verdict {
+    Allow(Consent),
+    Deny(Denial),
+}
+
+#[derive(Default)]
+pub struct Consent {
+    /// Request fields whose earlier values are removed. Includes the names in `fields`.
+    pub replaced: Vec<HeaderName>,
+    /// For the backend.
+    pub fields: HeaderMap,
+    /// For the response.
+    pub for_client: Vec<(HeaderName, HeaderValue)>,
+}
+
+pub struct Denial {
+    pub reason: Reason,
+    pub status: StatusCode,
+    pub fields: HeaderMap,
+    pub page: Bytes,
+}
+
+/// The Service has not decided. The texts contain nothing that it or the client sent.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    #[error(transparent)]
+    Upstream(#[from] UpstreamError),
+    #[error("it responded with status {0}")]
+    Status(StatusCode),
+    #[error("the call ended with grpc-status {0}")]
+    GrpcStatus(u8),
+    #[error("{0}")]
+    Invalid(&'static str),
+    #[error("there is no memory for the request body")]
+    BufferFull,
+}
+
+/// Whether a client, or the `auth-url` of another route, could take a response with this status for that of the
+/// backend.
+pub fn resembles_success(status: StatusCode) -> bool {
+    status.as_u16() < 300 || status == StatusCode::NOT_MODIFIED
+}
+
+impl Denial {
+    /// `grpc` is the same as in [`responses::failure`].
+    pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
+        const MESSAGE: &str = "access denied by the authentication service";
+        let Self { reason, status, mut fields, page } = self;
+        let status = match status {
+            _ if resembles_success(status) => StatusCode::FORBIDDEN,
+            // gRPC clients cannot follow a redirect to a login page, and read most other statuses as an outage.
+            _ if grpc.is_some() && status.is_redirection() => StatusCode::UNAUTHORIZED,
+            _ if grpc.is_some() && status != StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
+            _ => status,
+        };
+        if grpc.is_some() {
+            return Refusal::with_status(status, reason, MESSAGE);
+        }
+        let mut response = responses::plain(status, MESSAGE);
+        if page.is_empty() {
+            fields.remove(CONTENT_ENCODING);
+            fields.remove(CONTENT_TYPE);
+        } else {
+            *response.body_mut() = page;
+        }
+        response.headers_mut().extend(fields);
+        Refusal::ready(response, reason)
+    }
+}

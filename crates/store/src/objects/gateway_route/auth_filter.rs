@@ -1,0 +1,107 @@
+//! The filter `ExternalAuth`, of a rule or a listener.
+
+use http::HeaderName;
+use portcullis_base::diagnostics::quoted;
+use portcullis_snapshot::auth_filter::{
+    AuthFilter, AuthProtocol, FieldEdit, MAX_FORWARDED_BODY, is_control_field,
+};
+use portcullis_snapshot::paths::configured_path;
+
+use super::values::{Unsupported, header_names, list, number, text};
+use crate::objects::reference_grant::decode_referent;
+use crate::objects::{Diagnostics, Field};
+use crate::routes::gateway::{AuthFilterRef, BackendRef, Filters};
+
+/// The limits of the Gateway API, which a folder of manifests does not enforce.
+const MAX_FILTERS: usize = 16;
+const MAX_NAMES: usize = 64;
+
+/// `filters.requests` of a listener in `namespace`.
+pub fn of_listener(listener: &Field<'_>, namespace: &str) -> Result<Vec<AuthFilterRef>, Unsupported> {
+    let (phases, mut all) = (listener.member("filters"), Vec::new());
+    let requests = phases.member("requests");
+    for item in list(&requests) {
+        if !matches!(text(listener, "protocol"), Some("HTTP" | "HTTPS")) {
+            return Err(format!("{phases} requires the protocol HTTP or HTTPS").into());
+        }
+        if text(&item, "type") != Some("ExternalAuth") || item.get("extensionRef").is_some() {
+            return Err(format!("{item} is not supported: listeners only have ExternalAuth filters").into());
+        }
+        add(&item, namespace, &[], &mut all)?;
+    }
+    Ok(all)
+}
+
+/// Appends the filter `item` to `all`. `edits` are those of the filters before it.
+pub(super) fn add(
+    item: &Field<'_>,
+    namespace: &str,
+    edits: &[FieldEdit],
+    all: &mut Vec<AuthFilterRef>,
+) -> Result<(), Unsupported> {
+    if all.len() >= MAX_FILTERS {
+        return Err(format!("{item} exceeds the limit of {MAX_FILTERS} ExternalAuth filters").into());
+    }
+    let auth = item.member("externalAuth");
+    let (protocol, options, other) = match text(&auth, "protocol") {
+        Some("HTTP") => (http(&auth.member("http"))?, "http", "grpc"),
+        Some("GRPC") => (AuthProtocol::Grpc, "grpc", "http"),
+        _ => return Err(format!("{auth} needs the protocol HTTP or GRPC").into()),
+    };
+    if let Some(field) = auth.get(other) {
+        return Err(format!("{field} requires the protocol {}", other.to_ascii_uppercase()).into());
+    }
+    let max_body: u64 = number(&auth.member("forwardBody").member("maxSize"))?.unwrap_or(0);
+    let filter = AuthFilter {
+        protocol,
+        request_fields: names(&auth.member(options).member("allowedHeaders"))?,
+        edits: edits.into(),
+        max_body: max_body.min(MAX_FORWARDED_BODY),
+    };
+    all.push(AuthFilterRef {
+        backend: backend(&auth.member("backendRef"), namespace)?,
+        filter: filter.into(),
+    });
+    Ok(())
+}
+
+/// Warns if the gateway holds less of a body than the filter `item` allows.
+pub fn check_size(item: &Field<'_>, diagnostics: &mut Diagnostics) {
+    let auth = item.member("externalAuth");
+    let body = auth.member("forwardBody");
+    let size = body.member("maxSize");
+    if number::<u64>(&size).is_ok_and(|size| size > Some(MAX_FORWARDED_BODY)) {
+        let message = format!("bodies above {MAX_FORWARDED_BODY} bytes get 413 regardless: lower maxSize");
+        diagnostics.warning(&size, "IneffectiveFilter", message);
+    }
+}
+
+fn http(options: &Field<'_>) -> Result<AuthProtocol, Unsupported> {
+    let path = text(options, "path").unwrap_or_default();
+    let prefix = configured_path(&format!("/{path}"))
+        .map_err(|error| format!("{} is invalid: {error}", options.member("path")))?;
+    let listed = options.member("allowedResponseHeaders");
+    let response_fields = names(&listed)?;
+    if let Some(name) = response_fields.iter().find(|name| is_control_field(name)) {
+        let name = quoted(name.as_str());
+        return Err(format!("{listed} must not contain {name}, which controls the request: remove it").into());
+    }
+    Ok(AuthProtocol::Http { prefix: prefix.trim_end_matches('/').into(), response_fields })
+}
+
+fn names(listed: &Field<'_>) -> Result<Box<[HeaderName]>, Unsupported> {
+    let names = header_names(listed)?;
+    if names.len() > MAX_NAMES {
+        return Err(format!("{listed} exceeds the limit of {MAX_NAMES} names").into());
+    }
+    Ok(names.into())
+}
+
+fn backend(reference: &Field<'_>, namespace: &str) -> Result<BackendRef, Unsupported> {
+    let unused = &mut Diagnostics::new();
+    let to = decode_referent(reference, "Service", namespace, unused);
+    let port = reference.get("port").and_then(|port| port.port(unused));
+    let to = to.filter(|_| port.is_some()).ok_or_else(|| format!("{reference} needs a name and a port"))?;
+    let (group, kind, name) = (to.group, to.kind, to.name);
+    Ok(BackendRef { group, kind, name, port, weight: 1, filters: Filters::default(), unsupported: None })
+}

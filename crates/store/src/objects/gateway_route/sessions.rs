@@ -1,0 +1,72 @@
+//! `sessionPersistence` of a rule, with the fields of Gateway API 1.7 and their earlier names.
+
+use std::sync::Arc;
+
+use http::HeaderName;
+use portcullis_snapshot::affinity::{Affinity, AffinityMode, SessionCookie};
+use portcullis_snapshot::auth_filter::is_control_field;
+use portcullis_snapshot::clusters::hash;
+
+use super::attempts::duration;
+use super::values::{Unsupported, header_name, text};
+use crate::objects::{Diagnostics, Field, ObjectName};
+
+/// Sessions restrict no access, so a rule with an invalid value is served without them.
+pub(super) fn decode(
+    rule: &Field<'_>,
+    route: &ObjectName,
+    diagnostics: &mut Diagnostics,
+) -> Option<Arc<Affinity>> {
+    let field = rule.get("sessionPersistence")?;
+    if let Some(idle) = field.get("idleTimeout") {
+        diagnostics.warning(&idle, "UnsupportedValue", "idleTimeout has no effect: use absoluteTimeout");
+    }
+    // Rules do not share sessions. Without a name, the path of its field identifies the rule.
+    let id = text(rule, "name").map_or_else(|| rule.to_string(), str::to_owned);
+    let generated = format!("session-{:016x}", hash(&[&route.to_string(), &id]));
+    let warn = |problem: &Unsupported| {
+        diagnostics.warning(&field, "UnsupportedValue", format!("{problem}; the rule has no sessions"))
+    };
+    affinity(&field, &generated).inspect_err(warn).ok().map(Arc::new)
+}
+
+fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported> {
+    let seconds =
+        |time: std::time::Duration| u32::try_from(time.as_millis().div_ceil(1000)).unwrap_or(u32::MAX);
+    let lifetime = duration(field, "absoluteTimeout")?.map(seconds).filter(|seconds| *seconds > 0);
+    let name = |options: &Field<'_>| {
+        text(options, "name").or(text(field, "sessionName")).unwrap_or(generated).to_owned()
+    };
+    let mut affinity =
+        Affinity { mode: AffinityMode::Persistent, change_on_failure: true, lifetime, ..Affinity::default() };
+    match text(field, "type").unwrap_or("Cookie") {
+        "Cookie" => {
+            let options = field.get("cookie").unwrap_or_else(|| field.member("cookieConfig"));
+            affinity.cookie = cookie(&options, &name(&options), lifetime)?;
+        }
+        "Header" => {
+            let name = header_name(&name(&field.member("header")))?;
+            if is_control_field(&name) {
+                return Err(format!("the header {name} cannot carry a session: choose another name").into());
+            }
+            affinity.header = Some(name);
+        }
+        _ => return Err("the type is not Cookie or Header".into()),
+    }
+    Ok(affinity)
+}
+
+fn cookie(options: &Field<'_>, name: &str, lifetime: Option<u32>) -> Result<SessionCookie, Unsupported> {
+    // The names of cookies and of header fields are both tokens.
+    HeaderName::try_from(name).map_err(|_| "the name of the cookie is invalid")?;
+    let path = text(options, "path").unwrap_or("/");
+    if !path.starts_with('/') || path.bytes().any(|byte| byte == b';' || !byte.is_ascii_graphic()) {
+        return Err("the path of the cookie is invalid".into());
+    }
+    let max_age = match text(options, "lifetimeType").unwrap_or("Session") {
+        "Session" => None,
+        "Permanent" => Some(lifetime.ok_or("a Permanent cookie requires absoluteTimeout")?),
+        _ => return Err("lifetimeType is not Session or Permanent".into()),
+    };
+    Ok(SessionCookie { name: name.into(), path: Some(path.into()), max_age, ..SessionCookie::default() })
+}
