@@ -5,6 +5,7 @@ mod acme;
 mod admin;
 mod admin_routes;
 mod affinity;
+mod api_keys;
 mod architecture;
 mod backend_compatibility;
 mod backend_tls;

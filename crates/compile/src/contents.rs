@@ -17,6 +17,7 @@ use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::{Effects, PassedService, StatedToken};
 use portcullis_store::{Store, annotations};
 
+use super::api_keys::{self, API_KEY_SECRET};
 use super::auth::{self, AUTH_SECRET};
 use super::external_auth::{self, Author};
 use super::external_names::guarded_endpoint;
@@ -29,6 +30,7 @@ const CONTENTS: &[Content] = &[
     snippet_annotations,
     passed_services,
     token,
+    api_key,
     users,
     login,
     backend_certificates,
@@ -107,6 +109,20 @@ fn token(effects: &Effects, store: &Store, settings: &Settings, policy: &mut Rou
     })?;
     policy.token = Some(Arc::new(TokenAuth { provider, audiences, source, required, fields }));
     Ok(())
+}
+
+fn api_key(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    // An invalid value is reported already, and must not be reported as missing too.
+    let is_invalid = effects.refusal.is_some_and(|annotation| annotation.starts_with("api-key-"));
+    let Some(stated) = effects.api_key.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
+    let auth =
+        api_keys::resolve(stated, store).map_err(|it| Problem::closing(API_KEY_SECRET, it.reason(), &it))?;
+    let unusable = policy.api_keys.insert(auth).keys.unusable;
+    if unusable == 0 {
+        return Ok(());
+    }
+    let message = format!("{unusable} entries of the Secret are ignored as API keys: {}.", api_keys::rule());
+    Err(Problem { severity: Severity::Warning, ..Problem::new(API_KEY_SECRET, "UnusableApiKeys", message) })
 }
 
 fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {

@@ -4,6 +4,7 @@
 //! not affect other objects. Only changed hosts, backends and Ingresses are recompiled; everything else keeps its
 //! `Arc`, so the cost depends on the size of the change. The result does not depend on the order of events.
 
+mod api_keys;
 mod auth;
 mod backend_tls;
 pub mod certificates;

@@ -155,11 +155,12 @@ async fn decide(
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<(Matched, Admitted), Box<Refusal>> {
-    let matched = match route::select(request, context) {
+    let selected = match route::select(request, context) {
         // Boxed, to keep the future of the common case small.
-        Err(_) if context.due_filters().is_some() => Box::pin(select_after_filters(request, context)).await?,
-        selected => selected?,
+        Err(_) if context.due_filters().is_some() => Box::pin(select_after_filters(request, context)).await,
+        selected => selected,
     };
+    let matched = selected.inspect_err(|_| access::api_key::conceal(request, context))?;
     let admitted = access::decide(request, &matched, context).await?;
     if buffering::applies(request, &matched.route.policy) {
         // Boxed, to keep the future of the common case small.

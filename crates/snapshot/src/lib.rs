@@ -10,6 +10,7 @@ pub mod access;
 pub mod address_certificates;
 pub mod address_rule;
 pub mod affinity;
+pub mod api_keys;
 pub mod auth_filter;
 pub mod canary;
 pub mod challenges;

@@ -13,6 +13,7 @@ use portcullis_tls::client::ClientTls;
 
 use super::access::SourceRanges;
 use super::affinity::{Affinity, Hashing};
+use super::api_keys::ApiKeyAuth;
 use super::auth_filter::AuthService;
 use super::cors::Cors;
 use super::error_pages::ErrorPages;
@@ -118,6 +119,8 @@ options! {
         token: Option<Arc<TokenAuth>> = None,
         /// At a waypoint: the tokens that requests may have.
         mesh_tokens: Option<Arc<MeshTokens>> = None,
+        /// The API keys of which requests need one.
+        api_keys: Option<Arc<ApiKeyAuth>> = None,
         /// Basic or digest authentication.
         auth: Option<Arc<PasswordAuth>> = None,
         /// The service that authenticates requests, if any.
@@ -147,6 +150,7 @@ impl RoutePolicy {
     pub fn authenticates(&self) -> bool {
         self.token.is_some()
             || self.mesh_tokens.is_some()
+            || self.api_keys.is_some()
             || self.auth.is_some()
             || self.external_auth.is_some()
     }

@@ -5,6 +5,7 @@
 //! the values into effects on routes and hosts. `stated` knows neither rows nor the syntax of values.
 
 mod access;
+mod api_keys;
 mod backend_tls;
 mod backends;
 mod canary;
@@ -66,12 +67,13 @@ const MAX_SUGGESTIONS: usize = 20;
 type Topic = (&'static str, &'static [Annotation]);
 
 /// In the order of the documentation. If two annotations set the same option, the later one takes precedence.
-pub const TOPICS: [Topic; 18] = [
+pub const TOPICS: [Topic; 19] = [
     ("Redirects", redirects::ROWS),
     ("Paths, hosts and rewriting", rewrites::ROWS),
     ("Redirects and cookies of backends", replacements::ROWS),
     ("Access control", access::ROWS),
     ("Tokens", tokens::ROWS),
+    ("API keys", api_keys::ROWS),
     ("External authentication", external_auth::ROWS),
     ("Rate limits", limits::ROWS),
     ("Cross-origin requests", cors::ROWS),
@@ -255,6 +257,10 @@ impl<'a> Given<'a> {
             // Ignoring a misspelled rule would admit more clients than its author wants.
             None if self.is_own && self.name.starts_with("jwt-") => {
                 stated.route.refusal.get_or_insert("jwt-*");
+                Some((Severity::Error, "InvalidAnnotation", format!("{} {}.", self.unknown(), row::CLOSES)))
+            }
+            None if self.is_own && self.name.starts_with("api-key") => {
+                stated.route.refusal.get_or_insert("api-key-*");
                 Some((Severity::Error, "InvalidAnnotation", format!("{} {}.", self.unknown(), row::CLOSES)))
             }
             None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),

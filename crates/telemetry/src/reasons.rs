@@ -48,6 +48,10 @@ reasons! {
         "Let the backend send a path of the same host that does not redirect in a loop.";
     AcmeChallenge: "acme_challenge", OK, "The gateway answers a challenge of its ACME server.";
     AmbiguousPath: "ambiguous_path", BAD_REQUEST, "A backend could take the path for another one.";
+    ApiKeyInvalid: "api_key_invalid", UNAUTHORIZED, "The API key is not in the Secret, or its header is repeated.",
+        "Compare it with the Secret in api-key-secret. The warning UnusableApiKeys reports entries that are ignored.";
+    ApiKeyMissing: "api_key_missing", UNAUTHORIZED, "The request has no API key.",
+        "Send it as X-API-Key, or where api-key-header says. For preflight requests of browsers, set enable-cors.";
     AuthFilterBodyTooLarge: "auth_filter_body_too_large", PAYLOAD_TOO_LARGE,
         "The request body is larger than forwardBody.maxSize of an ExternalAuth filter.",
         "Raise maxSize, or give uploads a rule without forwardBody.";

@@ -7,12 +7,12 @@ use http::header::AUTHORIZATION;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::Certificate;
 use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
+use portcullis_snapshot::auth_filter::AuthService;
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::endpoint_health::FailureKind;
 use portcullis_snapshot::gateways::Listener;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_snapshot::tokens::TokenAuth;
-use portcullis_snapshot::auth_filter::AuthService;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::HandshakeError;
 use portcullis_tokens::token::Audiences;
@@ -283,6 +283,20 @@ impl<'a> Steps<'a> {
             }
         }
         let headers = self.question.request.headers();
+        if let Some(auth) = policy.api_keys.as_deref().filter(|_| authenticates) {
+            let text = format!(
+                "An API key is required in {}. The backend gets its name in {}.",
+                auth.field, auth.name_field
+            );
+            self.add_about(Stage::Access, text, Some(format!("Secret {}", auth.secret)));
+            let has_other_rule = token.is_some() || needs_password || policy.external_auth.is_some();
+            match (auth.is_offered(headers), policy.either_suffices) {
+                (true, true) => return None,
+                (false, true) if has_other_rule => {}
+                (false, _) => return Some("The request has no API key."),
+                (true, false) => {}
+            }
+        }
         let lacks_token = token.map(|token| !dry_run::has_token(headers, &token.source));
         if policy.either_suffices && (lacks_token == Some(false) || policy.external_auth.is_some()) {
             None

@@ -131,6 +131,7 @@ fn closed_by(host: &Host, route: &Route) -> Option<&'static str> {
     let restrictions = [
         (host.client_auth.is_some(), "auth-tls-secret"),
         (route.policy.token.is_some(), "jwt-issuer"),
+        (route.policy.api_keys.is_some(), "api-key-secret"),
         (route.policy.auth.is_some(), "auth-secret"),
         (route.policy.external_auth.is_some(), "auth-url"),
         (host.snippet.as_ref().is_some_and(|snippet| !snippet.is_passive()), "server-snippet"),

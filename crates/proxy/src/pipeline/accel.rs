@@ -40,6 +40,8 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add
 pub struct Accel {
     /// The header of the client, if that of the request for the backend differs in more than the usual fields.
     pub client_fields: Option<HeaderMap>,
+    /// A valid API key, with its field. It is not in `client_fields`, so only a route that checks keys gets it.
+    pub api_key: Option<(HeaderName, HeaderValue)>,
     /// The redirect to follow, and its origin.
     pub target: Option<(HeaderValue, Redirected)>,
     /// From the responses that redirected.

@@ -6,6 +6,7 @@
 //! [`listener`]. Mesh policies depend on the endpoint and apply in `forward`.
 
 mod addresses;
+pub mod api_key;
 pub mod auth_filter;
 pub mod blocked;
 pub mod certificate;
@@ -24,7 +25,7 @@ pub mod token_cache;
 
 use self::addresses::Listing;
 pub use self::external::check_login_route;
-use self::outcome::{Identity, Tally};
+use self::outcome::{Identity, RuleOutcome, Tally};
 pub use self::token::has_token;
 use super::context::RequestContext;
 use super::receive::request::ClientRequest;
@@ -46,24 +47,26 @@ pub async fn decide(
     matched: &Matched,
     context: &mut RequestContext<'_>,
 ) -> Result<Admitted, Box<Refusal>> {
-    let authenticates = screen(request, matched, context)?;
-    if authenticates || matched.route.policy.auth_filters.is_some() {
+    if matched.route.policy.identifies() {
         // Boxed, to keep the future of the common case small.
-        Box::pin(identify(request, matched, authenticates, context)).await.map(Admitted)
+        Box::pin(identify(request, matched, context)).await.map(Admitted)
     } else {
-        Ok(Admitted(Identity::default()))
+        screen(request, matched, context).map(|_| Admitted(Identity::default()))
     }
 }
 
-/// Applies the rules that wait: those of the annotations, then the filters.
+/// Applies the rules of the annotations, then the filters.
 async fn identify(
     request: &mut ClientRequest<'_>,
     matched: &Matched,
-    authenticates: bool,
     context: &mut RequestContext<'_>,
 ) -> Result<Identity, Box<Refusal>> {
-    let mut identity =
-        if authenticates { authenticate(request, matched, context).await? } else { Identity::default() };
+    let key = matched.route.policy.api_keys.as_ref().map(|auth| api_key::exchange(request, auth, context));
+    let mut identity = if screen(request, matched, context)? {
+        authenticate(request, matched, key, context).await?
+    } else {
+        Identity::default()
+    };
     if let Some(services) = &matched.route.policy.auth_filters {
         auth_filter::check_rule(request, matched, services, &mut identity, context).await?;
         redirects::follow(request, &matched.route, context.scripted.as_deref())?;
@@ -102,6 +105,7 @@ pub fn screen(
 async fn authenticate(
     request: &ClientRequest<'_>,
     matched: &Matched,
+    of_api_key: Option<RuleOutcome>,
     context: &mut RequestContext<'_>,
 ) -> Result<Identity, Box<Refusal>> {
     let policy = &matched.route.policy;
@@ -109,7 +113,8 @@ async fn authenticate(
     if let Some(tokens) = &policy.mesh_tokens {
         tally.add(mesh_token::check(request, tokens, &mut context.claims).await)?;
     }
-    if let Some(auth) = &policy.token {
+    of_api_key.map_or(Ok(()), |outcome| tally.add(outcome))?;
+    if let Some(auth) = policy.token.as_ref().filter(|_| tally.is_open()) {
         tally.add(token::check(request, auth, context.grpc.as_ref()).await)?;
     }
     if let Some(auth) = policy.auth.as_ref().filter(|_| tally.is_open()) {

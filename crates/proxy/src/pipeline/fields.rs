@@ -51,8 +51,7 @@ pub fn vouched<'a>(
     let filters = policy.auth_filters.iter().flat_map(|services| &**services);
     let identity = policy.identity_fields().chain(filters.flat_map(|it| it.filter.response_fields()));
     let keeps_password = policy.auth.is_some() && settings.controller_class == NGINX_CONTROLLER;
-    let names =
-        set.chain(identity).filter(|name| *name != HOST && is_configurable(name)).cloned();
+    let names = set.chain(identity).filter(|name| *name != HOST && is_configurable(name)).cloned();
     names.chain(keeps_password.then_some(AUTHORIZATION)).collect()
 }
 

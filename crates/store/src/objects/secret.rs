@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_certs::keys::{KeyPair, KeyPairError, KeyPairWarning, Part};
+use portcullis_snapshot::api_keys::ApiKeys;
 use portcullis_snapshot::passwords::Users;
 use portcullis_tls::client_auth::ClientCa;
 use portcullis_tls::tickets::{SharedKeys, TicketKey};
@@ -39,17 +40,18 @@ pub struct Secret {
     pub authorities: Option<Arc<Authorities>>,
     /// CA for client certificates (`auth-tls-secret`); `None` without `ca.crt`.
     pub client_ca: Option<Arc<ClientCa>>,
-    /// Users for basic authentication (`auth-secret`).
+    /// Users for passwords (`auth-secret`) and API keys.
     pub users: Option<Arc<UserLists>>,
 }
 
-/// Users in both formats of `auth-secret-type`.
+/// Users in both formats of `auth-secret-type`, and as the holders of API keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserLists {
     /// `auth-file`: lines in the key `auth`.
     pub file: Option<Arc<Users>>,
     /// `auth-map`: each key is a user name. `None` if the Secret has a certificate.
     pub map: Option<Arc<Users>>,
+    pub api_keys: Arc<ApiKeys>,
 }
 
 /// In PEM.
@@ -244,14 +246,15 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
     keys.into()
 }
 
-/// Collects values that are password hashes. Others are ignored, because most Secrets have another purpose.
+/// Collects values that are password hashes or could be API keys. Others are ignored, because most Secrets have another purpose.
 fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
     let file = decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
-    let mut users = Users::default();
-    for (name, hash) in decode_values(object, diagnostics) {
-        users.add(name.as_bytes(), &hash);
+    let (values, mut users) = (decode_values(object, diagnostics), Users::default());
+    for (name, hash) in &values {
+        users.add(name.as_bytes(), hash);
     }
-    UserLists { file, map: Some(Arc::new(users)) }
+    let api_keys = ApiKeys::new(values.iter().map(|(name, key)| (name.as_str(), key.as_slice())));
+    UserLists { file, map: Some(Arc::new(users)), api_keys: api_keys.into() }
 }
 
 pub(super) fn decode_type(object: &Field<'_>, diagnostics: &mut Diagnostics) -> String {

@@ -55,6 +55,7 @@ pub struct Effects {
     pub replacements: Replacements,
     pub sources: Sources,
     pub token: Option<Box<StatedToken>>,
+    pub api_key: Option<Box<StatedApiKey>>,
     pub password: Option<Password>,
     pub login: Option<Box<Login>>,
     /// Whether global external authentication applies if `login` is not set.
@@ -142,6 +143,14 @@ pub struct StatedToken {
     pub source: TokenSource,
     pub required: ClaimRules,
     pub fields: Box<[(HeaderName, ClaimName)]>,
+}
+
+/// The annotations `api-key-*`. Any of them makes the routes require a key.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedApiKey {
+    pub secret: Option<Result<ObjectName, SecretNameError>>,
+    pub field: Option<HeaderName>,
+    pub name_field: Option<HeaderName>,
 }
 
 /// Basic or digest authentication.
@@ -392,6 +401,10 @@ fn error_statuses(settings: &Settings) -> Box<[StatusCode]> {
 impl Effects {
     pub fn token(&mut self) -> &mut StatedToken {
         self.token.get_or_insert_default()
+    }
+
+    pub fn api_key(&mut self) -> &mut StatedApiKey {
+        self.api_key.get_or_insert_default()
     }
 
     /// Services for external authentication, mirroring and snippets, each with the annotation that names it.

@@ -81,7 +81,10 @@ impl GatewayRoute {
     /// An annotation that may restrict access and can only be enforced for HTTP requests.
     pub fn http_restriction(&self) -> Option<&'static str> {
         let mut names = self.annotated.as_ref()?.own_annotations.iter().copied();
-        names.find(|name| name.starts_with("auth-") || name.starts_with("jwt-") || name.ends_with("-snippet"))
+        names.find(|name| {
+            ["api-key-", "auth-", "jwt-"].iter().any(|start| name.starts_with(start))
+                || name.ends_with("-snippet")
+        })
     }
 
     /// Whether an annotation or a filter may restrict HTTP requests.

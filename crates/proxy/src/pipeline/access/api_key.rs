@@ -1,0 +1,60 @@
+//! API keys (`api-key-secret`).
+//!
+//! The name of a key replaces it in the request before any other rule runs. Backends, mirrors, authentication services,
+//! error pages and variables therefore all get the name, and none of them the key.
+
+use http::HeaderValue;
+use portcullis_snapshot::api_keys::ApiKeyAuth;
+use portcullis_telemetry::reasons::Reason;
+
+use super::outcome::{Challenge, Identity, RuleOutcome};
+use crate::pipeline::context::RequestContext;
+use crate::pipeline::fields::{is_one_of, remove_all};
+use crate::pipeline::receive::request::ClientRequest;
+
+pub fn exchange(
+    request: &mut ClientRequest<'_>,
+    auth: &ApiKeyAuth,
+    context: &mut RequestContext<'_>,
+) -> RuleOutcome {
+    let (headers, kept) =
+        (request.headers(), context.accel.as_ref().and_then(|accel| accel.api_key.as_ref()));
+    let kept = kept.filter(|(field, _)| *field == auth.field).map(|(_, line)| line);
+    let lines = || headers.get_all(&auth.field).iter().chain(kept);
+    let name_in = |line| auth.keys.name_of(auth.key_in(line)?);
+    let valid = lines().find_map(|line| Some((line.clone(), name_in(line)?.clone())));
+    let (is_repeated, is_offered) = (lines().nth(1).is_some(), auth.is_offered(headers));
+
+    // Other values of `Authorization` are for other rules, or for the backend.
+    let with_key = (valid.is_some() || !auth.is_bearer()).then(|| auth.field.clone());
+    let removed: Vec<_> = with_key.into_iter().chain([auth.name_field.clone()]).collect();
+    let valid = valid.filter(|_| !is_repeated);
+    if let Some(accel) = &mut context.accel {
+        accel.client_fields.iter_mut().for_each(|all| remove_all(all, |name| is_one_of(name, &removed)));
+        accel.api_key = valid.as_ref().map(|(line, _)| (auth.field.clone(), line.clone()));
+    }
+    request.remove_fields(removed);
+
+    let Some((_, name)) = valid else { return RuleOutcome::Challenge(challenge(auth, is_offered)) };
+    request.add_field(&auth.name_field, name);
+    RuleOutcome::Allow(Identity::default())
+}
+
+fn challenge(auth: &ApiKeyAuth, is_offered: bool) -> Challenge {
+    let line = if auth.is_bearer() { "Bearer".into() } else { format!("ApiKey header=\"{}\"", auth.field) };
+    Challenge {
+        lines: HeaderValue::try_from(line).into_iter().collect(),
+        reason: Some(if is_offered { Reason::ApiKeyInvalid } else { Reason::ApiKeyMissing }),
+        // A bearer token can be meant for a later rule, which knows its fault.
+        fault: (is_offered && !auth.is_bearer()).then(|| "the API key is invalid".into()),
+        ..Challenge::default()
+    }
+}
+
+/// Takes the key from a request that the stage `route` has answered, for its error page and its log record.
+#[cold]
+pub fn conceal(request: &mut ClientRequest<'_>, context: &mut RequestContext<'_>) {
+    if let Some(auth) = context.record.route.as_ref().and_then(|route| route.policy.api_keys.clone()) {
+        exchange(request, &auth, context);
+    }
+}

@@ -1,0 +1,127 @@
+//! API keys (`api-key-secret`): each has a name, which the backend gets in its place.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::{Arc, LazyLock};
+
+use aws_lc_rs::digest::{Context, SHA256};
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use portcullis_base::names::object::ObjectName;
+
+/// Shorter keys could be guessed.
+pub const MIN_LENGTH: usize = 16;
+/// Longer values are other data of a Secret, and are not hashed.
+pub const MAX_LENGTH: usize = 512;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ApiKeyAuth {
+    pub secret: ObjectName,
+    pub keys: Arc<ApiKeys>,
+    /// The request field with the key.
+    pub field: HeaderName,
+    /// The field in which the backend gets its name.
+    pub name_field: HeaderName,
+}
+
+impl ApiKeyAuth {
+    /// Whether the key follows `Bearer` in `Authorization`, which can also have the credentials of other rules.
+    pub fn is_bearer(&self) -> bool {
+        self.field == AUTHORIZATION
+    }
+
+    /// The key in a line of [`Self::field`].
+    pub fn key_in<'a>(&self, line: &'a HeaderValue) -> Option<&'a [u8]> {
+        let scheme: &[u8] = if self.is_bearer() { b"bearer " } else { b"" };
+        let (start, key) = line.as_bytes().split_at_checked(scheme.len())?;
+        start.eq_ignore_ascii_case(scheme).then(|| key.trim_ascii())
+    }
+
+    pub fn is_offered(&self, headers: &HeaderMap) -> bool {
+        headers.get_all(&self.field).iter().any(|line| self.key_in(line).is_some())
+    }
+}
+
+/// The names of keys by their salted digest. The time of a lookup does not depend on how much of a key is right.
+#[derive(Default, PartialEq, Eq)]
+pub struct ApiKeys {
+    names: HashMap<Digest, HeaderValue>,
+    /// The number of values that are no valid key, or have several names.
+    pub unusable: usize,
+}
+
+type Digest = [u8; 32];
+
+impl ApiKeys {
+    /// From names and keys. Whitespace around a key is ignored, such as the line break of a file.
+    pub fn new<'a>(entries: impl ExactSizeIterator<Item = (&'a str, &'a [u8])>) -> Self {
+        let (count, mut names) = (entries.len(), HashMap::new());
+        for (name, key) in entries.map(|(name, key)| (name, key.trim_ascii())) {
+            if (MIN_LENGTH..=MAX_LENGTH).contains(&key.len()) && key.iter().all(u8::is_ascii_graphic) {
+                let is_valid = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
+                let name = HeaderValue::from_str(name).ok().filter(|_| is_valid);
+                // A key with several names identifies none of them.
+                names.entry(digest(key)).and_modify(|name| *name = None).or_insert(name);
+            }
+        }
+        let names: HashMap<_, _> =
+            names.into_iter().filter_map(|(digest, name)| Some((digest, name?))).collect();
+        Self { unusable: count - names.len(), names }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    pub fn name_of(&self, key: &[u8]) -> Option<&HeaderValue> {
+        (key.len() <= MAX_LENGTH).then(|| self.names.get(&digest(key)))?
+    }
+}
+
+impl fmt::Debug for ApiKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ApiKeys").field("count", &self.names.len()).finish_non_exhaustive()
+    }
+}
+
+fn digest(key: &[u8]) -> Digest {
+    static SALT: LazyLock<[u8; 16]> = LazyLock::new(|| {
+        let mut salt = [0; 16];
+        // Without a salt, a client can still not choose the digest of its guess.
+        let _ = aws_lc_rs::rand::fill(&mut salt);
+        salt
+    });
+    let mut context = Context::new(&SHA256);
+    context.update(&*SALT);
+    context.update(key);
+    let mut digest = Digest::default();
+    digest.iter_mut().zip(context.finish().as_ref()).for_each(|(to, from)| *to = *from);
+    digest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_long_printable_keys_with_one_name_are_usable() {
+        let (longest, too_long) = ("k".repeat(MAX_LENGTH), "k".repeat(MAX_LENGTH + 1));
+        let entries = [
+            ("shortest", "0123456789abcdef\n", true),
+            ("longest", &longest, true),
+            ("short", "0123456789abcde", false),
+            ("long", &too_long, false),
+            ("empty", "", false),
+            ("spaces", "0123456789 abcdef", false),
+            ("no name", "0123456789abcdefg", false),
+            ("one", "of-two-names-0123", false),
+            ("two", "of-two-names-0123", false),
+        ];
+        let keys = ApiKeys::new(entries.iter().map(|(name, key, _)| (*name, key.as_bytes())));
+        for (name, key, is_usable) in entries {
+            let found = keys.name_of(key.trim().as_bytes()).map(|name| name.to_str().unwrap());
+            assert_eq!(found, is_usable.then_some(name), "{name}");
+        }
+        assert_eq!((keys.unusable, keys.name_of(b"0123456789abcdeF")), (7, None));
+    }
+}
