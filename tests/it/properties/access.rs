@@ -12,7 +12,7 @@ use fastrand::Rng;
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::message::{Fields, Request};
 
-use self::cluster::Cluster;
+use self::cluster::{API_KEY, Cluster};
 use self::model::{Expectation, Receiver, Site, Value, forged};
 use self::visits::Visit;
 use super::client::Client;
@@ -36,6 +36,10 @@ fn round(seed: u64, violations: &mut Violations) {
     let servers = Servers::start(&["app", "canary", "mirror", "public"])
         .with("failing", |_| (503, ""))
         .with("fallback", |request| (error_code(request).unwrap_or(200), ""))
+        .with("guard", |request| match request.field("x-badge") {
+            Some("valid") => (200, "X-Holder: ann\r\n"),
+            _ => (if request.method == "GET" { 401 } else { 202 }, ""),
+        })
         .with("login", login);
     let authority = Authority::new("clients");
     let cluster = Cluster::random(rng, seed, &servers);
@@ -103,6 +107,9 @@ fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
     for arrival in arrivals {
         let receiver = receiver_of(arrival);
         let (head, trailers) = (by_name(&arrival.request.fields), by_name(&arrival.request.trailers));
+        if head.values().flatten().any(|value| value.contains(API_KEY)) {
+            found.push(format!("{} gets the API key", arrival.server));
+        }
         for header in site.vouched(receiver, &visit.probe) {
             let [in_head, in_trailers] =
                 [&head, &trailers].map(|all| all.get(header.name).map_or(&[][..], Vec::as_slice));

@@ -15,6 +15,7 @@ use crate::properties::servers::Servers;
 use crate::tokens::Issuer;
 
 pub const LOGIN_SERVICE: &str = "http://login.shop.svc.cluster.local/check";
+pub const API_KEY: &str = "0123456789-of-ann";
 /// `htdigest` of `admin:staff:secret`.
 pub const DIGEST: &str = "32752e12bbd4baac7ba91abf9ac8cdc7";
 /// Requires a digest and nothing else. Its nonces are valid for all routes.
@@ -27,7 +28,7 @@ pub const CACHE_KEYS: &[&str] =
 pub struct Cluster<'a> {
     pub servers: &'a Servers,
     pub issuer: Issuer,
-    namespace: Namespace,
+    pub namespace: Namespace,
     pub gateway: Json,
     settings: Vec<String>,
     pub has_global_login: bool,
@@ -80,6 +81,7 @@ impl<'a> Cluster<'a> {
             gateway_class(),
             self.gateway.clone(),
             namespace.secret("digests", json!({"auth": format!("admin:staff:{DIGEST}")})),
+            namespace.secret("keys", json!({"ann": API_KEY})),
             config_map("edge", json!({"X-Edge": "1", "X-Debug": ""})),
             config_map("token", json!({"X-Edge": "1", "X-Debug": "", "Authorization": "Bearer robot"})),
             config_map("login", json!({"X-Realm": "shop"})),
@@ -90,7 +92,7 @@ impl<'a> Cluster<'a> {
             clients,
             USERS,
         ));
-        for name in ["app", "canary", "fallback", "login", "mirror", "public"] {
+        for name in ["app", "canary", "fallback", "guard", "login", "mirror", "public"] {
             objects.extend(namespace.service(name, &[servers.address(name)]));
         }
         objects.extend(namespace.service("flaky", &["failing", "app"].map(|name| servers.address(name))));

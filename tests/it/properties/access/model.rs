@@ -8,6 +8,8 @@ pub struct Site {
     pub objects: Vec<serde_json::Value>,
     pub addresses: Option<Addresses>,
     pub tokens: Option<Tokens>,
+    pub has_api_keys: bool,
+    pub filter: Option<Filter>,
     pub password: Option<Password>,
     pub login: Option<Login>,
     pub certificates: Option<Certificates>,
@@ -34,6 +36,13 @@ pub struct Tokens {
     pub field: &'static str,
     pub valid: String,
     pub invalid: Vec<String>,
+}
+
+/// The place of an `ExternalAuth` filter.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Filter {
+    Rule,
+    Listener,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -67,6 +76,9 @@ pub enum Login {
 pub struct Credentials {
     pub address: bool,
     pub token: bool,
+    pub api_key: bool,
+    /// For the Service of the filter.
+    pub badge: bool,
     pub password: bool,
     pub session: bool,
     pub certificate: bool,
@@ -147,6 +159,10 @@ impl Site {
         if lacks_certificate || (self.certificates.is_some() && protocol == Protocol::Plain) {
             return Expectation::Refuse;
         }
+        if self.filter.is_some() && !has.badge {
+            return Expectation::Refuse;
+        }
+        let api_key = self.has_api_keys.then_some(has.api_key);
         let login = self.login.map(|login| match login {
             Login::OwnHostWithoutRoute => false,
             Login::OtherHostForOffice => has.session && has.address,
@@ -155,13 +171,15 @@ impl Site {
         let token = self.tokens.as_ref().map(|_| has.token);
         let password = self.password.map(|_| has.password);
         let address = self.addresses.map(|_| has.address);
-        if !self.satisfy_any || (login.is_none() && token.is_none() && password.is_none()) {
-            let fails = [address, token, password, login].contains(&Some(false));
+        if !self.satisfy_any
+            || (api_key.is_none() && login.is_none() && token.is_none() && password.is_none())
+        {
+            let fails = [address, api_key, token, password, login].contains(&Some(false));
             return if fails { Expectation::Refuse } else { Expectation::Admit };
         }
         // A denylist only denies: an address that is not in it is no credential.
         let allowlist = address.filter(|_| self.addresses != Some(Addresses::Denylist));
-        if ![allowlist, token, password, login].contains(&Some(true)) {
+        if ![allowlist, api_key, token, password, login].contains(&Some(true)) {
             return Expectation::Refuse;
         }
         match (self.addresses, self.login) {

@@ -5,9 +5,10 @@ use portcullis_tokens::testing::Signer;
 use serde_json::{Value as Json, json};
 
 use super::cluster::{CACHE_KEYS, Cluster, LOGIN_SERVICE};
-use super::model::{Addresses, Certificates, Header, Login, Password, Site, Tokens, Value, rule};
+use super::model::{Addresses, Certificates, Filter, Header, Login, Password, Site, Tokens, Value, rule};
 use crate::properties::client::{OFFICE_NETWORK, OUTSIDE, PASSWORD};
-use crate::properties::objects::{Route, backend_ref, parent};
+use crate::properties::objects::{Route, backend_ref, listeners, parent};
+use crate::properties::servers::PROBE;
 use crate::properties::{one_in, pick};
 
 /// Header rules for the backend; an empty value clears the header. The credentials among them are valid.
@@ -23,6 +24,8 @@ pub fn random(rng: &mut Rng, cluster: &Cluster, number: usize) -> Site {
         objects: Vec::new(),
         addresses: None,
         tokens: None,
+        has_api_keys: false,
+        filter: None,
         password: None,
         login: None,
         certificates: None,
@@ -35,9 +38,11 @@ pub fn random(rng: &mut Rng, cluster: &Cluster, number: usize) -> Site {
     let parent = one_in(rng, 3).then(|| parent(&cluster.gateway));
     let route = cluster.route(&format!("site-{number}"), parent.as_ref(), &site.host);
     let mut builder = Builder { cluster, rng, number, parent, site, route, rule: json!({}) };
+    builder.filter();
     builder.login();
     builder.restrictions();
     builder.tokens();
+    builder.api_keys();
     builder.header_rules();
     builder.features();
     builder.finish()
@@ -58,11 +63,55 @@ struct Builder<'a> {
 impl Builder<'_> {
     /// Another route of the same kind, without `global-auth-url`.
     fn sibling(&self, name: &str, host: &str) -> Route {
-        let mut route = self.cluster.route(&format!("{name}-{}", self.number), self.parent.as_ref(), host);
+        let of_other_host = self.parent.as_ref().map(|_| parent(&self.cluster.gateway));
+        let parent = if host == self.site.host { &self.parent } else { &of_other_host };
+        let mut route = self.cluster.route(&format!("{name}-{}", self.number), parent.as_ref(), host);
         if self.cluster.has_global_login {
             route.annotate("enable-global-auth", "false");
         }
         route
+    }
+
+    /// Must be first, because a filter on a listener changes the parent.
+    fn filter(&mut self) {
+        let Self { cluster, rng, site, .. } = self;
+        if self.parent.is_none() || one_in(rng, 3) {
+            return;
+        }
+        let place = *site.filter.insert(pick(rng, &[Filter::Rule, Filter::Listener]));
+        let mut allowed = vec![PROBE, "X-Badge"];
+        // Only a listener could pass on the key.
+        allowed.extend((place == Filter::Rule).then_some("X-API-Key"));
+        let http = json!({"allowedHeaders": allowed, "allowedResponseHeaders": ["X-Holder", "X-Level"]});
+        let body = json!({"maxSize": pick(rng, &[0, 4096])});
+        let auth = json!({"protocol": "HTTP", "backendRef": backend_ref("guard"), "http": http, "forwardBody": body});
+        let filters = json!([{"type": "ExternalAuth", "externalAuth": auth}]);
+        if place == Filter::Rule {
+            self.rule["filters"] = filters;
+        } else {
+            let (name, mut listeners) =
+                (format!("site-{}", self.number), listeners(Some(&site.host), "Same"));
+            listeners.iter_mut().for_each(|listener| listener["filters"] = json!({"requests": filters}));
+            let set = cluster.namespace.listener_set(&name, &parent(&cluster.gateway), &listeners);
+            self.parent = Some(parent(&set));
+            self.route = cluster.route(&name, self.parent.as_ref(), &site.host);
+            site.objects.push(set);
+        }
+        site.backend_headers
+            .extend([rule("x-holder", "ann", "ExternalAuth"), rule("x-level", "", "ExternalAuth")]);
+    }
+
+    fn api_keys(&mut self) {
+        let Self { rng, site, route, .. } = self;
+        site.has_api_keys = one_in(rng, 4);
+        if site.has_api_keys {
+            route.annotate("api-key-secret", "keys");
+            let value = if site.satisfy_any { Value::Own } else { Value::Exactly("ann".into()) };
+            let name = Header { name: "x-api-key-name", value, origin: "api-key-secret" };
+            // The route of the public page has no keys, and the same login service.
+            site.login_headers.extend((!site.has_public_page).then(|| name.clone()));
+            site.backend_headers.push(name);
+        }
     }
 
     fn login(&mut self) {

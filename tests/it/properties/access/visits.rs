@@ -4,7 +4,7 @@ use data_encoding::HEXLOWER;
 use fastrand::Rng;
 use md5::{Digest, Md5};
 
-use super::cluster::{DIGEST, DIGEST_HOST};
+use super::cluster::{API_KEY, DIGEST, DIGEST_HOST};
 use super::model::{Credentials, Expectation, Password, Site, Tokens, forged};
 use crate::properties::client::{Certificate, Client, OFFICE, Outcome, PASSWORD, Probe, Protocol};
 use crate::properties::{one_in, pick};
@@ -42,7 +42,15 @@ const DISGUISED_PATHS: &[&str] = &[
 /// Strangers have a session for `other_host`.
 pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
     let stranger = Credentials::default();
-    let user = Credentials { address: true, token: true, password: true, session: true, certificate: true };
+    let user = Credentials {
+        address: true,
+        api_key: true,
+        badge: true,
+        token: true,
+        password: true,
+        session: true,
+        certificate: true,
+    };
     let mut visits = Vec::new();
     // The language changes, so that cached refusals of the first strangers do not hide a leak to the later ones.
     for (has, language) in [(stranger, "de"), (user, "en"), (stranger, "en")] {
@@ -52,8 +60,11 @@ pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
     }
     for _ in 0..4 {
         let [address, token, password, session, certificate] = [(); 5].map(|()| !one_in(rng, 3));
-        let (has, protocol) =
-            (Credentials { address, token, password, session, certificate }, pick(rng, &Protocol::ALL));
+        let [api_key, badge] = [(); 2].map(|()| !one_in(rng, 3));
+        let (has, protocol) = (
+            Credentials { address, api_key, badge, token, password, session, certificate },
+            pick(rng, &Protocol::ALL),
+        );
         visits.push(visit(rng, site, other_host, has, protocol, "en"));
     }
     if site.has_public_page {
@@ -92,6 +103,12 @@ fn visit(
         probe.field("authorization", PASSWORD);
     } else if !has.password && tokens.is_none_or(|it| it.field != "authorization") && one_in(rng, 3) {
         probe.field("authorization", "Basic YW5uOndyb25n");
+    }
+    if site.has_api_keys && (has.api_key || rng.bool()) {
+        probe.field("x-api-key", if has.api_key { API_KEY } else { "0123456789-of-eve" });
+    }
+    if has.badge {
+        probe.field("x-badge", "valid");
     }
     let mut cookies = vec![format!("lang={language}")];
     if has.session || rng.bool() {
