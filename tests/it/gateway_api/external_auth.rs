@@ -37,6 +37,15 @@ fn filter(service: &str, more: &str) -> String {
 
 const BY_HTTP: &str = "protocol: HTTP, http: {path: /check/, allowedHeaders: [X-Tenant], allowedResponseHeaders: [X-User, X-Role]}";
 
+/// Only for its host, so that the check for readiness reaches no Service.
+fn http_route(metadata: &str, rules: &str) -> String {
+    object(
+        "HTTPRoute",
+        metadata,
+        &format!("parentRefs: [{{name: edge}}], hostnames: [a.example], rules: [{rules}]"),
+    )
+}
+
 fn rule(path: &str, filters: &str) -> String {
     format!("{{matches: [{{path: {{value: {path}}}}}], filters: [{filters}], {TO_WEB}}}")
 }
@@ -230,7 +239,10 @@ fn bodies_that_wait_for_the_service_have_a_common_limit() {
 }
 
 fn filtered_listener(filter: &str) -> String {
-    edge(&format!("listeners: [{{name: http, protocol: HTTP, port: 80, filters: {{requests: [{filter}]}}}}]"))
+    edge(&format!(
+        "listeners: [{{name: http, protocol: HTTP, port: 80, hostname: a.example,
+         filters: {{requests: [{filter}]}}}}]"
+    ))
 }
 
 #[test]

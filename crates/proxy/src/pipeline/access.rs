@@ -68,8 +68,10 @@ async fn identify(
         Identity::default()
     };
     if let Some(services) = &matched.route.policy.auth_filters {
-        auth_filter::check_rule(request, matched, services, &mut identity, context).await?;
-        redirects::follow(request, &matched.route, context.scripted.as_deref())?;
+        let Matched { route, certificate, .. } = matched;
+        auth_filter::check_rule(request, route, certificate.as_deref(), services, &mut identity, context)
+            .await?;
+        redirects::follow(request, route, context.scripted.as_deref())?;
     }
     Ok(identity)
 }

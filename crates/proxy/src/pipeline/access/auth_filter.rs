@@ -14,11 +14,12 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, Response};
 use portcullis_snapshot::auth_filter::{AuthFilter, AuthProtocol, AuthService, FieldEdit};
-use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_telemetry::reasons::Reason;
 
 use self::body::ForwardedBody;
 use self::verdict::{Consent, Failure, Verdict};
+use super::certificate::CertificateFields;
 use super::outcome::Identity;
 use crate::client::body::RequestBody;
 use crate::exchange::guards::ExchangeGuard;
@@ -26,7 +27,6 @@ use crate::pipeline::context::RequestContext;
 use crate::pipeline::fields::{OutgoingFields, afford, is_one_of};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
-use crate::pipeline::route::Matched;
 use crate::pipeline::subrequest::{self, Outgoing};
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::{FailureReason, UpstreamError};
@@ -47,14 +47,15 @@ pub struct Scope<'a> {
 /// Runs the filters of a rule, and adds their fields to `identity`.
 pub async fn check_rule(
     request: &mut ClientRequest<'_>,
-    Matched { route, certificate, .. }: &Matched,
+    route: &Route,
+    certificate: Option<&CertificateFields>,
     services: &[AuthService<RoutePolicy>],
     identity: &mut Identity,
     context: &mut RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
     let scope = Scope {
         namespace: &route.ingress.namespace,
-        certificate: certificate.as_ref().map(|it| it.to_map()).unwrap_or_default(),
+        certificate: certificate.map(CertificateFields::to_map).unwrap_or_default(),
         vouched: route.policy.identity_fields().cloned().collect(),
         timeout: route.policy.read_timeout,
     };
