@@ -25,6 +25,7 @@ const WITHOUT_CASE: &[&str] = &[
     "enable-opentelemetry",
     "opentelemetry-",
     // Only Portcullis has these.
+    "api-key-",
     "backend-mtls",
     "issue-certificate",
     "jwt-",
