@@ -36,7 +36,8 @@ type gateway struct {
 	dumps      int
 }
 
-func startGateway(program string, http3 bool) (*gateway, error) {
+// startGateway appends `more` to the metadata of the Ingress.
+func startGateway(program string, http3 bool, more string) (*gateway, error) {
 	program, err := filepath.Abs(program)
 	if err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func startGateway(program string, http3 bool) (*gateway, error) {
 		return nil, err
 	}
 	g := &gateway{folder: folder, roots: x509.NewCertPool(), issuer: issuer}
-	if err := g.start(program, backend, http3); err != nil {
+	if err := g.start(program, backend, http3, more); err != nil {
 		log, _ := os.ReadFile(filepath.Join(folder, "log"))
 		g.stop()
 		return nil, fmt.Errorf("%w; log of the gateway:\n%s", err, log)
@@ -62,7 +63,7 @@ func startGateway(program string, http3 bool) (*gateway, error) {
 	return g, nil
 }
 
-func (g *gateway) start(program string, backend int, http3 bool) error {
+func (g *gateway) start(program string, backend int, http3 bool, more string) error {
 	manifests := filepath.Join(g.folder, "manifests")
 	if err := os.Mkdir(manifests, 0o755); err != nil {
 		return err
@@ -70,7 +71,7 @@ func (g *gateway) start(program string, backend int, http3 bool) error {
 	if err := g.writeCertificate(manifests); err != nil {
 		return err
 	}
-	site := fmt.Sprintf(site, backend, host) + g.issuer.ingress()
+	site := fmt.Sprintf(site, backend, host) + more + g.issuer.ingress()
 	if err := os.WriteFile(filepath.Join(manifests, "site.yaml"), []byte(site), 0o644); err != nil {
 		return err
 	}
@@ -248,9 +249,11 @@ endpoints: [{addresses: [127.0.0.1]}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: app, namespace: default}
 spec:
   rules:
   - host: %s
     http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: app, port: {number: 80}}}}]}
+metadata:
+  name: app
+  namespace: default
 `

@@ -19,6 +19,8 @@ const (
 	limitHandshake = 1_128_000
 	// A cached token may cost 15 % more than a request without one, including the bytes of its header.
 	limitToken = limitHTTP1 * 115 / 100
+	// A session of a login may add 15 %.
+	limitSession = limitHTTP1 * 115 / 100
 	// Has more room, because the number of acknowledgments depends on timing.
 	limitHTTP3 = 67_500
 	// Guards the goal of 1.2 times the CPU time of HTTP/2, which the benchmark measures. The ratio of the counts is
@@ -53,7 +55,7 @@ func main() {
 }
 
 func measure(program string) (bool, error) {
-	gateway, err := startGateway(program, false)
+	gateway, err := startGateway(program, false, "")
 	if err != nil {
 		return false, err
 	}
@@ -71,15 +73,34 @@ func measure(program string) (bool, error) {
 		return false, err
 	}
 	// The other counts are those of a gateway without HTTP/3.
-	quicGateway, err := startGateway(program, true)
+	quicGateway, err := startGateway(program, true, "")
 	if err != nil {
 		return false, err
 	}
 	defer quicGateway.stop()
+	provider, err := startProvider()
+	if err != nil {
+		return false, err
+	}
+	defer provider.Close()
+	loginGateway, err := startGateway(program, false, fmt.Sprintf(loginSite, provider.URL))
+	if err != nil {
+		return false, err
+	}
+	defer loginGateway.stop()
+	browser, err := newHTTP1(loginGateway, host)
+	if err != nil {
+		return false, err
+	}
+	withSession, err := browser.logIn()
+	if err != nil {
+		return false, err
+	}
 	operations := []operation{
 		{gateway, "HTTP/1.1 request", limitHTTP1, 500, http1.requests},
 		{gateway, "HTTP/1.1, token not checked", limitToken, 500, gateway.issuer.requests(http1, host)},
 		{gateway, "HTTP/1.1, cached token", limitToken, 500, gateway.issuer.requests(withToken, tokenHost)},
+		{loginGateway, "HTTP/1.1 with a session", limitSession, 500, withSession},
 		{gateway, "HTTP/2 request, 10 streams", limitHTTP2, 1000, http2.requests},
 		{gateway, "full handshake and GET", limitHandshake, 40, gateway.handshakes},
 		{quicGateway, "HTTP/3 request, 1 stream", limitHTTP3, 500, newHTTP3(quicGateway).requests},

@@ -1,10 +1,12 @@
 //! `portcullis proxy HOST TARGET…`: generates manifests and serves them with automatic certificates.
 
+mod login;
 mod site;
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -14,6 +16,7 @@ use portcullis_base::causes::with_causes;
 use portcullis_base::names::domains::{is_for_development, is_within};
 use portcullis_base::state_files;
 use portcullis_settings::Settings;
+use portcullis_snapshot::oidc::CALLBACK_PATH;
 use portcullis_sources::local_ca::{self, LocalCa};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
@@ -21,6 +24,7 @@ use rustix::process::{Signal, getpid, kill_process};
 
 use super::serve::Serve;
 use super::trust::TrustArgs;
+use login::{Login, LoginArgs};
 use site::Site;
 
 /// Serve hosts over HTTPS and forward their requests, without any configuration file
@@ -56,6 +60,8 @@ pub struct ProxyArgs {
     /// Write the manifests to this new file and exit
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 const WRONG_USAGE: u8 = 2;
@@ -72,7 +78,7 @@ impl ProxyArgs {
     /// # Errors
     /// The manifests or the local CA cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let (sites, ports) = match self.validate() {
+        let (sites, ports, login) = match self.validate() {
             Ok(valid) => valid,
             Err(message) => {
                 eprintln!("error: {message}");
@@ -81,7 +87,7 @@ impl ProxyArgs {
         };
         let flags = self.serve_flags(&sites, &ports);
         if let Some(file) = &self.save {
-            save(file, &sites)?;
+            save(file, &sites, login.as_ref())?;
             println!("Wrote {0}. To serve it:\n  portcullis serve {0} {1}", file.display(), flags.join(" "));
             return Ok(ExitCode::SUCCESS);
         }
@@ -93,13 +99,13 @@ impl ProxyArgs {
         let folder = fs::create_dir_all(&state_dir).and_then(|()| tempfile::tempdir_in(&state_dir));
         let folder = folder.with_context(|| format!("cannot write to {}", state_dir.display()))?;
         let file = folder.path().join("proxy.yaml");
-        save(&file, &sites)?;
-        self.print_sites(&sites, ports.https);
+        save(&file, &sites, login.as_ref())?;
+        self.print_sites(&sites, ports.https, login.is_some());
         stop_with_terminal();
         Serve::run_with([file.into()].into_iter().chain(flags.into_iter().map(Into::into)).collect())
     }
 
-    fn validate(&self) -> Result<(Vec<Site>, Ports), String> {
+    fn validate(&self) -> Result<(Vec<Site>, Ports, Option<Login>), String> {
         let sites = site::parse(&self.sites)?;
         let ports = self.ports(&sites);
         for Site { host, target } in &sites {
@@ -121,7 +127,7 @@ impl ProxyArgs {
         if !self.save.as_deref().is_none_or(is_manifest) {
             return Err("--save: the file name must end with .yaml".into());
         }
-        Ok((sites, ports))
+        Ok((sites, ports, self.login.read()?))
     }
 
     fn ports(&self, sites: &[Site]) -> Ports {
@@ -171,12 +177,16 @@ impl ProxyArgs {
         self.uses_local_ca(sites).then(|| "--local-ca".to_owned()).into_iter().chain(flags).collect()
     }
 
-    fn print_sites(&self, sites: &[Site], https_port: u16) {
+    fn print_sites(&self, sites: &[Site], https_port: u16, has_login: bool) {
         let port = if https_port == 443 { String::new() } else { format!(":{https_port}") };
         let url = |site: &Site| format!("https://{}{port}", site.host);
         let width = sites.iter().map(|site| url(site).len()).max().unwrap_or_default();
         println!();
         sites.iter().for_each(|site| println!("  {:width$}  ->  {}", url(site), site.target.url()));
+        if has_login {
+            println!("\nThe client at the provider needs these redirect URIs:");
+            sites.iter().for_each(|site| println!("  {}{CALLBACK_PATH}", url(site)));
+        }
         let hosts = sites.iter().map(|site| site.host.to_string());
         let unresolved: Vec<_> =
             hosts.filter(|host| !is_within(host, "localhost") && !host.contains('*')).collect();
@@ -190,10 +200,13 @@ impl ProxyArgs {
     }
 }
 
-fn save(file: &Path, sites: &[Site]) -> anyhow::Result<()> {
+fn save(file: &Path, sites: &[Site], login: Option<&Login>) -> anyhow::Result<()> {
     let write = || {
         file.parent().map_or(Ok(()), fs::create_dir_all)?;
-        File::create_new(file)?.write_all(site::manifests(sites).as_bytes())
+        // A login has secrets.
+        let mode = if login.is_some() { 0o600 } else { 0o666 };
+        let mut file = File::options().write(true).create_new(true).mode(mode).open(file)?;
+        file.write_all(site::manifests(sites, login).as_bytes())
     };
     write().with_context(|| format!("cannot write {}", file.display()))
 }

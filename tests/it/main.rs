@@ -65,6 +65,7 @@ mod network;
 mod nginx_class;
 mod oauth2_proxy;
 mod ocsp;
+mod oidc;
 mod overload;
 mod passthrough;
 mod passwords;

@@ -4,9 +4,9 @@
 //! `PORTCULLIS_ROUNDS` the number of rounds.
 
 mod access;
-mod client;
+pub mod client;
 mod isolation;
-mod objects;
+pub mod objects;
 mod servers;
 
 use std::collections::BTreeMap;

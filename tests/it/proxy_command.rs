@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::TcpStream;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
@@ -11,7 +12,11 @@ use portcullis::testing::backend::{Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::client::Client;
 use portcullis::testing::{eventually, ports};
+use serde_json::json;
 use tempfile::TempDir;
+
+use crate::oidc::browser::Browser;
+use crate::oidc::provider::{CLIENT_ID, CLIENT_SECRET, Provider};
 
 struct Home(TempDir);
 
@@ -221,4 +226,31 @@ fn completions_and_man_pages_cover_the_commands() {
     assert!(home.run("man pages", "").status.success());
     assert!(fs::read_to_string(home.path("pages/portcullis-proxy.1")).unwrap().contains(r"\-\-save"));
     assert!(home.path("pages/portcullis.1").exists() && !home.path("pages/portcullis-generation.1").exists());
+}
+
+#[test]
+fn a_site_is_put_behind_a_login() {
+    let (home, backend, provider) = (Home::new(), Backend::echo(), Provider::start());
+    fs::write(home.path("secret"), format!("{CLIENT_SECRET}\n")).unwrap();
+    let line = format!(
+        "proxy app.localhost {} --oidc-issuer={} --oidc-client-id={CLIENT_ID} --oidc-client-secret-file=secret",
+        backend.address().port(),
+        provider.issuer()
+    );
+    for (flags, message) in [("", "--oidc-allow"), (" --oidc-allow=", "--oidc-allow must be")] {
+        let output = home.run(&format!("{line}{flags} --save=site.yaml"), "");
+        assert_eq!(output.status.code(), Some(2));
+        assert!(String::from_utf8(output.stderr).unwrap().contains(message), "{flags}");
+    }
+    let line = format!(r#"{line} --oidc-allow=groups="staff""#);
+    assert!(home.run(&format!("{line} --save=site.yaml"), "").status.success());
+    assert_eq!(fs::metadata(home.path("site.yaml")).unwrap().mode() & 0o777, 0o600);
+
+    let proxy = home.start(&line);
+    let mut browser = Browser::new(([127, 0, 0, 1], proxy.https).into(), "app.localhost");
+    browser.log_in(&provider, "/", &json!({"groups": ["staff"]}));
+    assert_eq!(browser.open("/").status, 200);
+    assert_eq!(backend.only_request().field("x-auth-request-user"), Some("u1"));
+    let redirect_uri = format!("https://app.localhost:{}/.portcullis/callback", proxy.https);
+    assert!(fs::read_to_string(home.path("log")).unwrap().contains(&redirect_uri));
 }

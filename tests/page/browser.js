@@ -14,16 +14,21 @@ import { PATIENCE_MS } from "./gateway.js";
 export const DESKTOP = { width: 1440, height: 900 };
 export const PHONE = { width: 390, height: 844 };
 
+/** @param {string[]} flags */
+export function launch(...flags) {
+  const candidates = (process.env.PATH ?? "").split(path.delimiter).map((folder) => path.join(folder, "chromium"));
+  return chromium.launch({
+    executablePath: candidates.find(fs.existsSync),
+    args: ["--disable-gpu", "--disable-quic", ...flags],
+  });
+}
+
 /**
  * `faults` collects exceptions, violations of the Content Security Policy and requests to other origins.
  * @param {string} url
  */
 export async function openPage(url) {
-  const candidates = (process.env.PATH ?? "").split(path.delimiter).map((folder) => path.join(folder, "chromium"));
-  const browser = await chromium.launch({
-    executablePath: candidates.find(fs.existsSync),
-    args: ["--disable-gpu", "--disable-quic"],
-  });
+  const browser = await launch();
   const page = await browser.newPage({ viewport: DESKTOP, permissions: ["clipboard-read", "clipboard-write"] });
   page.setDefaultTimeout(PATIENCE_MS);
   /** @type {string[]} */

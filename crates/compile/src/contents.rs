@@ -21,7 +21,7 @@ use super::api_keys::{self, API_KEY_SECRET};
 use super::auth::{self, AUTH_SECRET};
 use super::external_auth::{self, Author};
 use super::external_names::guarded_endpoint;
-use super::{backend_tls, header_fields, providers};
+use super::{backend_tls, header_fields, oidc, providers};
 
 type Content = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
 type Outcome = Result<(), Problem>;
@@ -33,6 +33,7 @@ const CONTENTS: &[Content] = &[
     api_key,
     users,
     login,
+    oidc_login,
     backend_certificates,
     response_fields,
     mirror,
@@ -150,6 +151,15 @@ fn login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut Rou
         let problem = Problem::new("auth-proxy-set-headers", "UnsupportedAnnotation", message);
         Err(Problem { severity: Severity::Warning, ..problem })
     })
+}
+
+fn oidc_login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+    // An invalid value is reported already, and must not be reported as missing too.
+    let is_invalid = effects.refusal.is_some_and(|annotation| annotation.starts_with("oidc-"));
+    let Some(stated) = effects.oidc.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
+    let login = oidc::resolve(stated, store, settings);
+    policy.oidc = Some(login.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
+    Ok(())
 }
 
 fn backend_certificates(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {

@@ -25,6 +25,7 @@ mod inherited_certificates;
 pub mod issuance;
 mod mesh;
 mod mesh_services;
+mod oidc;
 mod ownership;
 pub mod policies;
 mod providers;
@@ -242,6 +243,7 @@ pub fn compile(
     }
     let gateway_hosts = next.compile_gateways(store, &classes, changes, &scope, &mut staples, now);
     next.check_subrequests(store, scope.hosts.iter().chain(&gateway_hosts));
+    next.snapshot.has_logins = store.has_logins();
     next.snapshot.published = subrequests::published_addresses(store, settings);
     if scope.streams || streams::is_about_datagrams(store, &scope.clusters) {
         next.compile_streams(store);

@@ -14,6 +14,7 @@ pub mod journal;
 pub mod limiter;
 pub mod matcher;
 pub mod original_target;
+pub mod own_cookies;
 pub mod password_cache;
 pub mod providers;
 pub mod record;

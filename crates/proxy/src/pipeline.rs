@@ -160,7 +160,13 @@ async fn decide(
         Err(_) if context.due_filters().is_some() => Box::pin(select_after_filters(request, context)).await,
         selected => selected,
     };
-    let matched = selected.inspect_err(|_| access::api_key::conceal(request, context))?;
+    let matched = match selected {
+        Ok(matched) => matched,
+        Err(refusal) => {
+            access::api_key::conceal(request, context);
+            return Err(refusal.settled().await);
+        }
+    };
     let admitted = access::decide(request, &matched, context).await?;
     if buffering::applies(request, &matched.route.policy) {
         // Boxed, to keep the future of the common case small.

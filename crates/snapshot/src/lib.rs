@@ -33,6 +33,7 @@ pub mod limits;
 pub mod mesh_services;
 pub mod mirror;
 mod moment;
+pub mod oidc;
 pub mod passwords;
 pub mod path_change;
 pub mod paths;
@@ -91,6 +92,8 @@ pub struct Snapshot {
     /// Listeners and routes of the Gateway API.
     pub gateways: Arc<Gateways>,
     pub udp_listeners: Arc<UdpListeners>,
+    /// An object has a login by OpenID Connect, so requests can have its cookies.
+    pub has_logins: bool,
     pub clusters: ClusterMap,
     pub streams: Arc<Streams>,
     /// The addresses at which clients reach the gateway through a Service or a load balancer.
@@ -129,6 +132,7 @@ impl Snapshot {
             hosts: HostMap::default(),
             gateways: Arc::default(),
             udp_listeners: Arc::default(),
+            has_logins: false,
             clusters: ClusterMap::default(),
             streams: Arc::default(),
             published: Arc::default(),

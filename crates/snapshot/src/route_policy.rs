@@ -20,6 +20,7 @@ use super::error_pages::ErrorPages;
 use super::external_auth::ExternalAuth;
 use super::limits::{DownloadRate, Limits};
 use super::mirror::Mirrors;
+use super::oidc::OidcLogin;
 use super::passwords::PasswordAuth;
 use super::retries::RetryRules;
 use super::tokens::{MeshTokens, TokenAuth};
@@ -125,6 +126,8 @@ options! {
         auth: Option<Arc<PasswordAuth>> = None,
         /// The service that authenticates requests, if any.
         external_auth: Option<Arc<ExternalAuth>> = None,
+        /// Login by OpenID Connect.
+        oidc: Option<Arc<OidcLogin>> = None,
         /// `ExternalAuth` filters of a rule, in order. They apply regardless of `either_suffices`.
         auth_filters: Option<Arc<[AuthService<Self>]>> = None,
         /// Rate and concurrency limits per client address.
@@ -153,6 +156,7 @@ impl RoutePolicy {
             || self.api_keys.is_some()
             || self.auth.is_some()
             || self.external_auth.is_some()
+            || self.oidc.is_some()
     }
 
     /// Like [`Self::authenticates`], which covers the annotations, but also for filters.

@@ -18,6 +18,7 @@ mod health_check;
 mod limits;
 mod mirror;
 pub mod misplaced;
+mod oidc;
 mod options;
 mod readers;
 mod redirects;
@@ -67,12 +68,13 @@ const MAX_SUGGESTIONS: usize = 20;
 type Topic = (&'static str, &'static [Annotation]);
 
 /// In the order of the documentation. If two annotations set the same option, the later one takes precedence.
-pub const TOPICS: [Topic; 19] = [
+pub const TOPICS: [Topic; 20] = [
     ("Redirects", redirects::ROWS),
     ("Paths, hosts and rewriting", rewrites::ROWS),
     ("Redirects and cookies of backends", replacements::ROWS),
     ("Access control", access::ROWS),
     ("Tokens", tokens::ROWS),
+    ("Login", oidc::ROWS),
     ("API keys", api_keys::ROWS),
     ("External authentication", external_auth::ROWS),
     ("Rate limits", limits::ROWS),
@@ -255,8 +257,12 @@ impl<'a> Given<'a> {
                 treatment.diagnostic(name, self.text)
             }
             // Ignoring a misspelled rule would admit more clients than its author wants.
-            None if self.is_own && self.name.starts_with("jwt-") => {
-                stated.route.refusal.get_or_insert("jwt-*");
+            None if self.is_own && (self.name.starts_with("jwt-") || self.name.starts_with("oidc-")) => {
+                stated.route.refusal.get_or_insert(if self.name.starts_with("jwt-") {
+                    "jwt-*"
+                } else {
+                    "oidc-*"
+                });
                 Some((Severity::Error, "InvalidAnnotation", format!("{} {}.", self.unknown(), row::CLOSES)))
             }
             None if self.is_own && self.name.starts_with("api-key") => {

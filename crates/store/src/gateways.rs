@@ -39,6 +39,8 @@ pub struct GatewayObjects {
     dependents: Index<(ObjectKey, Kind)>,
     /// Backends of routes and listeners, with the number of objects.
     clusters: BTreeMap<ClusterKey, usize>,
+    /// Number of routes with a login by OpenID Connect.
+    pub(super) logins: usize,
     listening: HashMap<GatewayPort, Result<(), Arc<str>>>,
 }
 
@@ -108,6 +110,12 @@ impl GatewayObjects {
     ) {
         for (route, entry) in self.routes.entry(key.0).or_default().replace(&key.1, new) {
             self.index(key, &*route, entry);
+            if route.effects().oidc.is_some() {
+                match entry {
+                    IndexUpdate::In => self.logins += 1,
+                    IndexUpdate::Out => self.logins -= 1,
+                }
+            }
             self.count(clusters_of(&route), entry, changes);
             changes.gateway_objects.insert(key.clone());
         }

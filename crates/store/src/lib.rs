@@ -112,6 +112,8 @@ pub struct Store {
     routes: Table<RouteSet>,
     /// Number of those with `service-upstream`.
     routes_by_service: usize,
+    /// Number of those with a login by OpenID Connect.
+    logins: usize,
     ingress_classes: Table<IngressClass>,
     plain: PlainObjects,
     peer_authentications: PolicyTable<PeerAuthentication>,
@@ -171,6 +173,11 @@ impl Store {
         self.streams.tcp.config_map = tcp;
         self.streams.udp.config_map = udp;
         self
+    }
+
+    /// Whether any Ingress or route has a login by OpenID Connect, even if it is closed.
+    pub fn has_logins(&self) -> bool {
+        self.logins + self.gateways.logins > 0
     }
 
     pub fn apply(&mut self, event: Event) {

@@ -61,7 +61,9 @@ pub use portcullis_base::names::object::{ObjectName, PortProtocol, ServicePortRe
 pub use ready_policy::ReadyPolicy;
 pub use reference_grant::ReferenceGrant;
 pub use request_authentication::RequestAuthentication;
-pub use secret::{Authorities, PairFields, Secret, SecretOrigin, TICKET_KEYS_TYPE, UserLists};
+pub use secret::{
+    Authorities, CredentialsError, PairFields, Secret, SecretOrigin, TICKET_KEYS_TYPE, UserLists,
+};
 pub use service::{Service, ServiceKind, ServicePort};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

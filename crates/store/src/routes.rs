@@ -7,6 +7,7 @@ pub mod backend_host;
 pub mod effects;
 pub mod gateway;
 mod index;
+pub mod oidc;
 pub mod path_patterns;
 pub mod references;
 pub mod streams;

@@ -224,6 +224,12 @@ impl Store {
                     IndexUpdate::Out => self.routes_by_service -= 1,
                 }
             }
+            if set.effects.oidc.is_some() {
+                match entry {
+                    IndexUpdate::In => self.logins += 1,
+                    IndexUpdate::Out => self.logins -= 1,
+                }
+            }
             self.shared_variables.touch(&set);
             let effects = &set.host_effects;
             self.changes.hosts.extend(aliases_of(&self.aliasing_by_host, &self.routes, &set));

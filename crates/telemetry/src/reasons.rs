@@ -94,6 +94,15 @@ reasons! {
     HealthCheck: "health_check", OK, "The gateway answers this path for health checks of load balancers.";
     HttpsRedirect: "https_redirect", PERMANENT_REDIRECT, "Plain HTTP is redirected to HTTPS.";
     InvalidBackend: "invalid_backend", INTERNAL_SERVER_ERROR, "The route has no valid backend.";
+    LoginCompleted: "login_completed", FOUND, "The user has logged in, and returns to the first page.";
+    LoginDenied: "login_denied", FORBIDDEN, "The user does not meet oidc-allow, or the provider denied the login.",
+        "Compare oidc-allow with the claims of the user. Groups may need oidc-scopes, and addresses need email_verified.";
+    LoginFailed: "login_failed", BAD_GATEWAY, "The login provider rejected the client, or sent an invalid ID token.",
+        "Compare oidc-secret and oidc-scopes with the client at the provider. The body of the response names the fault.";
+    LoginInClear: "login_in_clear", FORBIDDEN, "The route requires a login, which requires HTTPS.",
+        "Give the host a certificate, and set force-ssl-redirect. Behind a load balancer with TLS, set use-forwarded-headers.";
+    LoginInvalid: "login_invalid", BAD_REQUEST, "The callback belongs to no open login of this browser.";
+    Logout: "logout", OK, "The gateway deletes the sessions of the browser.";
     MatchingLimit: "matching_limit", SERVICE_UNAVAILABLE,
         "Matching the request, or running its snippets, takes more work than the limit allows.",
         "Simplify the regular expressions, matches and snippets of the host.";
@@ -117,6 +126,8 @@ reasons! {
         "The request body cannot be written to a temporary file.",
         "Set request-buffer-dir to a writable folder with free space, or proxy-request-buffering to off.";
     Rewrite: "rewrite", BAD_REQUEST, "The rewritten path is invalid.";
+    SessionTooLarge: "session_too_large", INTERNAL_SERVER_ERROR, "The groups of the user do not fit into a cookie.",
+        "Remove oidc-pass-groups, or let the provider send only the groups that the application needs.";
     SignIn: "sign_in", FOUND, "The client is redirected to the login page.";
     Snippet: "snippet", FORBIDDEN, "A snippet of the Ingress responds.";
     SourceDenied: "source_denied", FORBIDDEN, "The client address is not allowed.";

@@ -6,6 +6,9 @@ use http::Uri;
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::domains::{is_address, is_within};
 use portcullis_base::names::{HostName, HostPattern};
+use serde_json::json;
+
+use super::login::Login;
 
 pub struct Site {
     pub host: HostPattern,
@@ -105,18 +108,21 @@ impl ProxyTarget {
     }
 }
 
-pub fn manifests(sites: &[Site]) -> String {
-    sites.iter().zip(1..).map(|(site, number)| site.manifest(number)).collect::<Vec<_>>().join("---\n")
+pub fn manifests(sites: &[Site], login: Option<&Login>) -> String {
+    let sites = sites.iter().zip(1..).map(|(site, number)| site.manifest(number, login));
+    sites.chain(login.map(|login| login.secret.clone())).collect::<Vec<_>>().join("---\n")
 }
 
 impl Site {
-    fn manifest(&self, number: usize) -> String {
+    fn manifest(&self, number: usize, login: Option<&Login>) -> String {
         let (host, target, port) = (&self.host, self.target.bare_host(), self.target.port);
         // The number keeps names unique that differ only in punctuation or after the length limit.
         let label = host.to_string().replace('*', "wildcard").replace(['.', '_'], "-");
         let name = format!("site-{label:.50}-{number}");
-        let line = |(key, value)| format!("\n    portcullis.dev/{key}: \"{value}\"");
-        let annotations: String = self.target.annotations().into_iter().map(line).collect();
+        let line = |(key, value): (&str, &str)| format!("\n    portcullis.dev/{key}: {}", json!(value));
+        let of_login =
+            login.iter().flat_map(|login| &login.annotations).map(|(key, value)| (*key, value.as_str()));
+        let annotations: String = self.target.annotations().into_iter().chain(of_login).map(line).collect();
         format!(
             r#"apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -175,7 +181,7 @@ mod tests {
             target in r#"(https?://)?[a-z0-9.@"\[\]]{0,6}:?[0-9]{0,5}"#,
         ) {
             if let Ok(sites) = parse(&[host, target]) {
-                let content = decode_manifest(manifests(&sites).as_bytes(), &ahash::RandomState::new());
+                let content = decode_manifest(manifests(&sites, None).as_bytes(), &ahash::RandomState::new());
                 prop_assert_eq!((content.objects.len(), content.diagnostics), (2, Vec::new()));
             }
         }

@@ -7,6 +7,7 @@ mod routes;
 mod visits;
 
 use std::collections::BTreeMap;
+use std::mem::replace;
 
 use fastrand::Rng;
 use portcullis::testing::certificates::Authority;
@@ -14,7 +15,7 @@ use portcullis::testing::message::{Fields, Request};
 
 use self::cluster::{API_KEY, Cluster};
 use self::model::{Expectation, Receiver, Site, Value, forged};
-use self::visits::Visit;
+use self::visits::{Known, Visit};
 use super::client::Client;
 use super::objects::yaml;
 use super::servers::{Arrival, Servers, has_cookie};
@@ -49,9 +50,15 @@ fn round(seed: u64, violations: &mut Violations) {
 
     let mut client = Client::new(&gateway, &authority);
     let mut sent = Vec::new();
+    let mut of_other_host = String::from("none=");
     for (number, site) in sites.iter().enumerate() {
         let previous = &sites[number.checked_sub(1).unwrap_or(SITES - 1)];
-        for mut visit in visits::random(rng, site, &previous.host) {
+        let oidc = site.has_oidc.then(|| {
+            let [staff, guest] =
+                ["staff", "guests"].map(|it| visits::log_in(&mut client, &cluster.provider, site, it));
+            (staff.clone(), [guest, replace(&mut of_other_host, staff)])
+        });
+        for mut visit in visits::random(rng, site, &Known { other_host: &previous.host, oidc }) {
             let outcome = visit.send(&mut client);
             sent.push((site, visit, outcome));
         }
@@ -106,6 +113,9 @@ fn check(site: &Site, visit: &Visit, arrivals: &[Arrival]) -> Vec<String> {
     }
     for arrival in arrivals {
         let receiver = receiver_of(arrival);
+        if arrival.request.fields.0.iter().any(|(_, value)| value.contains("__Host-portcullis-")) {
+            found.push(format!("{receiver:?} gets a cookie of the login"));
+        }
         let (head, trailers) = (by_name(&arrival.request.fields), by_name(&arrival.request.trailers));
         if head.values().flatten().any(|value| value.contains(API_KEY)) {
             found.push(format!("{} gets the API key", arrival.server));

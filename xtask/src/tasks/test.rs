@@ -71,7 +71,7 @@ fn suites() -> [Suite; 6] {
         ),
         (
             "page",
-            "the admin page in a browser",
+            "the admin page and the login in a browser",
             Plan::requiring(&[NODE, NPM, CHROMIUM, OPENSSL]).then(cargo_test("--test page")),
         ),
     ]

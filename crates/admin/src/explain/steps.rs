@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, COOKIE};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::Certificate;
 use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
@@ -12,6 +12,7 @@ use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::endpoint_health::FailureKind;
 use portcullis_snapshot::gateways::Listener;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::oidc::OidcLogin;
 use portcullis_snapshot::tokens::TokenAuth;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::HandshakeError;
@@ -268,6 +269,7 @@ impl<'a> Steps<'a> {
         let is_listed = policy.sources.as_ref().is_some_and(|sources| sources.admit(client));
         let needs_password = authenticates && policy.auth.is_some();
         let token = policy.token.as_deref().filter(|_| authenticates);
+        let login = policy.oidc.as_deref().filter(|_| authenticates);
         for (applies, text) in [
             (is_listed, &*format!("The address {client} is allowed.")),
             (policy.limits.is_some(), "The client must be within its rate and connection limits."),
@@ -277,6 +279,7 @@ impl<'a> Steps<'a> {
                 authenticates && policy.external_auth.is_some(),
                 "The authentication service must allow the request.",
             ),
+            (login.is_some(), &login.map(describe_login).unwrap_or_default()),
         ] {
             if applies {
                 self.add(Stage::Access, State::Works, text);
@@ -302,6 +305,11 @@ impl<'a> Steps<'a> {
             None
         } else if needs_password && !headers.contains_key(AUTHORIZATION) {
             Some("Browsers ask for the password.")
+        } else if login.is_some()
+            && !headers.contains_key(COOKIE)
+            && !(needs_password && policy.either_suffices)
+        {
+            Some("Browsers are redirected to the login.")
         } else {
             let is_replaced = needs_password && policy.either_suffices;
             (lacks_token == Some(true) && !is_replaced).then_some("The request has no token.")
@@ -375,6 +383,11 @@ impl<'a> Steps<'a> {
             repair: Some(problem.repair),
         }));
     }
+}
+
+fn describe_login(login: &OidcLogin) -> String {
+    let rules: Vec<_> = login.conditions.iter().map(ToString::to_string).collect();
+    format!("A login at {} is required, by a user with {}.", login.client.provider.issuer, rules.join(", "))
 }
 
 fn describe_token(auth: &TokenAuth) -> String {

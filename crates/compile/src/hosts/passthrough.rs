@@ -134,6 +134,7 @@ fn closed_by(host: &Host, route: &Route) -> Option<&'static str> {
         (route.policy.api_keys.is_some(), "api-key-secret"),
         (route.policy.auth.is_some(), "auth-secret"),
         (route.policy.external_auth.is_some(), "auth-url"),
+        (route.policy.oidc.is_some(), "oidc-issuer"),
         (host.snippet.as_ref().is_some_and(|snippet| !snippet.is_passive()), "server-snippet"),
         (route.policy.snippet.is_some(), "configuration-snippet"),
     ];

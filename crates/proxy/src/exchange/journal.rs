@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::header::COOKIE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use portcullis_base::names::HostName;
 use portcullis_base::work;
@@ -16,6 +17,7 @@ use portcullis_settings::log_line::{LogLineFormat, Variable};
 use portcullis_settings::snippets::facts::Upstream;
 use portcullis_settings::snippets::variables::user;
 use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::oidc::CALLBACK_PATH;
 use portcullis_telemetry::access_log::custom::Details;
 use portcullis_telemetry::access_log::{AccessLog, AccessLogEntry, Lines, LoggedProtocol};
 use portcullis_telemetry::host_events::HostEvents;
@@ -26,6 +28,7 @@ use super::guards::AuthorizationRecord;
 use super::headers::X_FORWARDED_FOR;
 use super::headers::request_id::new_request_id;
 use super::matcher::Matcher;
+use super::own_cookies;
 
 pub struct Journal {
     pub stats: Arc<WorkerStats>,
@@ -86,8 +89,12 @@ pub struct LoggedUpstreams {
 impl CustomFields {
     pub fn new(form: &LogLineFormat, headers: &HeaderMap) -> Self {
         let user = form.has(Variable::User).then(|| user(headers)).flatten();
+        let value = |name: &HeaderName| match headers.get(name)? {
+            cookies if name == COOKIE && own_cookies::are_in(cookies) => own_cookies::others(cookies),
+            value => Some(value.clone()),
+        };
         Self {
-            fields: form.fields().map(|name| (name.clone(), headers.get(name).cloned())).collect(),
+            fields: form.fields().map(|name| (name.clone(), value(name))).collect(),
             variables: Vec::new(),
             upstreams: LoggedUpstreams::default(),
             user: user.unwrap_or_default(),
@@ -160,7 +167,11 @@ impl Journal {
         let request_id = log.request_id.clone().unwrap_or_else(new_request_id);
         let ingress = request.route.as_ref().map(|route| route.ingress.to_string()).unwrap_or_default();
         let upstream = log.authorization.endpoint.map(|endpoint| endpoint.to_string()).unwrap_or_default();
-        let path = log.target.path_and_query().map_or("", |path| path.as_str());
+        let path = match log.target.path_and_query() {
+            // The query has an authorization code.
+            Some(target) if target.path() == CALLBACK_PATH => CALLBACK_PATH,
+            target => target.map_or("", |target| target.as_str()),
+        };
         let policy = log.authorization.policy.as_ref().map(ToString::to_string).unwrap_or_default();
         let backend = match request.route.as_ref().map(|route| &route.action) {
             Some(RouteAction::Forward(backend)) if log.custom_fields.is_some() => Some(backend),

@@ -42,6 +42,8 @@ pub struct Accel {
     pub client_fields: Option<HeaderMap>,
     /// A valid API key, with its field. It is not in `client_fields`, so only a route that checks keys gets it.
     pub api_key: Option<(HeaderName, HeaderValue)>,
+    /// The cookies of the login, which are not in `client_fields` either.
+    pub own_cookies: Option<HeaderValue>,
     /// The redirect to follow, and its origin.
     pub target: Option<(HeaderValue, Redirected)>,
     /// From the responses that redirected.

@@ -17,14 +17,18 @@ mod limits;
 pub mod listener;
 pub mod login_cache;
 mod mesh_token;
+pub mod oidc;
 mod outcome;
 mod password;
 pub mod password_checks;
 mod token;
 pub mod token_cache;
 
+use std::rc::Rc;
+
 use self::addresses::Listing;
 pub use self::external::check_login_route;
+use self::oidc::cache::OpenSession;
 use self::outcome::{Identity, RuleOutcome, Tally};
 pub use self::token::has_token;
 use super::context::RequestContext;
@@ -33,11 +37,16 @@ use super::refusal::Refusal;
 use super::route::{Matched, redirects};
 
 /// Proof that the access rules of the route allowed the request. Only [`decide`] creates it.
-pub struct Admitted(Identity);
+pub struct Admitted(Identity, Option<Rc<OpenSession>>);
 
 impl Admitted {
     pub fn identity(&self) -> &Identity {
         &self.0
+    }
+
+    /// Set if a login has allowed the request.
+    pub fn session(&self) -> Option<&OpenSession> {
+        self.1.as_deref()
     }
 }
 
@@ -49,9 +58,9 @@ pub async fn decide(
 ) -> Result<Admitted, Box<Refusal>> {
     if matched.route.policy.identifies() {
         // Boxed, to keep the future of the common case small.
-        Box::pin(identify(request, matched, context)).await.map(Admitted)
+        Box::pin(identify(request, matched, context)).await
     } else {
-        screen(request, matched, context).map(|_| Admitted(Identity::default()))
+        screen(request, matched, context).map(|_| Admitted(Identity::default(), None))
     }
 }
 
@@ -60,20 +69,20 @@ async fn identify(
     request: &mut ClientRequest<'_>,
     matched: &Matched,
     context: &mut RequestContext<'_>,
-) -> Result<Identity, Box<Refusal>> {
+) -> Result<Admitted, Box<Refusal>> {
     let key = matched.route.policy.api_keys.as_ref().map(|auth| api_key::exchange(request, auth, context));
-    let mut identity = if screen(request, matched, context)? {
+    let mut admitted = if screen(request, matched, context)? {
         authenticate(request, matched, key, context).await?
     } else {
-        Identity::default()
+        Admitted(Identity::default(), None)
     };
     if let Some(services) = &matched.route.policy.auth_filters {
         let Matched { route, certificate, .. } = matched;
-        auth_filter::check_rule(request, route, certificate.as_deref(), services, &mut identity, context)
+        auth_filter::check_rule(request, route, certificate.as_deref(), services, &mut admitted.0, context)
             .await?;
         redirects::follow(request, route, context.scripted.as_deref())?;
     }
-    Ok(identity)
+    Ok(admitted)
 }
 
 /// Applies the rules that never wait. Returns whether the client must also authenticate.
@@ -103,13 +112,14 @@ pub fn screen(
     Ok(authenticates)
 }
 
-/// Asks for the token, then for the password and the authentication service, as nginx does.
+/// Asks for the token, then for the password and the authentication service, as nginx does. The login is last,
+/// so that it starts only if nothing else decides.
 async fn authenticate(
     request: &ClientRequest<'_>,
     matched: &Matched,
     of_api_key: Option<RuleOutcome>,
     context: &mut RequestContext<'_>,
-) -> Result<Identity, Box<Refusal>> {
+) -> Result<Admitted, Box<Refusal>> {
     let policy = &matched.route.policy;
     let mut tally = Tally::new(policy.either_suffices);
     if let Some(tokens) = &policy.mesh_tokens {
@@ -125,5 +135,11 @@ async fn authenticate(
     if let Some(auth) = policy.external_auth.as_ref().filter(|_| tally.is_open()) {
         tally.add(external::check(request, matched, auth, context).await)?;
     }
-    tally.conclude(context.grpc.as_ref())
+    let mut session = None;
+    if let Some(login) = policy.oidc.as_ref().filter(|_| tally.is_open()) {
+        let checked = oidc::check(request, login, context.own_cookies.as_ref()).await;
+        session = checked.as_ref().ok().cloned();
+        tally.add(checked.err().unwrap_or(RuleOutcome::Allow(Identity::default())))?;
+    }
+    tally.conclude(context.grpc.as_ref()).map(|identity| Admitted(identity, session))
 }

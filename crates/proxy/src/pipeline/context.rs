@@ -50,6 +50,8 @@ pub struct RequestContext<'a> {
     /// At a waypoint: of the verified token, for the policies.
     pub claims: Option<Arc<Claims>>,
     pub filtering: Option<Box<Filtering>>,
+    /// The `Cookie` field as the client sent it, if it has a cookie of the gateway's own login.
+    pub own_cookies: Option<HeaderValue>,
     /// Set if the default backend can replace error responses.
     pub error_page: Option<Box<ErrorPage>>,
     pub is_from_backend: bool,
@@ -116,6 +118,7 @@ impl<'a> RequestContext<'a> {
             login_cookies: None,
             claims: None,
             filtering: None,
+            own_cookies: None,
             error_page: None,
             is_from_backend: false,
             accel: None,

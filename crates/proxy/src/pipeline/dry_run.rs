@@ -77,6 +77,9 @@ impl ClientConnection {
         let authenticates = access::screen(&request, &matched, context)?;
         if authenticates {
             access::check_login_route(&request, &matched, context.scripted.as_deref())?;
+            if matched.route.policy.oidc.is_some() && !matched.route.policy.either_suffices {
+                access::oidc::check_scheme(&request)?;
+            }
         }
         if matched.route.policy.auth_filters.is_some() {
             route::redirects::follow(&request, &matched.route, context.scripted.as_deref())?;

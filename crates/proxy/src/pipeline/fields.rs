@@ -12,6 +12,7 @@ use portcullis_settings::snippets::header_rules::{HeaderRules, InputRule};
 use portcullis_settings::snippets::request_text::{RequestText, RequestValues};
 use portcullis_settings::snippets::variables::KEPT_BYTE_COST;
 use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::oidc::USER_FIELDS;
 
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::{is_spelling_of, stays_here};
@@ -58,6 +59,11 @@ pub fn vouched<'a>(
 /// Whether a backend could take `name` for one of `names`.
 pub fn is_one_of(name: &HeaderName, names: &[HeaderName]) -> bool {
     names.iter().any(|other| is_spelling_of(name.as_str(), other.as_str()))
+}
+
+/// Whether a backend could take `name` for a field about the user of a login.
+pub fn is_user_field(name: &HeaderName) -> bool {
+    name.as_str().starts_with('x') && is_one_of(name, &USER_FIELDS)
 }
 
 /// Whether a backend could take `name` for a field that `rule` sets or removes.

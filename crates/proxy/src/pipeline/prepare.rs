@@ -85,6 +85,9 @@ pub fn prepare<'a>(
             head.extensions_mut().insert(claims);
         }
     }
+    if policy.oidc.is_some() {
+        introduce_user(&admitted, head, &mut about_client);
+    }
     if destination.is_fallback() && context.settings.settings.controller_class == NGINX_CONTROLLER {
         let mut writer = FieldWriter { headers: head.headers_mut(), about_client: &mut about_client };
         writer.describe_error(&destination.route, StatusCode::SERVICE_UNAVAILABLE);
@@ -96,6 +99,18 @@ pub fn prepare<'a>(
         mirrors.send(visitor.connection, head, &about_client);
     }
     Ok(BackendRequest { head, about_client, destination })
+}
+
+/// Only the session describes the user of a login: neither a header rule nor a trailer does.
+#[inline(never)]
+fn introduce_user(admitted: &Admitted, head: &mut Request<RequestBody>, about_client: &mut Rc<ClientFields>) {
+    fields::remove_all(head.headers_mut(), fields::is_user_field);
+    if !head.body().is_end_stream() {
+        *head.body_mut() = take(head.body_mut()).without_trailers(fields::is_user_field);
+    }
+    if let Some(session) = admitted.session() {
+        *about_client = session.added_to(about_client);
+    }
 }
 
 /// Reading a body of unknown length fails above the limit.

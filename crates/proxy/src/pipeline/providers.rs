@@ -18,7 +18,7 @@ use portcullis_tokens::token::{Audiences, Token, TokenError};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-pub use self::client::FetchError;
+pub use self::client::{FetchError, send};
 use super::shared::Pipeline;
 pub use crate::exchange::providers::Verified;
 use crate::exchange::providers::{Documents, Fetch, Lookup};
@@ -64,6 +64,11 @@ pub async fn verify(
         }
     }
     Ok(Verified { claims: claims?, documents: Some(used) })
+}
+
+/// The discovery document, if it was ever fetched.
+pub async fn metadata(pipeline: &Rc<Pipeline>, provider: &Arc<Provider>) -> Option<Arc<Metadata>> {
+    documents(pipeline, provider, None).await?.metadata.clone()
 }
 
 /// `None` if no fetch has succeeded yet.
@@ -116,7 +121,7 @@ async fn download(pipeline: &Pipeline, provider: &Provider) -> Result<Documents,
 
 async fn get(pipeline: &Pipeline, provider: &Provider, url: &str) -> Result<Bytes, FetchError> {
     let request = Request::get(url).header(ACCEPT, "application/json").body(Bytes::new());
-    let response = client::send(&pipeline.upstream, provider, request.map_err(|_| FetchError::Url)?).await?;
+    let response = send(&pipeline.upstream, provider, request.map_err(|_| FetchError::Url)?).await?;
     match response.status() {
         StatusCode::OK => Ok(response.into_body()),
         status => Err(ExchangeError::Status(status).into()),

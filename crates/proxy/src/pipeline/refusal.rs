@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use http::{HeaderValue, Response, StatusCode};
 use portcullis_base::work;
 use portcullis_telemetry::reasons::Reason;
@@ -19,6 +20,8 @@ enum Answer {
     Error(StatusCode, Cow<'static, str>),
     /// For example a redirect.
     Ready(Response<Bytes>),
+    /// It depends on another server, for which the stage `route` cannot wait.
+    Deferred(LocalBoxFuture<'static, Box<Refusal>>),
 }
 
 impl Refusal {
@@ -65,10 +68,21 @@ impl Refusal {
         Box::new(Self { answer: Answer::Ready(response), reason })
     }
 
+    /// `reason` stands for the outcome in a dry run.
+    pub fn deferred(reason: Reason, outcome: impl Future<Output = Box<Self>> + 'static) -> Box<Self> {
+        Box::new(Self { answer: Answer::Deferred(Box::pin(outcome)), reason })
+    }
+
+    /// Waits for the outcome if it is deferred.
+    pub async fn settled(mut self: Box<Self>) -> Box<Self> {
+        if let Answer::Deferred(outcome) = &mut self.answer { outcome.await } else { self }
+    }
+
     pub fn status(&self) -> StatusCode {
         match &self.answer {
             Answer::Error(status, _) => *status,
             Answer::Ready(response) => response.status(),
+            Answer::Deferred(_) => self.reason.status(),
         }
     }
 
@@ -81,6 +95,7 @@ impl Refusal {
                 responses::failure(status, &message, grpc)
             }
             Answer::Ready(response) => response,
+            Answer::Deferred(_) => responses::plain(self.reason.status(), self.reason.description()),
         }
     }
 }

@@ -30,6 +30,7 @@ use super::refusal::Refusal;
 use super::responses;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{request_id, strip_response};
+use crate::exchange::own_cookies::SetCookies;
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::UpstreamError;
 
@@ -74,6 +75,7 @@ pub fn redirect(
             Ok(mut request) => {
                 let cookies = context.login_cookies.as_ref().map_or(&[][..], |cookies| &cookies.lines);
                 accel.keep(response, cookies, &mut context.record);
+                accel.own_cookies = context.own_cookies.take();
                 accel.pass_variables(&mut request, context.scripted.as_ref().map(|it| &it.assigned));
                 if context.settings.logs_response {
                     logged::record(None, context);
@@ -228,6 +230,11 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
     if context.settings.logs_response {
         let length = response.body().size_hint().exact().filter(|_| encoder.is_none());
         logged::record(Some((response.headers(), length)), &mut context);
+    }
+    if !context.is_from_backend
+        && let Some(SetCookies(lines)) = response.extensions_mut().remove()
+    {
+        lines.into_iter().for_each(|line| _ = response.headers_mut().append(SET_COOKIE, line));
     }
     response.map(|body| RecordedBody::new(body, encoder, context.record))
 }

@@ -2,8 +2,10 @@
 //! clients.
 
 use bytes::Bytes;
-use http::header::{ALLOW, CONTENT_TYPE, LOCATION};
+use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+
+use crate::exchange::own_cookies::SetCookies;
 
 /// Other extension methods are forwarded too, but not CONNECT and TRACE.
 const ALLOWED: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS");
@@ -25,6 +27,13 @@ pub fn redirect(status: StatusCode, location: HeaderValue) -> Response<Bytes> {
     let mut response = Response::new(Bytes::new());
     *response.status_mut() = status;
     response.headers_mut().insert(LOCATION, location);
+    response
+}
+
+/// Such a response is for one browser only.
+pub fn with_cookies(mut response: Response<Bytes>, cookies: SetCookies) -> Response<Bytes> {
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.extensions_mut().insert(cookies);
     response
 }
 

@@ -3,6 +3,7 @@
 
 mod guests;
 mod local;
+mod logins;
 mod matching;
 mod misdirected;
 pub mod redirects;
@@ -40,7 +41,12 @@ pub fn select(
     context: &mut RequestContext<'_>,
 ) -> Result<Matched, Box<Refusal>> {
     let worker = &context.connection.pipeline.worker;
-    let matched = worker.with_snapshot(|snapshot| find(request, snapshot, context))?;
+    let matched = worker.with_snapshot(|snapshot| {
+        if snapshot.has_logins {
+            logins::intercept(request, snapshot, context)?;
+        }
+        find(request, snapshot, context)
+    })?;
     if matched.route.policy.follows_accel && loses_fields(request, &matched, context) {
         context.accel.get_or_insert_default().client_fields = Some(request.headers().clone());
     }

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use portcullis_telemetry::untrusted_peers::UntrustedPeers;
 
 use super::access::login_cache::LoginCache;
+use super::access::oidc::cache::SessionCache;
 use super::access::password_checks::Passwords;
 use super::access::token_cache::TokenCaches;
 use super::settings::RequestSettings;
+use crate::exchange::budgets::shares::Shares;
 use crate::exchange::limiter::Limiter;
 use crate::exchange::password_cache::PasswordCache;
 use crate::exchange::providers::Providers;
@@ -27,6 +29,9 @@ pub struct Pipeline {
     pub login_cache: LoginCache,
     pub providers: Arc<Providers>,
     pub tokens: TokenCaches,
+    pub sessions: SessionCache,
+    /// The callbacks of logins that wait for their provider.
+    pub callbacks: Shares,
     pub spool: Arc<Spool>,
     /// The worker has a socket for HTTP/3.
     pub serves_http3: Cell<bool>,
@@ -53,6 +58,8 @@ impl Pipeline {
             login_cache: LoginCache::default(),
             providers,
             tokens: TokenCaches::default(),
+            sessions: SessionCache::default(),
+            callbacks: Shares::default(),
             spool,
             serves_http3: Cell::default(),
             settings,

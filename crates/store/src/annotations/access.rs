@@ -69,8 +69,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Realm that browsers show in the password prompt.
     "auth-realm": REALM => |stated, realm| stated.auth.realm = realm,
         Ignored, "empty", "Protected area";
-    /// `all`: clients need an allowed address, a valid API key, token and password, and the consent of `auth-url`, as far
-    /// as the route has these. `any`: one of them is sufficient.
+    /// `all`: clients need an allowed address, a valid API key, token and password, the consent of `auth-url` and a
+    /// login, as far as the route has these. `any`: one of them is sufficient.
     "satisfy": SATISFY => |stated, any| stated.route.policy.either_suffices = Some(any),
         Ignored, "`all`", "any";
 };

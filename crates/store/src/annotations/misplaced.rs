@@ -13,7 +13,7 @@ pub const REASON: &str = "MisplacedAnnotation";
 const MAX_REPORTED: usize = 20;
 
 /// The annotations that turn on a restriction. The others only adjust one.
-const RESTRICTIONS: [&str; 14] = [
+const RESTRICTIONS: [&str; 15] = [
     "allowlist-source-range",
     "auth-secret",
     "auth-tls-match-cn",
@@ -26,6 +26,7 @@ const RESTRICTIONS: [&str; 14] = [
     "limit-connections",
     "limit-rpm",
     "limit-rps",
+    "oidc-issuer",
     "server-snippet",
     "whitelist-source-range",
 ];

@@ -1,3 +1,5 @@
+mod oidc;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -7,11 +9,13 @@ use base64::engine::general_purpose::STANDARD;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_certs::keys::{KeyPair, KeyPairError, KeyPairWarning, Part};
 use portcullis_snapshot::api_keys::ApiKeys;
+use portcullis_snapshot::oidc::Credentials;
 use portcullis_snapshot::passwords::Users;
 use portcullis_tls::client_auth::ClientCa;
 use portcullis_tls::tickets::{SharedKeys, TicketKey};
 use zeroize::Zeroizing;
 
+pub use self::oidc::CredentialsError;
 use super::{Diagnostics, Field, Kind, Metadata};
 
 /// `type` of Secrets with session ticket keys. Only these may have values other than PEM.
@@ -47,6 +51,8 @@ pub struct Secret {
 /// Users in both formats of `auth-secret-type`, and as the holders of API keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserLists {
+    /// The client through which users log in (`oidc-secret`); `None` without `client-id`.
+    pub oidc_client: Option<Result<Arc<Credentials>, CredentialsError>>,
     /// `auth-file`: lines in the key `auth`.
     pub file: Option<Arc<Users>>,
     /// `auth-map`: each key is a user name. `None` if the Secret has a certificate.
@@ -254,7 +260,8 @@ fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists 
         users.add(name.as_bytes(), hash);
     }
     let api_keys = ApiKeys::new(values.iter().map(|(name, key)| (name.as_str(), key.as_slice())));
-    UserLists { file, map: Some(Arc::new(users)), api_keys: api_keys.into() }
+    let oidc_client = oidc::decode(|key| decode_value(object, key, diagnostics));
+    UserLists { oidc_client, file, map: Some(Arc::new(users)), api_keys: api_keys.into() }
 }
 
 pub(super) fn decode_type(object: &Field<'_>, diagnostics: &mut Diagnostics) -> String {

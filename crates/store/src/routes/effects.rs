@@ -40,6 +40,7 @@ use portcullis_tokens::rules::ClaimRules;
 use portcullis_tokens::token::Audiences;
 
 use super::backend_host::BackendHost;
+use super::oidc::StatedOidc;
 use super::{ServiceBackend, references::SecretNameError};
 
 /// Options for the requests of a rule.
@@ -60,6 +61,7 @@ pub struct Effects {
     pub login: Option<Box<Login>>,
     /// Whether global external authentication applies if `login` is not set.
     pub global_login: Option<bool>,
+    pub oidc: Option<Box<StatedOidc>>,
     pub limits: Option<Arc<Limits>>,
     pub downloads: DownloadEffects,
     /// `configuration-snippet`.
@@ -405,6 +407,10 @@ impl Effects {
 
     pub fn api_key(&mut self) -> &mut StatedApiKey {
         self.api_key.get_or_insert_default()
+    }
+
+    pub fn oidc(&mut self) -> &mut StatedOidc {
+        self.oidc.get_or_insert_default()
     }
 
     /// Services for external authentication, mirroring and snippets, each with the annotation that names it.

@@ -82,7 +82,7 @@ impl GatewayRoute {
     pub fn http_restriction(&self) -> Option<&'static str> {
         let mut names = self.annotated.as_ref()?.own_annotations.iter().copied();
         names.find(|name| {
-            ["api-key-", "auth-", "jwt-"].iter().any(|start| name.starts_with(start))
+            ["api-key-", "auth-", "jwt-", "oidc-"].iter().any(|start| name.starts_with(start))
                 || name.ends_with("-snippet")
         })
     }

@@ -8,6 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::model::{Header, Value, rule};
 use crate::gateway::Setup;
+use crate::oidc::provider::Provider;
 use crate::properties::client::USERS;
 use crate::properties::objects::{Namespace, Route, gateway_class, listeners, yaml};
 use crate::properties::pick;
@@ -28,6 +29,7 @@ pub const CACHE_KEYS: &[&str] =
 pub struct Cluster<'a> {
     pub servers: &'a Servers,
     pub issuer: Issuer,
+    pub provider: Provider,
     pub namespace: Namespace,
     pub gateway: Json,
     settings: Vec<String>,
@@ -65,7 +67,16 @@ impl<'a> Cluster<'a> {
         }
         let namespace = Namespace { name: "shop".into(), year: 2025 };
         let gateway = namespace.gateway("edge", &listeners(None, "Same"));
-        Self { servers, issuer: Issuer::start(), namespace, gateway, settings, has_global_login, headers }
+        Self {
+            servers,
+            issuer: Issuer::start(),
+            provider: Provider::start(),
+            namespace,
+            gateway,
+            settings,
+            has_global_login,
+            headers,
+        }
     }
 
     pub fn setup(&self, clients: &Authority) -> Setup {
@@ -80,6 +91,7 @@ impl<'a> Cluster<'a> {
             digest.annotate("enable-global-auth", "false").path("Prefix", "/", "public").object(),
             gateway_class(),
             self.gateway.clone(),
+            namespace.secret("oidc", Provider::secret("shop")),
             namespace.secret("digests", json!({"auth": format!("admin:staff:{DIGEST}")})),
             namespace.secret("keys", json!({"ann": API_KEY})),
             config_map("edge", json!({"X-Edge": "1", "X-Debug": ""})),

@@ -12,6 +12,8 @@ pub struct Site {
     pub filter: Option<Filter>,
     pub password: Option<Password>,
     pub login: Option<Login>,
+    /// Requires a login by OpenID Connect. `/enter` is another route that requires only this.
+    pub has_oidc: bool,
     pub certificates: Option<Certificates>,
     pub satisfy_any: bool,
     /// `/public` is another route with the same login service, which allows all clients for it.
@@ -81,6 +83,7 @@ pub struct Credentials {
     pub badge: bool,
     pub password: bool,
     pub session: bool,
+    pub oidc: bool,
     pub certificate: bool,
 }
 
@@ -170,16 +173,15 @@ impl Site {
         });
         let token = self.tokens.as_ref().map(|_| has.token);
         let password = self.password.map(|_| has.password);
+        let oidc = self.has_oidc.then_some(has.oidc && protocol != Protocol::Plain);
         let address = self.addresses.map(|_| has.address);
-        if !self.satisfy_any
-            || (api_key.is_none() && login.is_none() && token.is_none() && password.is_none())
-        {
-            let fails = [address, api_key, token, password, login].contains(&Some(false));
+        if !self.satisfy_any || [api_key, token, password, login, oidc] == [None; 5] {
+            let fails = [address, api_key, token, password, login, oidc].contains(&Some(false));
             return if fails { Expectation::Refuse } else { Expectation::Admit };
         }
         // A denylist only denies: an address that is not in it is no credential.
         let allowlist = address.filter(|_| self.addresses != Some(Addresses::Denylist));
-        if ![allowlist, api_key, token, password, login].contains(&Some(true)) {
+        if ![allowlist, api_key, token, password, login, oidc].contains(&Some(true)) {
             return Expectation::Refuse;
         }
         match (self.addresses, self.login) {

@@ -28,6 +28,7 @@ pub fn random(rng: &mut Rng, cluster: &Cluster, number: usize) -> Site {
         filter: None,
         password: None,
         login: None,
+        has_oidc: false,
         certificates: None,
         satisfy_any: false,
         has_public_page: false,
@@ -43,6 +44,7 @@ pub fn random(rng: &mut Rng, cluster: &Cluster, number: usize) -> Site {
     builder.restrictions();
     builder.tokens();
     builder.api_keys();
+    builder.oidc();
     builder.header_rules();
     builder.features();
     builder.finish()
@@ -290,6 +292,25 @@ impl Builder<'_> {
             .extend([Header { name: "x-subject", value, origin }, rule("x-team", "", origin)]);
         // The route of the public page has the same login service, but no such annotation.
         site.login_headers.extend((!site.has_public_page).then(|| rule("x-subject", "", origin)));
+    }
+
+    fn oidc(&mut self) {
+        self.site.has_oidc = one_in(self.rng, 4);
+        if !self.site.has_oidc {
+            return;
+        }
+        let mut entrance = self.sibling("enter", &self.site.host);
+        for (route, rules) in [(&mut self.route, "groups = staff"), (&mut entrance, "sub")] {
+            route.annotate("oidc-issuer", self.cluster.provider.issuer()).annotate("oidc-secret", "oidc");
+            route.annotate("oidc-allow", rules);
+        }
+        self.site.objects.push(entrance.path("Prefix", "/enter", "public").object());
+        let origin = "oidc-issuer";
+        let value = if self.site.satisfy_any { Value::Own } else { Value::Exactly("u1".into()) };
+        let absent = ["x-auth-request-email", "x-forwarded-user"].map(|name| rule(name, "", origin));
+        self.site.backend_headers.push(Header { name: "x-auth-request-user", value, origin });
+        self.site.backend_headers.extend(absent.clone());
+        self.site.login_headers.extend(absent);
     }
 
     fn header_rules(&mut self) {

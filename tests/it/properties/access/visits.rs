@@ -3,9 +3,11 @@
 use data_encoding::HEXLOWER;
 use fastrand::Rng;
 use md5::{Digest, Md5};
+use serde_json::json;
 
 use super::cluster::{API_KEY, DIGEST, DIGEST_HOST};
 use super::model::{Credentials, Expectation, Password, Site, Tokens, forged};
+use crate::oidc::provider::Provider;
 use crate::properties::client::{Certificate, Client, OFFICE, Outcome, PASSWORD, Probe, Protocol};
 use crate::properties::{one_in, pick};
 
@@ -39,8 +41,31 @@ const DISGUISED_PATHS: &[&str] = &[
     "/.well-known/acme-challenge/../../app/page",
 ];
 
-/// Strangers have a session for `other_host`.
-pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
+/// What strangers and users have got elsewhere.
+pub struct Known<'a> {
+    /// Strangers have a session for it.
+    pub other_host: &'a str,
+    /// The cookie of a login at the site, and those that are of no use there.
+    pub oidc: Option<(String, [String; 2])>,
+}
+
+/// Logs in at `site` as a member of `group`, and returns the cookie.
+pub fn log_in(client: &mut Client, provider: &Provider, site: &Site, group: &str) -> String {
+    let mut probe = Probe::new(Protocol::Http1, &site.host, "/enter");
+    (probe.peer.source, probe.peer.certificate) = (OFFICE, Some(Certificate::Trusted));
+    let mut send = |probe: &Probe| {
+        let response = client.send(probe).response.unwrap();
+        assert_eq!(response.status, 302, "{probe}: {}", response.text());
+        let cookie = response.field("set-cookie").unwrap().split(';').next().unwrap();
+        (response.field("location").unwrap().to_owned(), cookie.to_owned())
+    };
+    let (location, flow) = send(probe.field("sec-fetch-mode", "navigate"));
+    probe.path =
+        provider.authorize(&location, &json!({"groups": [group], "email": "unverified@shop.test"})).leak();
+    send(probe.field("cookie", flow)).1
+}
+
+pub fn random(rng: &mut Rng, site: &Site, known: &Known) -> Vec<Visit> {
     let stranger = Credentials::default();
     let user = Credentials {
         address: true,
@@ -49,23 +74,24 @@ pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
         token: true,
         password: true,
         session: true,
+        oidc: true,
         certificate: true,
     };
     let mut visits = Vec::new();
     // The language changes, so that cached refusals of the first strangers do not hide a leak to the later ones.
     for (has, language) in [(stranger, "de"), (user, "en"), (stranger, "en")] {
         for protocol in Protocol::ALL {
-            visits.push(visit(rng, site, other_host, has, protocol, language));
+            visits.push(visit(rng, site, known, has, protocol, language));
         }
     }
     for _ in 0..4 {
-        let [address, token, password, session, certificate] = [(); 5].map(|()| !one_in(rng, 3));
+        let [address, token, password, session, oidc, certificate] = [(); 6].map(|()| !one_in(rng, 3));
         let [api_key, badge] = [(); 2].map(|()| !one_in(rng, 3));
         let (has, protocol) = (
-            Credentials { address, api_key, badge, token, password, session, certificate },
+            Credentials { address, api_key, badge, token, password, session, oidc, certificate },
             pick(rng, &Protocol::ALL),
         );
-        visits.push(visit(rng, site, other_host, has, protocol, "en"));
+        visits.push(visit(rng, site, known, has, protocol, "en"));
     }
     if site.has_public_page {
         let first = &visits[0];
@@ -78,7 +104,7 @@ pub fn random(rng: &mut Rng, site: &Site, other_host: &str) -> Vec<Visit> {
 fn visit(
     rng: &mut Rng,
     site: &Site,
-    other_host: &str,
+    Known { other_host, oidc }: &Known,
     has: Credentials,
     protocol: Protocol,
     language: &str,
@@ -112,7 +138,11 @@ fn visit(
     }
     let mut cookies = vec![format!("lang={language}")];
     if has.session || rng.bool() {
-        cookies.push(format!("sid={}", if has.session { &site.host } else { other_host }));
+        cookies.push(format!("sid={}", if has.session { &site.host } else { *other_host }));
+    }
+    if let Some((valid, useless)) = oidc {
+        cookies.extend(if has.oidc { Some(valid) } else { useless.get(rng.usize(..3)) }.cloned());
+        probe.field("sec-fetch-mode", pick(rng, &["navigate", "cors"]));
     }
     // Browsers send each cookie in a field of its own over HTTP/2 and HTTP/3.
     for line in if protocol.is_http1() { vec![cookies.join("; ")] } else { cookies } {

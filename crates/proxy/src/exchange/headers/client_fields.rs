@@ -57,6 +57,11 @@ impl ClientFields {
         self.with(name, Some(&joined))
     }
 
+    /// Returns a copy with further fields.
+    pub fn and(&self, more: &[(HeaderName, HeaderValue)]) -> Self {
+        Self { is_proxied: self.is_proxied, ..Self::of([&self.fields, more].concat()) }
+    }
+
     pub fn is_https(&self) -> bool {
         self.fields.iter().any(|(name, value)| name == X_FORWARDED_PROTO && value == "https")
     }

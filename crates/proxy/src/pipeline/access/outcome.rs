@@ -4,6 +4,7 @@ use http::header::WWW_AUTHENTICATE;
 use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_telemetry::reasons::Reason;
 
+use crate::exchange::own_cookies::SetCookies;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::responses;
 
@@ -26,6 +27,8 @@ pub struct Challenge {
     pub lines: Vec<HeaderValue>,
     /// The login page.
     pub sign_in: Option<HeaderValue>,
+    /// For the redirect to that page.
+    pub cookies: Option<SetCookies>,
     /// For the log, if there is a better one than `Unauthorized`.
     pub reason: Option<Reason>,
     /// For the client, if it sent credentials and may learn their fault.
@@ -36,7 +39,11 @@ impl Challenge {
     /// `grpc` is the same as in [`responses::failure`]. gRPC clients cannot follow a redirect.
     pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         if let (Some(page), None) = (self.sign_in, grpc) {
-            return Refusal::ready(responses::redirect(StatusCode::FOUND, page), Reason::SignIn);
+            let redirect = responses::redirect(StatusCode::FOUND, page);
+            return Refusal::ready(
+                self.cookies.into_iter().fold(redirect, responses::with_cookies),
+                Reason::SignIn,
+            );
         }
         let message = self.fault.as_deref().unwrap_or("authentication required");
         let mut response = responses::failure(StatusCode::UNAUTHORIZED, message, grpc);
@@ -49,7 +56,9 @@ impl Challenge {
     /// Offers the client both ways to authenticate. The first rule that found a fault gives the reason.
     fn add(&mut self, next: Self) {
         self.lines.extend(next.lines);
-        self.sign_in = next.sign_in;
+        if next.sign_in.is_some() {
+            (self.sign_in, self.cookies) = (next.sign_in, next.cookies);
+        }
         if self.fault.is_none() {
             (self.reason, self.fault) = (next.reason, next.fault);
         }

@@ -5,7 +5,7 @@ mod facts;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, Entry, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
 use http_body::Body;
 use portcullis_base::names::canonical_host;
@@ -16,15 +16,16 @@ use portcullis_settings::snippets::variables::{Inherited, OwnerVariables};
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::redirects::RequestedUrl;
 
-use super::target::{CanonicalPath, authority_text, port};
+use super::target::{CanonicalPath, authority_text, port, set_target};
 use super::visitor::Visitor;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::request_id;
 use crate::exchange::original_target::OriginalTarget;
+use crate::exchange::own_cookies;
 use crate::pipeline::fields::{self, OutgoingFields};
 
-/// Everything that access rules and variables may read. Until it is admitted, only
-/// [`Self::apply_input_rules`] and the access rules themselves change it.
+/// Everything that access rules and variables may read. Until it is admitted, only the stage `route` and the access
+/// rules themselves change it.
 pub struct ClientRequest<'a> {
     head: &'a mut Request<RequestBody>,
     visitor: Visitor<'a>,
@@ -215,6 +216,26 @@ impl<'a> ClientRequest<'a> {
             Ok(options) if !options.is_empty() => _ = headers.insert(CONNECTION, options),
             _ => _ = headers.remove(CONNECTION),
         }
+    }
+
+    /// Leaves only the other cookies, and returns the field as it was.
+    pub fn take_own_cookies(&mut self) -> Option<HeaderValue> {
+        let Entry::Occupied(mut field) = self.head.headers_mut().entry(COOKIE) else { return None };
+        own_cookies::are_in(field.get()).then(|| match own_cookies::others(field.get()) {
+            Some(others) => field.insert(others),
+            None => field.remove(),
+        })
+    }
+
+    pub fn take_query(&mut self) -> String {
+        let query = self.uri().query().unwrap_or_default().to_owned();
+        let path = self.uri().path().parse().unwrap_or_default();
+        set_target(self.head, path);
+        query
+    }
+
+    pub fn remove_fields(&mut self, is_removed: impl Fn(&HeaderName) -> bool) {
+        fields::remove_all(self.head.headers_mut(), is_removed);
     }
 
     pub fn take_body(&mut self) -> RequestBody {

@@ -1,0 +1,90 @@
+//! The cookies of the gateway's login. No backend, snippet or log gets them.
+
+use std::iter;
+use std::sync::LazyLock;
+
+use http::HeaderValue;
+use memchr::memchr_iter;
+use memchr::memmem::Finder;
+
+/// Browsers accept such a cookie only over HTTPS and from the host itself, not from another one of its domain.
+pub const PREFIX: &str = "__Host-portcullis-";
+
+static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PREFIX));
+
+/// Whether a `Cookie` field may have one.
+pub fn are_in(field: &HeaderValue) -> bool {
+    FINDER.find(field.as_bytes()).is_some()
+}
+
+/// The cookies of the login in a `Cookie` field: the name after [`PREFIX`], and the value.
+pub fn of(field: &HeaderValue) -> impl Iterator<Item = (&[u8], &[u8])> {
+    pairs(field).filter_map(|pair| {
+        let pair = pair.strip_prefix(PREFIX.as_bytes())?;
+        let (name, value) = pair.split_at_checked(memchr::memchr(b'=', pair)?)?;
+        Some((name, value.get(1..)?))
+    })
+}
+
+/// The field with only the other cookies, if it has any.
+pub fn others(field: &HeaderValue) -> Option<HeaderValue> {
+    let mut kept = Vec::new();
+    for pair in pairs(field).filter(|pair| !pair.is_empty() && !pair.starts_with(PREFIX.as_bytes())) {
+        if kept.is_empty() {
+            kept.reserve(field.len());
+        } else {
+            kept.extend_from_slice(b"; ");
+        }
+        kept.extend_from_slice(pair);
+    }
+    if kept.is_empty() { None } else { HeaderValue::try_from(kept).ok() }
+}
+
+fn pairs(field: &HeaderValue) -> impl Iterator<Item = &[u8]> {
+    let (bytes, mut start) = (field.as_bytes(), 0);
+    memchr_iter(b';', bytes).chain(iter::once(bytes.len())).filter_map(move |end| {
+        let pair = bytes.get(start..end)?;
+        start = end + 1;
+        Some(pair.trim_ascii())
+    })
+}
+
+/// Extension of a response of the gateway: `Set-Cookie` lines that are added after header rules and the log have seen
+/// it.
+#[derive(Clone, Default)]
+pub struct SetCookies(pub Vec<HeaderValue>);
+
+impl SetCookies {
+    /// `name` follows [`PREFIX`]. A lifetime of 0 deletes the cookie.
+    pub fn add(&mut self, name: &str, value: &str, seconds: u64) {
+        let line =
+            format!("{PREFIX}{name}={value}; Max-Age={seconds}; Path=/; Secure; HttpOnly; SameSite=Lax");
+        self.0.extend(HeaderValue::try_from(line));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn each_cookie_is_either_taken_or_kept(
+            cookies in prop::collection::vec((any::<bool>(), "[a-z_-]{1,20}", "[a-z=]{0,9}", " {0,2}"), 0..6),
+        ) {
+            let written = cookies.iter().map(|(is_own, name, value, space)| {
+                format!("{space}{}{name}={value}", if *is_own { PREFIX } else { "" })
+            });
+            let field = HeaderValue::try_from(written.collect::<Vec<_>>().join(";")).unwrap();
+            let (own, other): (Vec<_>, Vec<_>) = cookies.iter().partition(|(is_own, ..)| *is_own);
+            let own: Vec<_> = own.iter().map(|(_, name, value, _)| (name.as_bytes(), value.as_bytes())).collect();
+            let other: Vec<_> = other.iter().map(|(_, name, value, _)| format!("{name}={value}")).collect();
+            prop_assert_eq!(are_in(&field), !own.is_empty());
+            prop_assert_eq!(of(&field).collect::<Vec<_>>(), own);
+            let kept = others(&field).map(|it| it.to_str().unwrap().to_owned());
+            prop_assert_eq!(kept, (!other.is_empty()).then(|| other.join("; ")));
+        }
+    }
+}

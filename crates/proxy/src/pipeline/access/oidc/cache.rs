@@ -1,0 +1,101 @@
+//! The sessions that a worker has opened, so that further requests need no decryption.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use ahash::AHashMap;
+use http::HeaderValue;
+use portcullis_snapshot::oidc::OidcClient;
+use portcullis_snapshot::oidc::seal::Seal;
+
+use super::session::{self, Session};
+use crate::exchange::headers::client_fields::ClientFields;
+
+/// Room for about 4,000 usual sessions. A full cache is emptied, which costs each of them one decryption.
+const CAPACITY: usize = 16 << 20;
+/// Estimate for the allocations of an entry, beyond its texts.
+const OVERHEAD: usize = 2800;
+
+#[derive(Default)]
+pub struct SessionCache {
+    /// By the sealed session. The hash is keyed, so the time of a lookup reveals nothing about other entries.
+    entries: RefCell<AHashMap<Box<[u8]>, Rc<OpenSession>>>,
+    size: Cell<usize>,
+}
+
+pub struct OpenSession {
+    pub(super) session: Session,
+    /// The argument and the result of the last [`Self::added_to`].
+    fields: Cell<Option<[Rc<ClientFields>; 2]>>,
+    /// With `host`, all that the decryption depended on.
+    seal: Seal,
+    host: Box<str>,
+}
+
+impl OpenSession {
+    /// The fields of a connection, and those about the user. Further requests of that connection reuse the result.
+    pub fn added_to(&self, about_client: &Rc<ClientFields>) -> Rc<ClientFields> {
+        let last = self.fields.take().filter(|[given, _]| Rc::ptr_eq(given, about_client));
+        let [given, all] =
+            last.unwrap_or_else(|| [about_client.clone(), Rc::new(about_client.and(&self.session.fields()))]);
+        self.fields.set(Some([given, all.clone()]));
+        all
+    }
+}
+
+impl SessionCache {
+    /// The session of `client` in a `Cookie` field. It may have expired.
+    pub fn open(&self, cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<Rc<OpenSession>> {
+        let (sealed, mut entries) = (session::sealed(cookies, client)?, self.entries.borrow_mut());
+        if let Some(known) =
+            entries.get(&*sealed).filter(|it| it.seal == client.sessions && *it.host == *host)
+        {
+            return Some(known.clone());
+        }
+        let session = Session::open(&sealed, client, host)?;
+        let values = session.claims.values().map(|values| 1 + values.len()).sum::<usize>();
+        let size = OVERHEAD + 4 * sealed.len() + 64 * values;
+        if self.size.get() + size > CAPACITY {
+            entries.clear();
+            self.size.set(0);
+        }
+        self.size.set(self.size.get() + size);
+        let (fields, seal) = (Cell::default(), client.sessions.clone());
+        let opened = Rc::new(OpenSession { session, fields, seal, host: host.into() });
+        entries.insert(sealed.into(), opened.clone());
+        Some(opened)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{HOST, login, returned};
+    use super::*;
+
+    fn cookie(client: &OidcClient, size: usize) -> HeaderValue {
+        let session = Session { user: [size, 0, 0, 0].map(|it| "a".repeat(it)), ..Session::default() };
+        returned(&session.cookies(client, HOST, 1).unwrap())
+    }
+
+    #[test]
+    fn an_entry_serves_only_its_keys_and_host() {
+        let (cache, client) = (SessionCache::default(), login("shop", "sub").client);
+        let cookie = cookie(&client, 10);
+        let first = cache.open(&cookie, &client, HOST).unwrap();
+        assert!(Rc::ptr_eq(&first, &cache.open(&cookie, &client, HOST).unwrap()));
+        assert!(cache.open(&cookie, &client, "other.test").is_none());
+        let rekeyed = OidcClient { sessions: login("blog", "sub").client.sessions, ..client };
+        assert!(cache.open(&cookie, &rekeyed, HOST).is_none());
+    }
+
+    #[test]
+    fn the_size_is_bounded() {
+        let (cache, client) = (SessionCache::default(), login("shop", "sub").client);
+        let open = || cache.open(&cookie(&client, 100), &client, HOST).unwrap();
+        open();
+        assert!(CAPACITY / cache.size.get() >= 4000);
+        cache.size.set(CAPACITY);
+        open();
+        assert_eq!(cache.entries.borrow().len(), 1);
+    }
+}

@@ -1,0 +1,164 @@
+//! A login between the redirect to the provider and the callback.
+//!
+//! It travels in `state`, so tabs do not overwrite each other. A small cookie ties it to its browser. All flows of a
+//! browser use the one that it already has, so these cookies do not pile up.
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::digest::{Digest, SHA256, digest};
+use aws_lc_rs::rand;
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
+use http::{HeaderValue, Uri};
+use portcullis_snapshot::oidc::OidcClient;
+
+use crate::exchange::own_cookies::{self, SetCookies};
+
+/// Seconds that a user has at the provider.
+const LIFETIME: u64 = 15 * 60;
+/// Providers limit the length of `state`.
+const MAX_TARGET: usize = 1024;
+/// Followed by a random suffix: tabs that open at the same time each get a cookie.
+const COOKIE: &str = "flow-";
+
+pub struct Flow {
+    started: u64,
+    /// The random part of PKCE and `nonce`.
+    secret: [u8; 32],
+    /// The hash of the cookie. Another namespace on the host can open its own flows, and must not learn the value.
+    browser: [u8; 32],
+    /// Path and query of the page that the user requested.
+    target: String,
+}
+
+impl Flow {
+    /// Adds the cookie of the browser to `new_cookies`.
+    pub fn start(
+        page: &Uri,
+        cookies: Option<&HeaderValue>,
+        new_cookies: &mut SetCookies,
+        now: u64,
+    ) -> Option<Self> {
+        let (name, value) = match browser_cookies(cookies).next() {
+            Some((name, value)) => (name.to_owned(), value.to_owned()),
+            None => {
+                (format!("{COOKIE}{}", HEXLOWER.encode(&random::<4>()?)), HEXLOWER.encode(&random::<16>()?))
+            }
+        };
+        new_cookies.add(&name, &value, LIFETIME);
+        let fits = |target: &&str| target.starts_with('/') && target.len() <= MAX_TARGET;
+        let targets = [page.path_and_query().map_or("", |it| it.as_str()), page.path()];
+        let target = targets.into_iter().find(fits).unwrap_or("/").into();
+        Some(Self {
+            started: now,
+            secret: random()?,
+            browser: hash(&value).as_ref().try_into().ok()?,
+            target,
+        })
+    }
+
+    /// The ID of the client, a dot, and the sealed flow.
+    pub fn state(&self, client: &OidcClient, host: &str) -> Option<String> {
+        let content = [&self.started.to_be_bytes()[..], &self.secret, &self.browser, self.target.as_bytes()];
+        Some(format!("{}.{}", client.id, client.flows.close(host, content.concat())?))
+    }
+
+    pub fn of_state(state: &str, client: &OidcClient, host: &str) -> Option<Self> {
+        let sealed = state.strip_prefix(&*client.id)?.strip_prefix('.')?;
+        let content = client.flows.open(host, sealed.as_bytes())?;
+        let (started, rest) = content.split_first_chunk()?;
+        let (secret, rest) = rest.split_first_chunk()?;
+        let (browser, target) = rest.split_first_chunk()?;
+        let target = str::from_utf8(target).ok()?.into();
+        Some(Self { started: u64::from_be_bytes(*started), secret: *secret, browser: *browser, target })
+    }
+
+    pub fn has_expired(&self, now: u64) -> bool {
+        now.saturating_sub(self.started) >= LIFETIME
+    }
+
+    pub fn is_of_browser(&self, cookies: Option<&HeaderValue>) -> bool {
+        browser_cookies(cookies)
+            .any(|(_, value)| verify_slices_are_equal(hash(value).as_ref(), &self.browser).is_ok())
+    }
+
+    /// The URL of the page. It is absolute, so that no path such as `//other.example` leaves the host.
+    pub fn page(&self, origin: &str) -> Option<HeaderValue> {
+        HeaderValue::try_from(format!("{origin}{}", self.target)).ok()
+    }
+
+    /// RFC 7636, section 4.1.
+    pub fn verifier(&self) -> String {
+        BASE64URL_NOPAD.encode(&self.secret)
+    }
+
+    pub fn challenge(&self) -> String {
+        BASE64URL_NOPAD.encode(hash(&self.verifier()).as_ref())
+    }
+
+    pub fn nonce(&self) -> String {
+        BASE64URL_NOPAD.encode(hash(&format!("nonce {}", self.verifier())).as_ref())
+    }
+}
+
+/// Only those of the form that [`Flow::start`] writes, because it sends them back.
+fn browser_cookies(cookies: Option<&HeaderValue>) -> impl Iterator<Item = (&str, &str)> {
+    let is_hex =
+        |text: &str, length| text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    cookies.into_iter().flat_map(own_cookies::of).filter_map(move |(name, value)| {
+        let (name, value) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
+        (is_hex(name.strip_prefix(COOKIE)?, 8) && is_hex(value, 32)).then_some((name, value))
+    })
+}
+
+fn hash(text: &str) -> Digest {
+    digest(&SHA256, text.as_bytes())
+}
+
+fn random<const N: usize>() -> Option<[u8; N]> {
+    let mut bytes = [0; N];
+    rand::fill(&mut bytes).ok().map(|()| bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{HOST, login, returned};
+    use super::*;
+
+    fn start(target: &str) -> (Flow, HeaderValue) {
+        let mut cookies = SetCookies::default();
+        (Flow::start(&target.parse().unwrap(), None, &mut cookies, 1000).unwrap(), returned(&cookies))
+    }
+
+    #[test]
+    fn a_flow_holds_for_its_client_host_browser_and_lifetime() {
+        let (own, other) = (login("shop", "sub").client, login("blog", "sub").client);
+        let (flow, cookie) = start("/a?b");
+        let state = flow.state(&own, HOST).unwrap();
+        assert!(Flow::of_state(&state, &own, "other.test").is_none());
+        assert!(Flow::of_state(&state.replace(&*own.id, &other.id), &other, HOST).is_none());
+        let opened = Flow::of_state(&state, &own, HOST).unwrap();
+        assert_eq!((opened.verifier(), opened.nonce()), (flow.verifier(), flow.nonce()));
+        assert_eq!(
+            [Some(&cookie), Some(&start("/").1), None].map(|it| opened.is_of_browser(it)),
+            [true, false, false]
+        );
+        assert_eq!(
+            [0, 999 + LIFETIME, 1000 + LIFETIME].map(|now| opened.has_expired(now)),
+            [false, false, true]
+        );
+    }
+
+    #[test]
+    fn the_page_is_on_the_host_and_of_limited_length() {
+        let longest = format!("/a?{}", "b".repeat(MAX_TARGET - 3));
+        for (target, page) in [
+            ("//other.test/a", "//other.test/a"),
+            ("/\\other.test", "/\\other.test"),
+            ("*", "/"),
+            (&*longest, &*longest),
+            (&format!("{longest}b"), "/a"),
+            (&"/a".repeat(MAX_TARGET), "/"),
+        ] {
+            assert_eq!(start(target).0.page("https://a.test").unwrap(), format!("https://a.test{page}"));
+        }
+    }
+}

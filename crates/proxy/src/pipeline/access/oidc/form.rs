@@ -1,0 +1,54 @@
+//! `application/x-www-form-urlencoded`, in queries and bodies (RFC 6749, appendix B).
+
+use http::HeaderValue;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+pub fn escaped(text: &str) -> String {
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+pub fn encode(parameters: &[(&str, &str)]) -> String {
+    parameters.iter().map(|(name, value)| format!("{name}={}", escaped(value))).collect::<Vec<_>>().join("&")
+}
+
+/// An endpoint keeps its own query (RFC 6749, section 3.1).
+pub fn url(endpoint: &str, parameters: &[(&str, &str)]) -> Option<HeaderValue> {
+    let separator = if endpoint.contains('?') { '&' } else { '?' };
+    HeaderValue::try_from(format!("{endpoint}{separator}{}", encode(parameters))).ok()
+}
+
+/// The value of a parameter. One that is repeated or not UTF-8 is empty, which no check accepts.
+pub fn parameter(query: &str, name: &str) -> Option<String> {
+    let mut values = query.split('&').filter_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+    let value = values.next()?.replace('+', " ");
+    let value = percent_decode_str(&value).decode_utf8().ok().filter(|_| values.next().is_none());
+    Some(value.unwrap_or_default().into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn ambiguous_parameters_are_empty() {
+        let value = |name| parameter("a=1&ab=x+y%2B&a=1&c=%ff", name);
+        assert_eq!(
+            ["a", "ab", "b", "c"].map(value),
+            [Some(""), Some("x y+"), None, Some("")].map(|it| it.map(String::from))
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn values_survive_a_url(code: String, state: String) {
+            let url = url("https://id.test/auth?realm=a", &[("code", &code), ("state", &state)]).unwrap();
+            let (_, query) = url.to_str().unwrap().split_once('?').unwrap();
+            let values = ["realm", "code", "state"].map(|name| parameter(query, name).unwrap());
+            prop_assert_eq!(values, ["a".into(), code, state]);
+        }
+    }
+}

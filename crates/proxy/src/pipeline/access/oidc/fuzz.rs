@@ -1,0 +1,26 @@
+//! The fuzz target for what a browser sends to a login (feature `testing`).
+
+use http::{HeaderValue, Uri};
+
+use super::cache::SessionCache;
+use super::flow::Flow;
+use super::testing::{HOST, login, returned};
+use super::{form, session};
+use crate::exchange::own_cookies::{self, SetCookies};
+
+/// A `Cookie` field or the query of a callback, with `ID` for that of the client. Nothing opens without the key, no
+/// cookie of the login is left for the backend, and any browser can start a flow.
+pub fn login_request(bytes: &[u8]) {
+    let client = login("shop", "sub").client;
+    let text = String::from_utf8_lossy(bytes).replace("ID", &client.id);
+    assert!(
+        form::parameter(&text, "state").and_then(|state| Flow::of_state(&state, &client, HOST)).is_none()
+    );
+    let Ok(cookies) = HeaderValue::try_from(text) else { return };
+    assert!(SessionCache::default().open(&cookies, &client, HOST).is_none());
+    assert!(own_cookies::others(&cookies).is_none_or(|others| own_cookies::of(&others).next().is_none()));
+    session::deletion(Some(&cookies));
+    let mut new_cookies = SetCookies::default();
+    let flow = Flow::start(&Uri::default(), Some(&cookies), &mut new_cookies, 0).expect("a flow");
+    assert!(flow.is_of_browser(Some(&returned(&new_cookies))));
+}

@@ -1,0 +1,38 @@
+//! Logins and cookies for tests (feature `testing`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::HeaderValue;
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::oidc::{Condition, Credentials, OidcClient, OidcLogin};
+use portcullis_snapshot::providers::{KeySource, Provider};
+use portcullis_tokens::rules::ClaimRules;
+
+use crate::exchange::own_cookies::SetCookies;
+
+pub const HOST: &str = "shop.test";
+
+/// With a lifetime of an hour.
+pub fn login(namespace: &str, rules: &str) -> OidcLogin {
+    let (issuer, keys) = ("https://id.test", KeySource::Discovery);
+    let provider =
+        Provider { issuer: issuer.into(), namespace: namespace.into(), id: issuer.into(), keys, tls: None };
+    let credentials = Credentials {
+        client_id: "web".into(),
+        client_secret: String::new().into(),
+        cookie_secrets: vec![vec![7; 32].into()],
+    };
+    let secret = ObjectName::new(namespace, "login");
+    OidcLogin {
+        client: OidcClient::new(&secret, Arc::new(credentials), Arc::new(provider), "openid".into(), None),
+        conditions: Condition::all(&ClaimRules::parse(rules).expect("valid rules")),
+        lifetime: Duration::from_secs(3600),
+    }
+}
+
+/// The `Cookie` field that a browser sends after it has got `cookies`.
+pub fn returned(cookies: &SetCookies) -> HeaderValue {
+    let pairs = cookies.0.iter().filter_map(|line| line.as_bytes().split(|byte| *byte == b';').next());
+    HeaderValue::try_from(pairs.collect::<Vec<_>>().join(&b"; "[..])).expect("valid cookies")
+}

@@ -1,0 +1,162 @@
+//! What a session keeps of the claims of a user: the fields for backends, and what the rules of the host name.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use portcullis_base::work;
+use portcullis_snapshot::oidc::{Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin};
+use portcullis_tokens::claims::Claims;
+use serde_json::Value;
+
+use super::session::Session;
+
+const EMAIL_VERIFIED: &str = "email_verified";
+/// Work units for comparing one value of a claim with a condition.
+const VALUE_COST: usize = 100;
+
+/// Whether the ID token lacks a claim that the UserInfo endpoint may have. `logins` are those that share the session.
+pub fn is_incomplete(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>]) -> bool {
+    let named = conditions(logins).filter(|it| *it.name != *EMAIL_DOMAIN).map(Condition::claim);
+    claims.text(EMAIL).is_none() || named.chain(&client.passed_groups).any(|name| claims.get(name).is_none())
+}
+
+/// Adds the claims of a UserInfo response. `None` if it is about another user (OpenID Connect Core, section 5.3.2).
+pub fn completed(claims: &Claims, info: &Claims) -> Option<Claims> {
+    if claims.text("sub")? != info.text("sub")? {
+        return None;
+    }
+    let mut all = info.as_map().clone();
+    all.extend(claims.as_map().clone());
+    // An address and its verification come from the same source.
+    let source = if claims.text(EMAIL).is_some() { claims } else { info };
+    all.remove(EMAIL_VERIFIED);
+    all.extend(source.as_map().get(EMAIL_VERIFIED).map(|it| (EMAIL_VERIFIED.to_owned(), it.clone())));
+    Some(all.into())
+}
+
+/// `None` without a `sub` that a header field can carry.
+pub fn session(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>], now: u64) -> Option<Session> {
+    let address = verified_address(claims);
+    let mut session = Session { started: now, ..Session::default() };
+    for condition in conditions(logins) {
+        let of_address =
+            |part: Option<&str>| part.map(|it| Cow::Owned(it.to_ascii_lowercase())).into_iter().collect();
+        let values: Vec<_> = match &*condition.name {
+            EMAIL => of_address(address.map(|(address, _)| address)),
+            EMAIL_DOMAIN => of_address(address.map(|(_, domain)| domain)),
+            _ => claims.values(condition.claim()),
+        };
+        if !work::spend(VALUE_COST * values.len()) {
+            return None;
+        }
+        let named: Vec<_> = values.iter().filter(|it| condition.names(it)).map(|it| it.to_string()).collect();
+        if !named.is_empty() || (condition.accepts_any() && !values.is_empty()) {
+            session.claims.entry(condition.name.to_string()).or_default().extend(named);
+        }
+    }
+    let mut groups: Vec<Cow<'_, str>> = match &client.passed_groups {
+        Some(claim) => claims.values(claim),
+        None => session.claims.get("groups").into_iter().flatten().map(|it| it.as_str().into()).collect(),
+    };
+    groups.retain(|group| is_field_value(group));
+    // A backend would read a name with a comma as two groups.
+    let groups: Vec<_> = groups.iter().map(|group| group.replace(',', "%2C")).collect();
+    let text = |name| claims.text(name).filter(|it| is_field_value(it));
+    let (address, name) =
+        (address.map_or("", |(address, _)| address), text("preferred_username").unwrap_or_default());
+    session.user = [text("sub")?.into(), address.into(), name.into(), groups.join(",")];
+    Some(session)
+}
+
+fn conditions(logins: &[Arc<OidcLogin>]) -> impl Iterator<Item = &Condition> {
+    logins.iter().flat_map(|login| &login.conditions)
+}
+
+/// The e-mail address and its domain, if the provider has verified it and no parser could find another domain in it.
+fn verified_address(claims: &Claims) -> Option<(&str, &str)> {
+    // Some providers send the text.
+    let is_true = |value: &Value| *value == true || *value == "true";
+    let address = claims.text(EMAIL).filter(|_| claims.as_map().get(EMAIL_VERIFIED).is_some_and(is_true))?;
+    let (local, domain) = address.split_once('@')?;
+    let is_plain = |part: &str| {
+        is_field_value(part) && !part.contains(|it: char| it.is_whitespace() || "@\"(),:;<>[\\]".contains(it))
+    };
+    (is_plain(local) && is_plain(domain)).then_some((address, domain))
+}
+
+/// Whether a backend reads exactly this text from a header field.
+fn is_field_value(text: &str) -> bool {
+    !text.is_empty() && text.trim() == text && !text.contains(char::is_control)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::session::Verdict;
+    use super::super::testing::login;
+    use super::*;
+
+    fn claims(json: &Value) -> Claims {
+        Claims::from_json(json.to_string().as_bytes()).unwrap()
+    }
+
+    fn is_allowed(rules: &str, claims: &Claims) -> bool {
+        let login = Arc::new(login("shop", rules));
+        let session = session(claims, &login.client, std::slice::from_ref(&login), 0).unwrap();
+        session.verdict(&login, 0) == Verdict::Allowed
+    }
+
+    #[test]
+    fn only_a_verified_and_unambiguous_address_has_a_domain() {
+        for (email, verified, passes) in [
+            ("ann@shop.test", json!(true), true),
+            ("Ann@SHOP.test", json!("true"), true),
+            ("ann@shop.test", json!(false), false),
+            ("ann@shop.test", json!(null), false),
+            ("ann@other.test@shop.test", json!(true), false),
+            ("ann@shop.test@other.test", json!(true), false),
+            ("\"ann@other.test\"@shop.test", json!(true), false),
+            ("eve,ann@shop.test", json!(true), false),
+            ("ann@shop.test\n", json!(true), false),
+            ("ann@myshop.test", json!(true), false),
+            ("ann@a.shop.test", json!(true), false),
+            ("@shop.test", json!(true), false),
+        ] {
+            let user =
+                json!({"sub": "1", "email": email, "email_verified": verified, "email_domain": "shop.test"});
+            for rules in ["email_domain = Shop.test", "email = ann@shop.test"] {
+                assert_eq!(is_allowed(rules, &claims(&user)), passes, "{rules}: {user}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_session_has_only_what_the_rules_of_the_host_name() {
+        let groups: Vec<_> = (0..100).map(|it| format!("g{it}")).chain(["x,admins".into()]).collect();
+        let user = json!({"sub": "1", "groups": groups, "org": {"plan": "gold"}, "phone": "123", "age": 40});
+        let rules = ["groups = g7 or admins", "groups = g42 or \"x,admins\", org.plan = gold", "age, team"];
+        let logins = rules.map(|rules| Arc::new(login("shop", rules)));
+        let session = session(&claims(&user), &logins[0].client, &logins, 5).unwrap();
+        let kept = json!({"age": [], "groups": ["g42", "g7", "x,admins"], "org.plan": ["gold"]});
+        assert_eq!(json!(session), json!({"t": 5, "u": ["1", "", "", "g42,g7,x%2Cadmins"], "c": kept}));
+    }
+
+    #[test]
+    fn a_subject_must_fit_into_a_field() {
+        let client = login("shop", "sub").client;
+        for subject in [json!(null), json!(""), json!(" ann"), json!("ann\r\nx: y")] {
+            assert!(session(&claims(&json!({"sub": subject})), &client, &[], 0).is_none(), "{subject}");
+        }
+    }
+
+    #[test]
+    fn userinfo_completes_the_same_user() {
+        let info = claims(&json!({"sub": "1", "email": "ann@shop.test", "email_verified": true}));
+        let passes =
+            |token| Some(is_allowed("email_domain = shop.test", &completed(&claims(&token), &info)?));
+        assert_eq!(passes(json!({"sub": "1"})), Some(true));
+        assert_eq!(passes(json!({"sub": "1", "email": "boss@shop.test"})), Some(false));
+        assert_eq!(passes(json!({"sub": "2"})), None);
+    }
+}

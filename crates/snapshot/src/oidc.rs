@@ -1,0 +1,144 @@
+//! Login by OpenID Connect: the gateway as the client of a provider (`docs/adr/0057-login-without-a-store.md`).
+
+pub mod seal;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use http::HeaderName;
+use portcullis_base::names::object::ObjectName;
+use portcullis_tokens::claims::ClaimName;
+use portcullis_tokens::rules::{ClaimRule, ClaimRules};
+use zeroize::Zeroizing;
+
+use self::seal::Seal;
+use super::providers::Provider;
+
+/// The path of the redirect URI, on every host with a login.
+pub const CALLBACK_PATH: &str = "/.portcullis/callback";
+pub const LOGOUT_PATH: &str = "/.portcullis/logout";
+
+/// In rules, both stand for a verified address, and are compared without regard to case.
+pub const EMAIL: &str = "email";
+pub const EMAIL_DOMAIN: &str = "email_domain";
+
+/// The fields in which oauth2-proxy describes a user. The gateway sets the first four, and no client may send any.
+pub static USER_FIELDS: [HeaderName; 8] = [
+    HeaderName::from_static("x-auth-request-user"),
+    HeaderName::from_static("x-auth-request-email"),
+    HeaderName::from_static("x-auth-request-preferred-username"),
+    HeaderName::from_static("x-auth-request-groups"),
+    HeaderName::from_static("x-forwarded-user"),
+    HeaderName::from_static("x-forwarded-email"),
+    HeaderName::from_static("x-forwarded-preferred-username"),
+    HeaderName::from_static("x-forwarded-groups"),
+];
+
+/// The login that a route requires.
+#[derive(Debug, PartialEq)]
+pub struct OidcLogin {
+    pub client: OidcClient,
+    /// A user must meet all.
+    pub conditions: Box<[Condition]>,
+    /// From the login; requests do not extend it.
+    pub lifetime: Duration,
+}
+
+/// Routes of a host whose clients have the same `id` share a session.
+#[derive(Debug, PartialEq)]
+pub struct OidcClient {
+    /// In the name of the cookie and in `state`.
+    pub id: Box<str>,
+    pub provider: Arc<Provider>,
+    pub credentials: Arc<Credentials>,
+    /// Separated by spaces, with `openid`.
+    pub scopes: Box<str>,
+    /// The claim of which the backend gets all values as groups.
+    pub passed_groups: Option<ClaimName>,
+    pub sessions: Seal,
+    pub flows: Seal,
+}
+
+/// The content of `oidc-secret`.
+#[derive(PartialEq, Eq)]
+pub struct Credentials {
+    pub client_id: Box<str>,
+    pub client_secret: Zeroizing<String>,
+    /// The current one, then the previous one.
+    pub cookie_secrets: Vec<Zeroizing<Vec<u8>>>,
+}
+
+/// One rule of `oidc-allow`.
+#[derive(Debug, PartialEq)]
+pub struct Condition {
+    /// With sorted values.
+    rule: ClaimRule,
+    /// The claim as text.
+    pub name: Box<str>,
+}
+
+impl OidcClient {
+    /// `secret` is the name of the Secret with `credentials`.
+    pub fn new(
+        secret: &ObjectName,
+        credentials: Arc<Credentials>,
+        provider: Arc<Provider>,
+        scopes: Box<str>,
+        passed_groups: Option<ClaimName>,
+    ) -> Self {
+        let groups = passed_groups.as_ref().map(ToString::to_string).unwrap_or_default();
+        let parts: [&str; 6] =
+            [&secret.namespace, &secret.name, &provider.issuer, &credentials.client_id, &scopes, &groups];
+        let mut digest = Context::new(&SHA256);
+        for part in parts {
+            digest.update(&(part.len() as u64).to_be_bytes());
+            digest.update(part.as_bytes());
+        }
+        let digest = digest.finish();
+        let id: String = digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let [sessions, flows] = [&b"session"[..], b"flow"]
+            .map(|purpose| Seal::new(&credentials.cookie_secrets, &[digest.as_ref(), purpose].concat()));
+        Self { id: id.into(), provider, credentials, scopes, passed_groups, sessions, flows }
+    }
+}
+
+impl Condition {
+    pub fn all(rules: &ClaimRules) -> Box<[Self]> {
+        let conditions = rules.0.iter().map(|rule| {
+            let (name, mut any_of) = (rule.name.to_string(), rule.any_of.clone());
+            if name == EMAIL || name == EMAIL_DOMAIN {
+                any_of.iter_mut().for_each(|value| value.make_ascii_lowercase());
+            }
+            any_of.sort_unstable();
+            Self { rule: ClaimRule { name: rule.name.clone(), any_of }, name: name.into() }
+        });
+        conditions.collect()
+    }
+
+    pub fn claim(&self) -> &ClaimName {
+        &self.rule.name
+    }
+
+    pub fn accepts_any(&self) -> bool {
+        self.rule.any_of.is_empty()
+    }
+
+    pub fn names(&self, value: &str) -> bool {
+        self.rule.any_of.binary_search_by(|named| (**named).cmp(value)).is_ok()
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.rule.fmt(f)
+    }
+}
+
+/// Without secret data.
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").field("client_id", &self.client_id).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,50 @@
+//! The credentials of an OpenID Connect client, under the keys of oauth2-proxy's Secret.
+
+use std::sync::Arc;
+
+use portcullis_snapshot::oidc::Credentials;
+use zeroize::Zeroizing;
+
+const COOKIE_SECRET: &str = "cookie-secret";
+const PREVIOUS_COOKIE_SECRET: &str = "previous-cookie-secret";
+const MIN_COOKIE_SECRET: usize = 32;
+
+/// Continues "Secret NAME".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CredentialsError {
+    #[error("has no text in the key {0}: it needs client-id, client-secret and cookie-secret")]
+    Missing(&'static str),
+    #[error("needs at least {MIN_COOKIE_SECRET} random bytes in the key {0}, as from `openssl rand -hex 32`")]
+    Weak(&'static str),
+}
+
+/// `None` for a Secret without `client-id`, which has another purpose.
+pub(super) fn decode(
+    mut value: impl FnMut(&'static str) -> Option<Zeroizing<Vec<u8>>>,
+) -> Option<Result<Arc<Credentials>, CredentialsError>> {
+    value("client-id")?;
+    Some(credentials(value).map(Arc::new))
+}
+
+/// Values from files often end with a line break.
+fn credentials(
+    mut value: impl FnMut(&'static str) -> Option<Zeroizing<Vec<u8>>>,
+) -> Result<Credentials, CredentialsError> {
+    let mut text = |key| {
+        let text =
+            value(key).and_then(|it| Some(Zeroizing::new(str::from_utf8(&it).ok()?.trim().to_owned())));
+        text.filter(|text| !text.is_empty()).ok_or(CredentialsError::Missing(key))
+    };
+    let (client_id, client_secret) = (text("client-id")?.as_str().into(), text("client-secret")?);
+    let mut cookie_secrets = Vec::new();
+    for key in [COOKIE_SECRET, PREVIOUS_COOKIE_SECRET] {
+        match value(key).unwrap_or_default() {
+            secret if secret.trim_ascii().len() >= MIN_COOKIE_SECRET => {
+                cookie_secrets.push(Zeroizing::new(secret.trim_ascii().to_vec()));
+            }
+            secret if secret.is_empty() && key == PREVIOUS_COOKIE_SECRET => {}
+            _ => return Err(CredentialsError::Weak(key)),
+        }
+    }
+    Ok(Credentials { client_id, client_secret, cookie_secrets })
+}

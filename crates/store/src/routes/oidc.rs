@@ -1,0 +1,23 @@
+//! The annotations for a login by OpenID Connect. `compile` reports those that are missing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_tokens::claims::ClaimName;
+use portcullis_tokens::rules::ClaimRules;
+
+use super::references::SecretNameError;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedOidc {
+    /// With the namespace of the object.
+    pub issuer: Option<(Box<str>, Arc<str>)>,
+    pub secret: Option<ObjectName>,
+    pub rules: Option<ClaimRules>,
+    /// Sorted, with `openid`.
+    pub scopes: Option<Box<str>>,
+    pub lifetime: Option<Duration>,
+    pub passed_groups: Option<ClaimName>,
+    pub ca_secret: Option<Result<ObjectName, SecretNameError>>,
+}

@@ -1,0 +1,85 @@
+//! The flags for a login by OpenID Connect, as annotations and a Secret.
+
+use std::fs;
+use std::path::PathBuf;
+
+use clap::Args;
+use data_encoding::HEXLOWER;
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_store::annotations::{self, AnnotationOptions, OWN_PREFIX};
+use serde_json::json;
+
+const SECRET: &str = "login";
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Login")]
+pub struct LoginArgs {
+    /// Require a login at this OpenID Connect provider
+    #[arg(long, value_name = "URL", requires_all = ["oidc_client_id", "oidc_client_secret_file", "oidc_allow"])]
+    oidc_issuer: Option<String>,
+    /// ID of the client at the provider
+    #[arg(long, value_name = "ID", requires = "oidc_issuer")]
+    oidc_client_id: Option<String>,
+    /// File with the secret of the client
+    #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
+    oidc_client_secret_file: Option<PathBuf>,
+    /// Allowed users, such as 'email_domain = example.com' or 'groups = admins or staff'
+    #[arg(long, value_name = "RULES", requires = "oidc_issuer")]
+    oidc_allow: Option<String>,
+    /// Scopes besides openid [default: email profile]
+    #[arg(long, value_name = "SCOPES", requires = "oidc_issuer")]
+    oidc_scopes: Option<String>,
+}
+
+pub struct Login {
+    pub annotations: Vec<(&'static str, String)>,
+    /// A YAML document.
+    pub secret: String,
+}
+
+impl LoginArgs {
+    pub fn read(&self) -> Result<Option<Login>, String> {
+        let (Some(id), Some(file)) = (&self.oidc_client_id, &self.oidc_client_secret_file) else {
+            return Ok(None);
+        };
+        let given = [
+            ("oidc-issuer", self.oidc_issuer.as_deref()),
+            ("oidc-secret", Some(SECRET)),
+            ("oidc-allow", self.oidc_allow.as_deref()),
+            ("oidc-scopes", self.oidc_scopes.as_deref()),
+        ];
+        let annotations: Vec<_> =
+            given.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).collect();
+        annotations.iter().try_for_each(|(name, value)| check(name, value))?;
+        let secret =
+            fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        if id.trim().is_empty() || secret.trim().is_empty() {
+            return Err(format!("--oidc-client-id and {} must not be empty", file.display()));
+        }
+        let mut key = [0; 32];
+        aws_lc_rs::rand::fill(&mut key).map_err(|_| "cannot generate a cookie secret")?;
+        let data = [
+            ("client-id", id.as_str()),
+            ("client-secret", secret.trim()),
+            ("cookie-secret", &HEXLOWER.encode(&key)),
+        ];
+        let data = data.map(|(name, value)| format!("  {name}: {}\n", json!(value))).concat();
+        let secret =
+            format!("apiVersion: v1\nkind: Secret\nmetadata:\n  name: {SECRET}\nstringData:\n{data}");
+        Ok(Some(Login { annotations, secret }))
+    }
+}
+
+/// Each flag has the name of its annotation.
+fn check(name: &str, value: &str) -> Result<(), String> {
+    let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("default", "site"));
+    // An empty annotation would count as not set.
+    let given = [(format!("{OWN_PREFIX}/{name}"), format!("{value} "))].into();
+    if annotations::read(&object, &given, &AnnotationOptions::default(), &[]).diagnostics.is_empty() {
+        return Ok(());
+    }
+    let expects = annotations::rows().find(|row| row.name == name).map_or("valid", |row| row.expects);
+    Err(format!("--{name} must be {expects}"))
+}
