@@ -53,7 +53,10 @@ impl Control {
         if self.handover.serving {
             let (snapshot, report) = (self.workers.shared.load(), self.compiled.report.clone());
             let inventory = self.admin.inventory.clone();
-            let configuration = Configuration::new(snapshot, report, inventory, diagnostics.clone());
+            let configuration = Configuration {
+                providers: Some(self.workers.providers.clone()),
+                ..Configuration::new(snapshot, report, inventory, diagnostics.clone())
+            };
             self.admin.monitor.configure(configuration, std::mem::take(&mut self.admin.affected));
         }
         let view = Arc::new(View {

@@ -43,10 +43,19 @@ pub(super) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKey
     let name = stated.secret.clone().ok_or(ApiKeyError::NoName)?.map_err(ApiKeyError::Name)?;
     let Some(secret) = store.secret(&name) else { return Err(ApiKeyError::NotFound(name)) };
     let keys = secret.users.as_ref().map(|lists| lists.api_keys.clone()).filter(|keys| !keys.is_empty());
+    let (field, name_field) = fields(stated);
     Ok(Arc::new(ApiKeyAuth {
         keys: keys.ok_or_else(|| ApiKeyError::NoKeys(name.clone()))?,
         secret: name,
-        field: stated.field.clone().unwrap_or(HeaderName::from_static("x-api-key")),
-        name_field: stated.name_field.clone().unwrap_or(HeaderName::from_static("x-api-key-name")),
+        field,
+        name_field,
     }))
+}
+
+/// The request fields for the key and for its name.
+pub(super) fn fields(stated: &StatedApiKey) -> (HeaderName, HeaderName) {
+    (
+        stated.field.clone().unwrap_or(HeaderName::from_static("x-api-key")),
+        stated.name_field.clone().unwrap_or(HeaderName::from_static("x-api-key-name")),
+    )
 }

@@ -26,6 +26,7 @@ use portcullis_snapshot::clusters::ClusterMap;
 use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::paths::{PathMap, PathMatch};
 use portcullis_snapshot::redirects::{Location, Redirect};
+use portcullis_snapshot::reserved_fields::Reservation;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Store, annotations};
 use portcullis_tls::policy::TlsPolicy;
@@ -35,6 +36,7 @@ use super::client_auth::ClientAuths;
 use super::derived::Identity;
 use super::host_wide::HostWide;
 use super::ownership::CONTESTED;
+use super::reserved_fields;
 use super::residents::Residents;
 use claims::{Claimed, PathClaim, PathClaims, guests};
 use paths::Patterns;
@@ -58,6 +60,7 @@ pub(super) struct Hosts<'a> {
 pub(super) struct CompiledHost {
     /// `None` if no object has rules for it.
     pub host: Option<Arc<Host>>,
+    pub reserved: Vec<Reservation>,
     pub found: Vec<Diagnostic>,
     /// When to compile it again although nothing changed, in seconds since the Unix epoch.
     pub recheck_at: Option<i64>,
@@ -99,7 +102,7 @@ impl<'a> Hosts<'a> {
         let _mark = largest.map(|set| mark(set.owner.kind, set.name(), blame));
         let mut compiled = match self.refused_host(&residents, clusters, previous) {
             None => self.merge(&residents, clusters, previous),
-            host => CompiledHost { host, found: Vec::new(), recheck_at: None },
+            host => CompiledHost { host, reserved: Vec::new(), found: Vec::new(), recheck_at: None },
         };
         if residents.origin.is_some() {
             // Diagnostics about the routes of an alias belong to the host itself.
@@ -151,7 +154,7 @@ impl<'a> Hosts<'a> {
         // A host without paths still exists: its requests get 404, not the routes of a wildcard.
         let is_declared = *pattern != HostPattern::Any && !residents.sets.is_empty();
         let Some(ownership) = residents.ownership().filter(|_| is_declared || !claims.is_empty()) else {
-            return CompiledHost { host: None, found, recheck_at: None };
+            return CompiledHost { host: None, reserved: Vec::new(), found, recheck_at: None };
         };
         let context =
             ClientAuths { store: self.store, settings: self.settings, tls: &self.tls, now: self.now };
@@ -186,6 +189,7 @@ impl<'a> Hosts<'a> {
         host.passthrough = self.passthrough(&host, residents, &mut found);
         CompiledHost {
             host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
+            reserved: reserved_fields::of(residents.sets.iter().map(|set| (&set.owner, &*set.effects))),
             found,
             recheck_at,
         }

@@ -31,6 +31,7 @@ pub mod policies;
 mod providers;
 mod rechecks;
 pub mod report;
+mod reserved_fields;
 mod residents;
 mod revocation;
 mod scope;
@@ -56,6 +57,7 @@ use portcullis_certs::map::Certificate;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::reserved_fields::ReservedFields;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::RouteDefaults;
@@ -346,6 +348,8 @@ impl Compiled {
         if !same(&before, &after.host) {
             self.snapshot.hosts.set(pattern, after.host);
         }
+        let ReservedFields { of_ingresses, hosts, .. } = &mut self.snapshot.reserved_fields;
+        reserved_fields::set(of_ingresses, hosts, pattern, after.reserved);
         let subject = Subject::Host(pattern.clone());
         self.report.set(subject.clone(), after.found);
         self.rechecks.set(subject, after.recheck_at);

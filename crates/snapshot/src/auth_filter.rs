@@ -48,6 +48,13 @@ pub enum FieldEdit {
     Remove(HeaderName),
 }
 
+impl FieldEdit {
+    pub fn name(&self) -> &HeaderName {
+        let (Self::Set(name, _) | Self::Add(name, _) | Self::Remove(name)) = self;
+        name
+    }
+}
+
 impl AuthFilter {
     /// The request fields that only the Service may set, as far as they are known in advance.
     pub fn response_fields(&self) -> &[HeaderName] {

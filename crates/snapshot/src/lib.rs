@@ -40,6 +40,7 @@ pub mod paths;
 pub mod policies;
 pub mod providers;
 pub mod redirects;
+pub mod reserved_fields;
 pub mod retries;
 pub mod rewrites;
 mod route_facts;
@@ -75,6 +76,7 @@ use gateways::{Gateways, UdpListeners};
 use hosts::{Host, HostMap};
 use mesh_services::MeshServices;
 pub use portcullis_base::shared_map::SharedMap;
+use reserved_fields::ReservedFields;
 use streams::Streams;
 use traces::TraceOptions;
 use workloads::Workloads;
@@ -94,6 +96,7 @@ pub struct Snapshot {
     pub udp_listeners: Arc<UdpListeners>,
     /// An object has a login by OpenID Connect, so requests can have its cookies.
     pub has_logins: bool,
+    pub reserved_fields: ReservedFields,
     pub clusters: ClusterMap,
     pub streams: Arc<Streams>,
     /// The addresses at which clients reach the gateway through a Service or a load balancer.
@@ -133,6 +136,7 @@ impl Snapshot {
             gateways: Arc::default(),
             udp_listeners: Arc::default(),
             has_logins: false,
+            reserved_fields: ReservedFields::default(),
             clusters: ClusterMap::default(),
             streams: Arc::default(),
             published: Arc::default(),

@@ -14,7 +14,7 @@ use portcullis_tls::client::ClientTls;
 use super::access::SourceRanges;
 use super::affinity::{Affinity, Hashing};
 use super::api_keys::ApiKeyAuth;
-use super::auth_filter::AuthService;
+use super::auth_filter::{AuthService, FieldEdit};
 use super::cors::Cors;
 use super::error_pages::ErrorPages;
 use super::external_auth::ExternalAuth;
@@ -130,6 +130,8 @@ options! {
         oidc: Option<Arc<OidcLogin>> = None,
         /// `ExternalAuth` filters of a rule, in order. They apply regardless of `either_suffices`.
         auth_filters: Option<Arc<[AuthService<Self>]>> = None,
+        /// What the `RequestHeaderModifier`s after those filters do. `headers` has them too.
+        late_edits: Vec<FieldEdit> = Vec::new(),
         /// Rate and concurrency limits per client address.
         limits: Option<Arc<Limits>> = None,
         /// Bandwidth limit for responses.
@@ -165,7 +167,8 @@ impl RoutePolicy {
         self.authenticates() || self.auth_filters.is_some()
     }
 
-    /// The request fields in which the backend learns who the client is. No client may send them.
+    /// The request fields in which the backend learns who the client is, except those of API keys and the login. No
+    /// client may send them.
     pub fn identity_fields(&self) -> impl Iterator<Item = &HeaderName> {
         let of_token = self.token.iter().flat_map(|auth| &auth.fields).map(|(name, _)| name);
         let of_token = of_token.chain(self.mesh_tokens.iter().flat_map(|tokens| &tokens.reserved));

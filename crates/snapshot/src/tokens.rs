@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::HeaderName;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, COOKIE};
 use portcullis_tokens::claims::ClaimName;
 use portcullis_tokens::rules::ClaimRules;
 use portcullis_tokens::token::Audiences;
@@ -77,6 +77,12 @@ impl MeshTokens {
         let (written, read) = (distinct(written), distinct(sources.filter_map(TokenSource::field)));
         let consumed: Box<[_]> = read.into_iter().filter(|name| !written.contains(name)).collect();
         Self { reserved: [&*consumed, &written].concat().into(), consumed, rules }
+    }
+
+    /// Whether a field can have a token, or is an output of some rule.
+    pub fn reads_or_writes(&self, name: &HeaderName) -> bool {
+        let mut sources = self.rules.iter().flat_map(|(_, usage)| &usage.sources);
+        self.reserved.contains(name) || sources.any(|it| it.field().map_or(name == COOKIE, |it| it == name))
     }
 }
 

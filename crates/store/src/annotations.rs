@@ -64,6 +64,9 @@ const ISSUE_CERTIFICATE: &str = "issue-certificate";
 /// Limit for the unknown annotations of one object that are compared with all known names.
 const MAX_SUGGESTIONS: usize = 20;
 
+/// The start of the names of some access rules, and what stands for an unknown one.
+const FAMILIES: [(&str, &str); 3] = [("api-key", "api-key-*"), ("jwt-", "jwt-*"), ("oidc-", "oidc-*")];
+
 /// Heading and rows.
 type Topic = (&'static str, &'static [Annotation]);
 
@@ -131,7 +134,8 @@ pub fn read(
     options: &AnnotationOptions,
     shared: &[Box<str>],
 ) -> ReadAnnotations {
-    let mut read = ReadAnnotations::default();
+    let diagnostics = misplaced::empty(object, annotations, &options.prefix);
+    let mut read = ReadAnnotations { diagnostics, ..ReadAnnotations::default() };
     let mut given: Vec<_> =
         annotations.iter().filter_map(|(key, text)| Given::new(key, text, &options.prefix)).collect();
     if given.is_empty() {
@@ -257,19 +261,17 @@ impl<'a> Given<'a> {
                 treatment.diagnostic(name, self.text)
             }
             // Ignoring a misspelled rule would admit more clients than its author wants.
-            None if self.is_own && (self.name.starts_with("jwt-") || self.name.starts_with("oidc-")) => {
-                stated.route.refusal.get_or_insert(if self.name.starts_with("jwt-") {
-                    "jwt-*"
-                } else {
-                    "oidc-*"
-                });
-                Some((Severity::Error, "InvalidAnnotation", format!("{} {}.", self.unknown(), row::CLOSES)))
-            }
-            None if self.is_own && self.name.starts_with("api-key") => {
-                stated.route.refusal.get_or_insert("api-key-*");
-                Some((Severity::Error, "InvalidAnnotation", format!("{} {}.", self.unknown(), row::CLOSES)))
-            }
-            None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),
+            None => match FAMILIES.iter().find(|(start, _)| self.is_own && self.name.starts_with(start)) {
+                Some((_, family)) => {
+                    stated.route.refusal.get_or_insert(family);
+                    Some((
+                        Severity::Error,
+                        "InvalidAnnotation",
+                        format!("{} {}.", self.unknown(), row::CLOSES),
+                    ))
+                }
+                None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),
+            },
         }
     }
 

@@ -70,15 +70,9 @@ impl Claims {
         value.into_iter().flat_map(items).filter_map(Value::as_str)
     }
 
-    /// Turns a string into the list of its words. Dots in `name` lead into objects.
+    /// Turns a string into the list of its words. Dots in `name` are part of it, or lead into objects.
     pub fn split_into_words(&mut self, name: &str) {
-        let mut path = name.split('.');
-        let outer = path.next().and_then(|first| self.0.get_mut(first));
-        if let Some(value) = outer.and_then(|outer| path.try_fold(outer, |it, name| it.get_mut(name)))
-            && let Some(text) = value.as_str()
-        {
-            *value = text.split_ascii_whitespace().collect();
-        }
+        split_at(&mut self.0, name);
     }
 
     /// Roughly the bytes of memory that they take.
@@ -94,11 +88,30 @@ impl Claims {
         let text = match self.get(name)? {
             Value::Array(items) => {
                 let items = items.iter().filter_map(scalar).filter(is_exact);
-                items.map(|item| item.replace(',', "%2C")).collect::<Vec<_>>().join(",")
+                items.map(|item| list_item(&item)).collect::<Vec<_>>().join(",")
             }
             value => scalar(value).filter(is_exact)?.into_owned(),
         };
         HeaderValue::try_from(text).ok().filter(|value| !value.is_empty())
+    }
+}
+
+/// `text` for a field whose items are separated by commas.
+pub fn list_item(text: &str) -> String {
+    text.replace('%', "%25").replace(',', "%2C")
+}
+
+fn split_at(object: &mut Map<String, Value>, name: &str) {
+    if let Some(value) = object.get_mut(name)
+        && let Some(text) = value.as_str()
+    {
+        *value = text.split_ascii_whitespace().collect();
+    }
+    for (outer, inner) in name.match_indices('.').filter_map(|(at, _)| name.get(..at).zip(name.get(at + 1..)))
+    {
+        if let Some(Value::Object(object)) = object.get_mut(outer) {
+            split_at(object, inner);
+        }
     }
 }
 
@@ -189,11 +202,19 @@ mod tests {
     }
 
     #[test]
+    fn words_are_split_in_every_claim_that_a_name_can_mean() {
+        let mut claims = Claims::from_json(br#"{"a.b": "x y", "a": {"b": "y z", "c": "x y"}}"#).unwrap();
+        claims.split_into_words("a.b");
+        assert_eq!(json!(claims.as_map()), json!({"a.b": ["x", "y"], "a": {"b": ["y", "z"], "c": "x y"}}));
+    }
+
+    #[test]
     fn a_backend_cannot_read_another_value_from_a_field() {
         for (value, expected) in [
             (json!("Zo\u{eb}, Jr."), Some("Zo\u{eb}, Jr.")),
             (json!(true), Some("true")),
             (json!(["a", 2, "x,admin,y", " admin", {"b": 1}]), Some("a,2,x%2Cadmin%2Cy")),
+            (json!(["a,b", "a%2Cb"]), Some("a%2Cb,a%252Cb")),
             (json!("admin "), None),
             (json!("a\r\nX-Role: admin"), None),
             (json!([]), None),

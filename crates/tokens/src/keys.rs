@@ -67,7 +67,7 @@ pub enum KeySetError {
     TooManyKeys,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet(Box<[Key]>);
 
 impl KeySet {
@@ -81,6 +81,10 @@ impl KeySet {
             1..=MAX_KEYS => Ok(Self(keys)),
             _ => Err(KeySetError::TooManyKeys),
         }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The usable keys, without certificates and other members.

@@ -15,7 +15,7 @@ pub const MAX_WORDS: usize = 512;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimRule {
     pub name: ClaimName,
-    /// The claim must be one of these, or a list with one of them. If there are none, it must not be `false` or empty.
+    /// The claim must be one of these, or a list with one of them. If there are none, it must be [affirmative](is_affirmative).
     pub any_of: Box<[Box<str>]>,
 }
 
@@ -27,14 +27,20 @@ impl ClaimRule {
                 .iter()
                 .any(|value| self.any_of.iter().any(|it| **it == **value));
         }
-        match claims.get(&self.name) {
-            None | Some(Value::Null | Value::Bool(false)) => false,
-            // Some issuers write `email_verified` as a string.
-            Some(Value::String(text)) => !text.is_empty() && text != "false",
-            Some(Value::Array(items)) => !items.is_empty(),
-            Some(Value::Object(members)) => !members.is_empty(),
-            Some(Value::Bool(true) | Value::Number(_)) => true,
-        }
+        claims.get(&self.name).is_some_and(is_affirmative)
+    }
+}
+
+/// Whether a value meets a rule that names none.
+pub fn is_affirmative(value: &Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Bool(value) => *value,
+        Value::Number(number) => number.as_f64() != Some(0.0),
+        // Some issuers write `email_verified` as a string.
+        Value::String(text) => !text.is_empty() && !text.eq_ignore_ascii_case("false"),
+        Value::Array(items) => items.iter().any(is_affirmative),
+        Value::Object(members) => !members.is_empty(),
     }
 }
 
@@ -125,6 +131,7 @@ mod tests {
         let claims = json!({
             "sub": "auth0|123", "groups": ["dev", "Domain Admins", "cn=a,dc=b"], "scope": "read write", "name": "a b",
             "verified": true, "blocked": false, "text": "false", "level": 3, "realm": {"roles": ["ops"]}, "none": [],
+            "zero": 0, "capital": "False", "list": [false],
         });
         let claims = Claims::from_json(claims.to_string().as_bytes()).unwrap();
         let is_met = |text| ClaimRules::parse(text).unwrap().first_unmet(&claims).is_none();
@@ -144,6 +151,9 @@ mod tests {
             "blocked",
             "text",
             "none",
+            "zero",
+            "capital",
+            "list",
             "sub = 123",
             "groups = Dev",
             "name = a",

@@ -236,6 +236,19 @@ impl<'a> Steps<'a> {
     ) -> Option<StatusCode> {
         let request = &self.question.request;
         let challenge = route.and_then(|route| self.access(route, forwarding.authenticates));
+        let outage =
+            shares.first().filter(|_| forwarding.authenticates).and_then(|it| self.checks.provider(it));
+        // A token needs the provider and a session does not. With `satisfy: any`, other credentials can suffice.
+        let needs_provider =
+            |policy: &RoutePolicy| !policy.either_suffices && policy.token.is_some() == challenge.is_none();
+        let is_closed = outage.as_ref().is_some_and(|problem| problem.state == State::Fails)
+            && route.is_some_and(|route| needs_provider(&route.policy));
+        self.add_problem(Stage::Access, outage);
+        if is_closed {
+            let (reason, status) = (Reason::ProviderUnavailable, Reason::ProviderUnavailable.status());
+            self.local_response(&[], &LocalResponse { status, reason, location: None });
+            return Some(status);
+        }
         if let Some(status) = self.filters_of_rule(route.filter(|_| challenge.is_none())) {
             return Some(status);
         }

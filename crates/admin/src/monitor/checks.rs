@@ -3,6 +3,7 @@
 mod backends;
 pub mod certificates;
 pub mod policies;
+mod providers;
 mod traffic;
 
 use std::sync::Arc;
@@ -36,6 +37,7 @@ impl<'a> Checks<'a> {
         let mut problems: Vec<_> = self.settings().into_iter().chain(self.host(host)).collect();
         let mut previous = None;
         for shares in host.routes.chunk_by(|a, b| Arc::ptr_eq(&a.rule, &b.rule)) {
+            problems.extend(shares.first().and_then(|served| self.provider(served)));
             // The paths of an object often have the same backend, and so the same problem.
             if let [ServedRoute { route, share: Share::Main, .. }] = shares {
                 let causes =

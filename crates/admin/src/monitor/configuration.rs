@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef};
 use portcullis_compile::report::Report;
+use portcullis_proxy::exchange::providers::Providers;
 use portcullis_snapshot::Snapshot;
 
 use super::inventory::Inventory;
@@ -18,6 +19,8 @@ pub struct Configuration {
     pub diagnostics: DiagnosticSet,
     /// `false` until the generation serves traffic.
     pub is_served: bool,
+    /// Unlike the rest, their state changes.
+    pub providers: Option<Arc<Providers>>,
 }
 
 impl Configuration {
@@ -27,7 +30,7 @@ impl Configuration {
         inventory: Inventory,
         diagnostics: DiagnosticSet,
     ) -> Self {
-        Self { snapshot, report, inventory, diagnostics, is_served: true }
+        Self { snapshot, report, inventory, diagnostics, is_served: true, providers: None }
     }
 
     pub fn at_startup(snapshot: Arc<Snapshot>) -> Self {

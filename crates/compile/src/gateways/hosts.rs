@@ -12,6 +12,7 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::REFUSED_OBJECT;
 use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction, Tenure};
 use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::reserved_fields::ReservedFields;
 use portcullis_store::Store;
 use portcullis_store::routes::gateway::GatewayRoute;
 use portcullis_store::routes::{Owner, RouteSet};
@@ -30,6 +31,7 @@ use crate::client_auth::ClientAuths;
 use crate::host_wide::{HostWide, snippets};
 use crate::ownership::{CONTESTED, NOT_OWNED, Ownership};
 use crate::report::Subject;
+use crate::reserved_fields;
 use crate::residents::Residents;
 
 const HOSTNAMES: &str = "spec.hostnames";
@@ -46,6 +48,7 @@ impl Compiled {
     ) {
         let Self { snapshot, gateways: state, report, rechecks, .. } = self;
         let mut routes = RouteBuilder::new(store, snapshot);
+        let mut reserved = Vec::new();
         let (mut contested, unattached) = (Vec::new(), state.unattached.clone());
         // All are cleared first: if a listener changes, the hostname of a route can move to another host.
         let cleared: Vec<_> = dirty.hosts.iter().map(|host| (host, state.clear_host(host))).collect();
@@ -54,6 +57,8 @@ impl Compiled {
             let mut attachments: Vec<_> =
                 unchanged.cloned().chain(added.remove(host).unwrap_or_default()).collect();
             attachments.sort_by(|a, b| order(a).cmp(&order(b)));
+            let objects = attachments.iter().map(|it| (&it.route.owner, &**it.route.effects()));
+            reserved.push((host, reserved_fields::of(objects)));
             let largest = attachments.iter().map(|it| &it.route).max_by_key(|route| route.rules.len());
             let _mark = largest.map(|route| mark(route.owner.kind, &route.owner.name, Blame::Partial));
             let mut builder = HostBuilder {
@@ -85,6 +90,8 @@ impl Compiled {
                 HostState { attachments: attachments.into(), stats: stats.into_iter().collect(), ..new };
             state::set(&mut state.hosts, host, Some(new).filter(|new| !new.attachments.is_empty()));
         }
+        let ReservedFields { of_routes, hosts, .. } = &mut snapshot.reserved_fields;
+        reserved.into_iter().for_each(|(host, new)| reserved_fields::set(of_routes, hosts, host, new));
         // Their conditions name the other claims to the host.
         dirty.routes.extend(contested);
     }

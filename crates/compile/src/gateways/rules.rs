@@ -197,6 +197,9 @@ impl<'a> RouteBuilder<'a> {
                 let replaced: HashSet<_> = headers.request.iter().map(|(name, _)| name).collect();
                 rules.added.retain(|(name, _)| !replaced.contains(name));
                 rules.extend(headers);
+                if !filters.auth.is_empty() || policy.auth_filters.is_some() {
+                    policy.late_edits.extend(filters.late_edits.iter().cloned());
+                }
             });
         }
         if let Some(cors) = &filters.cors {

@@ -7,6 +7,7 @@ use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::canary::CanaryRules;
+use portcullis_store::annotations::misplaced;
 use portcullis_store::routes::{Role, RouteSet, Rule};
 
 use super::claims::PathClaims;
@@ -43,7 +44,11 @@ impl<'a> Hosts<'a> {
                 match conflict(&canary, claims, &key) {
                     Some((reason, why)) => found.push(canary.refused(&key, host, reason, &why)),
                     None => match canaries.entry(key) {
-                        Entry::Vacant(entry) => _ = entry.insert(canary),
+                        Entry::Vacant(entry) => {
+                            let main = claims.get(entry.key()).map(|claim| claim.set);
+                            found.extend(main.and_then(|main| unprotected(set, main)));
+                            entry.insert(canary);
+                        }
                         Entry::Occupied(entry) => {
                             let first = entry.get().set.name();
                             let why = format!("the canary of {first} is used, and there can be only one.");
@@ -55,6 +60,28 @@ impl<'a> Hosts<'a> {
         }
         canaries
     }
+}
+
+/// Reports a rule for credentials that only the canary has.
+fn unprotected(canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
+    let (own, of_main) = (&canary.effects, &main.effects);
+    let rules = [
+        ("jwt-*", own.token.is_some() && of_main.token.is_none()),
+        ("oidc-*", own.oidc.is_some() && of_main.oidc.is_none()),
+        ("api-key-*", own.api_key.is_some() && of_main.api_key.is_none()),
+    ];
+    let (family, _) = rules.into_iter().find(|(_, is_lost)| *is_lost)?;
+    let message = format!(
+        "The annotations {family} of a canary are not read, so requests are served without them: set them on Ingress {}.",
+        main.name()
+    );
+    Some(Diagnostic::new(
+        Severity::Warning,
+        canary.object(),
+        "metadata.annotations",
+        misplaced::REASON,
+        message,
+    ))
 }
 
 /// Why a canary cannot be used for a path.

@@ -64,7 +64,7 @@ pub(super) struct LogFields {
 
 /// Fields for a custom log format.
 pub(super) struct CustomFields {
-    fields: Vec<(HeaderName, Option<HeaderValue>)>,
+    pub fields: Vec<(HeaderName, Option<HeaderValue>)>,
     /// Those of snippets that the format names.
     pub variables: Vec<(Box<str>, Vec<u8>)>,
     pub upstreams: LoggedUpstreams,

@@ -3,7 +3,8 @@
 use std::iter;
 use std::sync::LazyLock;
 
-use http::HeaderValue;
+use http::header::SET_COOKIE;
+use http::{HeaderMap, HeaderValue};
 use memchr::memchr_iter;
 use memchr::memmem::Finder;
 
@@ -38,6 +39,15 @@ pub fn others(field: &HeaderValue) -> Option<HeaderValue> {
         kept.extend_from_slice(pair);
     }
     if kept.is_empty() { None } else { HeaderValue::try_from(kept).ok() }
+}
+
+/// Removes the lines of `Set-Cookie` with which another server would replace the session of a user.
+pub fn remove_planted(response: &mut HeaderMap) {
+    if response.get_all(SET_COOKIE).iter().any(are_in) {
+        let kept: Vec<_> = response.get_all(SET_COOKIE).iter().filter(|it| !are_in(it)).cloned().collect();
+        response.remove(SET_COOKIE);
+        kept.into_iter().for_each(|line| _ = response.append(SET_COOKIE, line));
+    }
 }
 
 fn pairs(field: &HeaderValue) -> impl Iterator<Item = &[u8]> {

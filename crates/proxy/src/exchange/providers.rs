@@ -45,6 +45,19 @@ impl Documents {
     }
 }
 
+/// The outcome of a fetch. One that fails in part has both.
+pub struct Fetched {
+    pub documents: Option<Documents>,
+    pub error: Option<String>,
+}
+
+#[derive(Clone)]
+pub struct Outage {
+    /// Of the last fetch.
+    pub error: String,
+    pub since: u64,
+}
+
 /// A valid token.
 pub struct Verified {
     pub claims: Claims,
@@ -89,10 +102,19 @@ impl Providers {
         self.lock().namespaces.get(&provider.namespace)?.entries.get(&provider.id)?.documents.clone()
     }
 
-    /// Ends a fetch; `None` if it failed.
-    pub fn finish(&self, provider: &Provider, fetch: Fetch, fetched: Option<Documents>, now: u64) {
+    /// Set if the last fetch failed, with whether there are keys nevertheless.
+    pub fn outage(&self, provider: &Provider) -> Option<(Outage, bool)> {
+        let table = self.lock();
+        let entry = table.namespaces.get(&provider.namespace)?.entries.get(&provider.id)?;
+        Some((entry.outage.clone()?, entry.documents.as_ref().is_some_and(|it| !it.keys.is_empty())))
+    }
+
+    /// Ends a fetch.
+    pub fn finish(&self, provider: &Provider, fetch: Fetch, outcome: Fetched, now: u64) {
+        let Fetched { documents: fetched, error } = outcome;
         self.lock().update(&provider.namespace, &provider.id, |entry| {
-            (entry.checked, entry.has_failed) = (now, fetched.is_none());
+            let since = entry.outage.as_ref().map_or(now, |outage| outage.since);
+            (entry.checked, entry.outage) = (now, error.map(|error| Outage { error, since }));
             let known = entry.documents.as_ref().map(|known| (&known.keys, &known.metadata));
             // Replacing them makes the workers verify their cached tokens again.
             if let Some(changed) = fetched.filter(|it| known != Some((&it.keys, &it.metadata))) {
@@ -147,7 +169,7 @@ struct Entry {
     documents: Option<Arc<Documents>>,
     /// The end of the last fetch.
     checked: u64,
-    has_failed: bool,
+    outage: Option<Outage>,
     /// The start of the last fetch for an unknown key.
     searched: u64,
     used: u64,
@@ -165,7 +187,7 @@ impl Entry {
             .zip(self.documents.as_ref())
             .is_some_and(|(old, it)| old.as_ptr() == Arc::as_ptr(it));
         let may_search = lacks_key && now.abs_diff(self.searched) >= UNKNOWN_KEY_INTERVAL;
-        let is_due = age >= if self.has_failed { RETRY } else { REFRESH };
+        let is_due = age >= if self.outage.is_some() { RETRY } else { REFRESH };
         let fetch = (self.fetching.is_none() && (is_due || may_search)).then(|| {
             let (sender, receiver) = watch::channel(());
             self.fetching = Some(receiver);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::header::USER_AGENT;
-use http::{HeaderValue, Method, Request, StatusCode, Uri, Version};
+use http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri, Version};
 use portcullis_settings::snippets::facts::Upstream;
 use portcullis_snapshot::endpoint_load::OpenRequest;
 use portcullis_snapshot::hosts::Route;
@@ -132,6 +132,32 @@ impl Record {
     pub fn add_variables(&mut self, variables: impl IntoIterator<Item = (Box<str>, Vec<u8>)>) {
         if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_fields.as_mut()) {
             fields.variables.extend(variables);
+        }
+    }
+
+    /// Whether the log line has the value of such a request field.
+    pub fn logs_field(&self, is_meant: impl Fn(&HeaderName) -> bool) -> bool {
+        let custom = self.log.as_ref().and_then(|log| log.custom_fields.as_ref());
+        custom.is_some_and(|it| it.fields.iter().any(|(name, value)| value.is_some() && is_meant(name)))
+    }
+
+    /// Keeps the values of these request fields from the log line.
+    pub fn withhold_fields(&mut self, is_withheld: impl Fn(&HeaderName) -> bool) {
+        self.logged_fields().filter(|(name, _)| is_withheld(name)).for_each(|(_, value)| *value = None);
+    }
+
+    /// Logs the value that the gateway has given to a request field.
+    pub fn set_field(&mut self, field: &HeaderName, new: &HeaderValue) {
+        self.logged_fields().filter(|(name, _)| name == field).for_each(|(_, it)| *it = Some(new.clone()));
+    }
+
+    fn logged_fields(&mut self) -> impl Iterator<Item = &mut (HeaderName, Option<HeaderValue>)> {
+        self.log.iter_mut().flat_map(|log| &mut log.custom_fields).flat_map(|custom| &mut custom.fields)
+    }
+
+    pub fn withhold_query(&mut self) {
+        if let Some(log) = &mut self.log {
+            log.target = log.target.path().parse().unwrap_or_default();
         }
     }
 

@@ -26,12 +26,14 @@ pub mod token_cache;
 
 use std::rc::Rc;
 
+use portcullis_snapshot::hosts::RoutePolicy;
+
 use self::addresses::Listing;
 pub use self::external::check_login_route;
 use self::oidc::cache::OpenSession;
 use self::outcome::{Identity, RuleOutcome, Tally};
 pub use self::token::has_token;
-use super::context::RequestContext;
+use super::context::{LoginRole, RequestContext};
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
 use super::route::{Matched, redirects};
@@ -70,19 +72,37 @@ async fn identify(
     matched: &Matched,
     context: &mut RequestContext<'_>,
 ) -> Result<Admitted, Box<Refusal>> {
-    let key = matched.route.policy.api_keys.as_ref().map(|auth| api_key::exchange(request, auth, context));
+    let policy = &matched.route.policy;
+    if (policy.token.is_some() || policy.mesh_tokens.is_some()) && token::is_in_query(request) {
+        context.record.withhold_query();
+    }
+    if let Some(tokens) = &policy.mesh_tokens {
+        context.record.withhold_fields(|name| tokens.reads_or_writes(name));
+    }
+    let key = policy.api_keys.as_ref().map(|auth| api_key::exchange(request, auth, context));
     let mut admitted = if screen(request, matched, context)? {
         authenticate(request, matched, key, context).await?
     } else {
-        Admitted(Identity::default(), None)
+        Admitted(optional_claims(request, policy).await, None)
     };
-    if let Some(services) = &matched.route.policy.auth_filters {
+    if let Some(services) = &policy.auth_filters {
         let Matched { route, certificate, .. } = matched;
         auth_filter::check_rule(request, route, certificate.as_deref(), services, &mut admitted.0, context)
             .await?;
         redirects::follow(request, route, context.scripted.as_deref())?;
     }
     Ok(admitted)
+}
+
+/// For a client that `satisfy: any` admits by its address: the claims of its token, if that is valid.
+async fn optional_claims(request: &ClientRequest<'_>, policy: &RoutePolicy) -> Identity {
+    if let Some(auth) = policy.token.as_ref().filter(|auth| !auth.fields.is_empty())
+        // Boxed, to keep the future of other requests small.
+        && let RuleOutcome::Allow(identity) = Box::pin(token::check(request, auth, None)).await
+    {
+        return identity;
+    }
+    Identity::default()
 }
 
 /// Applies the rules that never wait. Returns whether the client must also authenticate.
@@ -139,6 +159,9 @@ async fn authenticate(
     if let Some(login) = policy.oidc.as_ref().filter(|_| tally.is_open()) {
         let checked = oidc::check(request, login, context.own_cookies.as_ref()).await;
         session = checked.as_ref().ok().cloned();
+        if checked.is_err() {
+            context.login_role = LoginRole::Responds;
+        }
         tally.add(checked.err().unwrap_or(RuleOutcome::Allow(Identity::default())))?;
     }
     tally.conclude(context.grpc.as_ref()).map(|identity| Admitted(identity, session))

@@ -52,6 +52,7 @@ pub struct RequestContext<'a> {
     pub filtering: Option<Box<Filtering>>,
     /// The `Cookie` field as the client sent it, if it has a cookie of the gateway's own login.
     pub own_cookies: Option<HeaderValue>,
+    pub login_role: LoginRole,
     /// Set if the default backend can replace error responses.
     pub error_page: Option<Box<ErrorPage>>,
     pub is_from_backend: bool,
@@ -59,6 +60,17 @@ pub struct RequestContext<'a> {
     pub accel: Option<Box<Accel>>,
     /// Whether the host may get HSTS; `None` if the request has no valid host.
     pub allows_hsts: Option<bool>,
+}
+
+/// What the gateway's own login has to do with a response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LoginRole {
+    /// No object has a login, or the request is one at a waypoint.
+    None,
+    /// The response must not set its cookies.
+    Guards,
+    /// Likewise, and the response is for one browser only.
+    Responds,
 }
 
 /// `Set-Cookie` of the authentication service.
@@ -71,8 +83,10 @@ pub struct LoginCookies {
 #[derive(Default)]
 pub struct Filtering {
     pub listener: Option<ListenerPass>,
-    /// Fields for the response, from the Services that allowed the request.
-    pub for_client: Vec<(HeaderName, HeaderValue)>,
+    /// The request fields that the Services of the listener have set.
+    pub vouched: Vec<HeaderName>,
+    /// Fields for the response, from the Services that allowed the request, each with whether it is appended.
+    pub for_client: Vec<(HeaderName, HeaderValue, bool)>,
 }
 
 /// The way of a request through the filters of its listener.
@@ -119,11 +133,17 @@ impl<'a> RequestContext<'a> {
             claims: None,
             filtering: None,
             own_cookies: None,
+            login_role: LoginRole::None,
             error_page: None,
             is_from_backend: false,
             accel: None,
             allows_hsts: None,
         }
+    }
+
+    /// Whether a field of the request is from a filter of its listener.
+    pub fn is_vouched(&self, name: &HeaderName) -> bool {
+        self.filtering.as_ref().is_some_and(|filtering| filtering.vouched.contains(name))
     }
 
     /// Set if the stage `route` has stopped for the filters of a listener.

@@ -2,6 +2,7 @@
 
 use http::HeaderMap;
 use http::header::COOKIE;
+use memchr::memchr_iter;
 use portcullis_base::clock;
 use portcullis_snapshot::affinity::{Affinity, Token};
 
@@ -21,6 +22,18 @@ pub fn all<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = &'
     pairs.filter_map(move |pair| {
         let value = pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"=")?;
         Some(value)
+    })
+}
+
+/// One item for each place where some parser finds a cookie with this name: also after a space or a comma, and with
+/// spaces before `=`.
+pub fn lookalikes<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = ()> {
+    headers.get_all(COOKIE).iter().flat_map(move |field| {
+        let bytes = field.as_bytes();
+        memchr_iter(b'=', bytes).filter_map(move |at| {
+            let before = bytes.get(..at)?.trim_ascii_end().strip_suffix(name.as_bytes())?;
+            before.last().is_none_or(|byte| b"; \t,".contains(byte)).then_some(())
+        })
     })
 }
 

@@ -11,6 +11,7 @@ use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::snippets::header_rules::{HeaderRules, InputRule};
 use portcullis_settings::snippets::request_text::{RequestText, RequestValues};
 use portcullis_settings::snippets::variables::KEPT_BYTE_COST;
+use portcullis_snapshot::auth_filter::FieldEdit;
 use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::oidc::USER_FIELDS;
 
@@ -129,6 +130,14 @@ impl FieldWriter<'_> {
                 Some(changed) => *self.about_client = Rc::new(changed),
                 None => _ = self.headers.append(name, value),
             }
+        }
+    }
+
+    pub fn edit(&mut self, edit: &FieldEdit) {
+        match edit {
+            FieldEdit::Set(name, value) => self.set(name, Some(value.clone())),
+            FieldEdit::Add(name, value) => self.append(name, value),
+            FieldEdit::Remove(name) => self.set(name, None),
         }
     }
 

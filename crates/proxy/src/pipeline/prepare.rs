@@ -15,6 +15,7 @@ use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body::Body;
 use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::snippets::header_rules::InputRule;
+use portcullis_snapshot::auth_filter::FieldEdit;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
 
 use self::destination::Destination;
@@ -101,13 +102,10 @@ pub fn prepare<'a>(
     Ok(BackendRequest { head, about_client, destination })
 }
 
-/// Only the session describes the user of a login: neither a header rule nor a trailer does.
+/// Only the session describes the user of a login, and no header rule does.
 #[inline(never)]
 fn introduce_user(admitted: &Admitted, head: &mut Request<RequestBody>, about_client: &mut Rc<ClientFields>) {
     fields::remove_all(head.headers_mut(), fields::is_user_field);
-    if !head.body().is_end_stream() {
-        *head.body_mut() = take(head.body_mut()).without_trailers(fields::is_user_field);
-    }
     if let Some(session) = admitted.session() {
         *about_client = session.added_to(about_client);
     }
@@ -133,6 +131,8 @@ struct Configured {
     /// `None` removes the field.
     set: Vec<(HeaderName, Option<HeaderValue>)>,
     added: Vec<(HeaderName, HeaderValue)>,
+    /// Applied again to the fields of the identity.
+    late_edits: Vec<FieldEdit>,
 }
 
 impl Configured {
@@ -159,6 +159,7 @@ impl Configured {
             input: input.cloned().collect(),
             set: set.collect(),
             added: rules.flat_map(|rules| &rules.added).cloned().collect(),
+            late_edits: policy.late_edits.clone(),
         })
     }
 
@@ -169,12 +170,15 @@ impl Configured {
         head: &mut Request<RequestBody>,
         about_client: &mut Rc<ClientFields>,
     ) {
-        let Self { vouched, input, set, added } = self;
+        let Self { vouched, input, set, added, late_edits } = self;
         let mut writer = FieldWriter { headers: head.headers_mut(), about_client };
         writer.remove_vouched(&vouched);
         set.into_iter().for_each(|(name, value)| writer.set(&name, value));
         added.iter().for_each(|(name, value)| writer.append(name, value));
-        writer.set_all(&admitted.identity().0);
+        let identity = &admitted.identity().0;
+        writer.set_all(identity);
+        let is_overwritten = |edit: &&FieldEdit| identity.iter().any(|(name, _)| name == edit.name());
+        late_edits.iter().filter(is_overwritten).for_each(|edit| writer.edit(edit));
         let has_reserved_names = !vouched.is_empty() || !input.is_empty();
         if has_reserved_names && !head.body().is_end_stream() {
             let is_vouched = move |name: &HeaderName| {

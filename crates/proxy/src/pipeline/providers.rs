@@ -13,7 +13,7 @@ use portcullis_base::clock;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_snapshot::providers::{KeySource, Provider};
 use portcullis_tokens::discovery::{self, Metadata};
-use portcullis_tokens::keys::KeySet;
+use portcullis_tokens::keys::{KeySet, KeySetError};
 use portcullis_tokens::token::{Audiences, Token, TokenError};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 pub use self::client::{FetchError, send};
 use super::shared::Pipeline;
 pub use crate::exchange::providers::Verified;
-use crate::exchange::providers::{Documents, Fetch, Lookup};
+use crate::exchange::providers::{Documents, Fetch, Fetched, Lookup};
 
 /// How long a request waits for a fetch. After that, it uses the known keys.
 const MAX_WAIT: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ pub async fn metadata(pipeline: &Rc<Pipeline>, provider: &Arc<Provider>) -> Opti
     documents(pipeline, provider, None).await?.metadata.clone()
 }
 
-/// `None` if no fetch has succeeded yet.
+/// `None` if no fetch has succeeded yet, or the issuer has withdrawn all keys.
 async fn documents(
     pipeline: &Rc<Pipeline>,
     provider: &Arc<Provider>,
@@ -82,41 +82,61 @@ async fn documents(
         // Other requests wait for it too, so it must outlive this one.
         spawn_local(refresh(pipeline.clone(), provider.clone(), fetch));
     }
-    match lookup {
+    let documents = match lookup {
         Lookup::Ready(documents) => documents,
         Lookup::Pending(mut fetching) => {
             _ = timeout(MAX_WAIT, fetching.changed()).await;
             pipeline.providers.current(provider)
         }
-    }
+    };
+    documents.filter(|documents| !documents.keys.is_empty())
 }
 
 async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) {
-    let fetched = download(&pipeline, &provider).await.inspect_err(|(document, error)| {
+    let (known, mut failure) = (pipeline.providers.current(&provider), None);
+    let documents = download(&pipeline, &provider, known.as_deref(), &mut failure).await;
+    if let Some((document, error)) = &failure {
         let (namespace, issuer) = (&*provider.namespace, &*provider.issuer);
-        match pipeline.providers.current(&provider) {
-            Some(_) => tracing::warn!(namespace, issuer, document, %error, "cannot update the keys of an issuer; the last ones stay in use"),
-            None => tracing::warn!(namespace, issuer, document, %error, "cannot fetch the keys of an issuer; requests that need them get 503"),
+        match documents.as_ref().or(known.as_deref()).filter(|it| !it.keys.is_empty()) {
+            Some(_) => {
+                tracing::warn!(namespace, issuer, document, %error, "cannot update the keys of an issuer; the last ones stay in use")
+            }
+            None => {
+                tracing::warn!(namespace, issuer, document, %error, "cannot fetch the keys of an issuer; requests that need them get 503")
+            }
         }
-    });
-    pipeline.providers.finish(&provider, fetch, fetched.ok(), clock::seconds());
+    }
+    let error = failure.map(|(document, error)| format!("{error} (document: {document})"));
+    pipeline.providers.finish(&provider, fetch, Fetched { documents, error }, clock::seconds());
 }
 
-/// Errors name the document.
-async fn download(pipeline: &Pipeline, provider: &Provider) -> Result<Documents, (&'static str, FetchError)> {
+/// `failure` gets the last error, with the name of its document.
+async fn download(
+    pipeline: &Pipeline,
+    provider: &Provider,
+    known: Option<&Documents>,
+    failure: &mut Option<(&'static str, FetchError)>,
+) -> Option<Documents> {
     let slot = pipeline.providers.fetches.acquire(provider.namespace.clone()).await;
-    let _slot = slot.ok_or(("any", FetchError::Busy))?;
+    let _slot = slot.ok_or_else(|| *failure = Some(("any", FetchError::Busy))).ok()?;
     let (url, metadata) = match &provider.keys {
         KeySource::Url(url) => (url.to_string(), None),
         _ => {
             let body = get(pipeline, provider, &discovery::url_of(&provider.issuer)).await;
             let metadata = body.and_then(|body| Ok(Metadata::from_json(&body, &provider.issuer)?));
-            let metadata = metadata.map_err(|error| ("openid-configuration", error))?;
+            let metadata = metadata.map_err(|error| *failure = Some(("openid-configuration", error))).ok();
+            // The keys can be on another server, and change during the outage.
+            let metadata = metadata.or_else(|| known?.metadata.as_deref().cloned())?;
             (metadata.jwks_uri.clone(), Some(metadata))
         }
     };
     let keys = get(pipeline, provider, &url).await.and_then(|body| Ok(KeySet::from_json(&body)?));
-    Ok(Documents::new(keys.map_err(|error| ("jwks", error))?, metadata))
+    let keys = keys.or_else(|error| {
+        let is_withdrawal = matches!(error, FetchError::Keys(KeySetError::NoUsableKey));
+        *failure = Some(("jwks", error));
+        if is_withdrawal { Ok(KeySet::default()) } else { Err(()) }
+    });
+    Some(Documents::new(keys.ok()?, metadata))
 }
 
 async fn get(pipeline: &Pipeline, provider: &Provider, url: &str) -> Result<Bytes, FetchError> {

@@ -15,7 +15,7 @@ mod substitutions;
 use std::mem;
 use std::time::Instant;
 
-use http::header::{SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
+use http::header::{CACHE_CONTROL, EXPIRES, SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
 use portcullis_settings::snippets::facts::Upstream;
@@ -24,13 +24,14 @@ use portcullis_telemetry::reasons::Reason;
 use self::body::RecordedBody;
 use self::error_page::ErrorPage;
 use super::accel::Accel;
-use super::context::RequestContext;
+use super::context::{LoginRole, RequestContext};
+use super::fields::remove_all;
 use super::receive::target::allows_hsts;
 use super::refusal::Refusal;
 use super::responses;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{request_id, strip_response};
-use crate::exchange::own_cookies::SetCookies;
+use crate::exchange::own_cookies::{self, SetCookies};
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::UpstreamError;
 
@@ -216,6 +217,9 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
         }
         protocol::make_legal(status, response.headers_mut(), context.version);
     }
+    if context.login_role != LoginRole::None {
+        protect_login(response.headers_mut(), context.login_role);
+    }
     context.record.status = status;
     let encoder = match compression {
         Some(compression) if !context.record.is_without_body() => {
@@ -239,6 +243,18 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
     response.map(|body| RecordedBody::new(body, encoder, context.record))
 }
 
+/// Follows all that a backend or the configuration can do to a response.
+#[inline(never)]
+fn protect_login(headers: &mut HeaderMap, role: LoginRole) {
+    own_cookies::remove_planted(headers);
+    if role == LoginRole::Responds {
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        // A CDN prefers its own field.
+        let is_for_caches = |name: &str| name.ends_with("-cache-control") || name == "surrogate-control";
+        remove_all(headers, |name| name == EXPIRES || is_for_caches(name.as_str()));
+    }
+}
+
 fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestContext<'_>) {
     let (connection, settings) = (context.connection, context.settings);
     if let Some(cookies) = &context.login_cookies
@@ -248,8 +264,9 @@ fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestCont
     }
     if let Some(filtering) = &context.filtering {
         let fields = &filtering.for_client;
-        fields.iter().filter(|(name, _)| name != SET_COOKIE).for_each(|(name, _)| _ = headers.remove(name));
-        fields.iter().for_each(|(name, value)| _ = headers.append(name, value.clone()));
+        let replacing = fields.iter().filter(|(name, _, appends)| !appends && name != SET_COOKIE);
+        replacing.for_each(|(name, ..)| _ = headers.remove(name));
+        fields.iter().for_each(|(name, value, _)| _ = headers.append(name, value.clone()));
     }
     if let Some(cors) = &context.cors {
         cors.mark(headers);

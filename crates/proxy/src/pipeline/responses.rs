@@ -2,7 +2,7 @@
 //! clients.
 
 use bytes::Bytes;
-use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
+use http::header::{ALLOW, CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 
 use crate::exchange::own_cookies::SetCookies;
@@ -30,9 +30,7 @@ pub fn redirect(status: StatusCode, location: HeaderValue) -> Response<Bytes> {
     response
 }
 
-/// Such a response is for one browser only.
 pub fn with_cookies(mut response: Response<Bytes>, cookies: SetCookies) -> Response<Bytes> {
-    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response.extensions_mut().insert(cookies);
     response
 }

@@ -7,6 +7,7 @@ mod logins;
 mod matching;
 mod misdirected;
 pub mod redirects;
+mod reserved;
 mod snippets;
 mod trace;
 pub mod view;
@@ -42,10 +43,19 @@ pub fn select(
 ) -> Result<Matched, Box<Refusal>> {
     let worker = &context.connection.pipeline.worker;
     let matched = worker.with_snapshot(|snapshot| {
+        let reservations = match snapshot.reserved_fields.hosts {
+            0 => Ok(Vec::new()),
+            _ => reserved::remove(request, snapshot, context),
+        };
         if snapshot.has_logins {
             logins::intercept(request, snapshot, context)?;
         }
-        find(request, snapshot, context)
+        let reservations = reservations?;
+        let matched = find(request, snapshot, context)?;
+        if !reservations.is_empty() {
+            reserved::finish(request, snapshot, &reservations, &matched.route, context)?;
+        }
+        Ok::<_, Box<Refusal>>(matched)
     })?;
     if matched.route.policy.follows_accel && loses_fields(request, &matched, context) {
         context.accel.get_or_insert_default().client_fields = Some(request.headers().clone());

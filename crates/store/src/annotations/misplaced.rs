@@ -13,8 +13,9 @@ pub const REASON: &str = "MisplacedAnnotation";
 const MAX_REPORTED: usize = 20;
 
 /// The annotations that turn on a restriction. The others only adjust one.
-const RESTRICTIONS: [&str; 15] = [
+const RESTRICTIONS: [&str; 17] = [
     "allowlist-source-range",
+    "api-key-secret",
     "auth-secret",
     "auth-tls-match-cn",
     "auth-tls-secret",
@@ -23,6 +24,7 @@ const RESTRICTIONS: [&str; 15] = [
     "auth-url",
     "configuration-snippet",
     "denylist-source-range",
+    "jwt-issuer",
     "limit-connections",
     "limit-rpm",
     "limit-rps",
@@ -67,6 +69,27 @@ pub fn wrong_prefix(
     let advice = "if it restricts access, set annotations that do the same";
     let replaced = WITHOUT_COUNTERPART.into_iter().filter(is_open).map(|key| warning(object, key, advice));
     renamed.chain(replaced).collect()
+}
+
+/// Reports the rules for credentials that are empty, and so have no effect. A chart that lacks a value writes that.
+pub(super) fn empty(
+    object: &ObjectRef,
+    annotations: &BTreeMap<String, String>,
+    prefix: &str,
+) -> Vec<Diagnostic> {
+    const RULES: [&str; 4] = ["api-key-secret", "jwt-issuer", "jwt-required-claims", "oidc-issuer"];
+    let read = annotations.iter().filter_map(|(key, value)| {
+        let (given, name) = key.split_once('/')?;
+        ((given == prefix || given == OWN_PREFIX) && RULES.contains(&name)).then_some((key, name, value))
+    });
+    let is_set = |name| read.clone().any(|(_, other, value)| other == name && !value.is_empty());
+    let report = |(key, ..): (&String, _, _)| {
+        let message =
+            "The value is empty, so requests are served without this rule: set it, or remove the annotation.";
+        let field = format!("metadata.annotations[{}]", quoted(key));
+        Diagnostic::new(Severity::Warning, object.clone(), field, "EmptyAnnotation", message)
+    };
+    read.clone().filter(|(_, name, _)| !is_set(*name)).map(report).collect()
 }
 
 /// For objects whose annotations never restrict access, such as Services.
@@ -139,6 +162,8 @@ mod tests {
             "nginx.ingress.kubernetes.io.auth-type",
             "Nginx.Ingress.Kubernetes.io/Auth_TLS_Secret",
             "haproxy.org/allow-list",
+            "jwt-issuer",
+            "portcullis.io/api-key-secret",
         ] {
             assert_eq!(reported(&[(key, "x")], NGINX_PREFIX), 1, "{key}");
         }

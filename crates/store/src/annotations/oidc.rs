@@ -7,7 +7,7 @@ use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
 use portcullis_tokens::claims::ClaimName;
 
-use super::readers::{ROUTE_SECRET, entries};
+use super::readers::{ROUTE_SECRET, boolean, entries};
 use super::row::{Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
 use super::tokens::{CLAIM_RULES, ISSUER};
 
@@ -43,7 +43,8 @@ const LIFETIME: Reader<Duration> = Reader {
 
 const CLAIM: Reader<ClaimName> = Reader {
     expects: "the name of a claim, such as `groups` or `realm_access.roles`",
-    read: |value| ClaimName::parse(value.text).ok_or(Invalid::Value),
+    // A switch would be taken for the name of a claim that no user has.
+    read: |value| ClaimName::parse(value.text).filter(|_| boolean(value.text).is_err()).ok_or(Invalid::Value),
 };
 
 pub const ROWS: &[Annotation] = annotations! {

@@ -282,7 +282,9 @@ fn ignores_empty_values() {
     for name in names {
         let empty = nginx(name, "");
         assert_eq!(read_under(NGINX_PREFIX, &empty).stated, Stated::default(), "{name}");
-        assert_eq!(reasons(&empty), [], "{name}");
+        let is_reported =
+            ["api-key-secret", "jwt-issuer", "jwt-required-claims", "oidc-issuer"].contains(&name);
+        assert_eq!(reasons(&empty).len(), usize::from(is_reported), "{name}");
     }
     // The annotation that is not empty applies.
     let both =

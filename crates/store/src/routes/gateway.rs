@@ -8,7 +8,7 @@ use portcullis_base::names::kind::{Kind, Traffic};
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::snippets::header_rules::HeaderRules;
 use portcullis_snapshot::affinity::Affinity;
-use portcullis_snapshot::auth_filter::AuthFilter;
+use portcullis_snapshot::auth_filter::{AuthFilter, FieldEdit};
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::conditions::Conditions;
 use portcullis_snapshot::cors::Cors;
@@ -183,6 +183,8 @@ pub struct Filters {
     pub mirrors: Vec<MirrorFilter>,
     /// `ExternalAuth`, in order. Only rules have them.
     pub auth: Vec<AuthFilterRef>,
+    /// What `headers` does to the request after the last of `auth`.
+    pub late_edits: Vec<FieldEdit>,
     /// Bytes of their text.
     pub size: usize,
 }

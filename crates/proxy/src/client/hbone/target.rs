@@ -90,7 +90,13 @@ impl TunnelTarget {
         let is_waypoint =
             workloads.waypoints.get(&name).is_some_and(|it| matches!(**it, Waypoint::Own { .. }));
         check_endpoints(&port.cluster, is_waypoint, workloads, local_ports)?;
-        let protocol = if is_waypoint { port.protocol } else { AppProtocol::Tcp };
+        let verifies_tokens = workloads.waypoints.get(&name).is_some_and(|it| it.routes().is_some());
+        let protocol = match port.protocol {
+            _ if !is_waypoint => AppProtocol::Tcp,
+            // The client could otherwise have its requests relayed as bytes, with a forged token or identity.
+            AppProtocol::Detect if verifies_tokens => AppProtocol::Http,
+            protocol => protocol,
+        };
         Ok(Self::Service(ServiceTarget { name, address, protocol }))
     }
 }

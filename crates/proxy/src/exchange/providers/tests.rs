@@ -14,9 +14,17 @@ fn documents(signer: &Signer) -> Documents {
     Documents::new(KeySet::from_json(signer.key_set().as_bytes()).unwrap(), None)
 }
 
+fn fetched(documents: Documents) -> Fetched {
+    Fetched { documents: Some(documents), error: None }
+}
+
+fn failed() -> Fetched {
+    Fetched { documents: None, error: Some("no response".into()) }
+}
+
 fn fill(providers: &Providers, provider: &Provider, documents: Documents, now: u64) {
     let fetch = providers.look_up(provider, None, now).1.expect("a fetch");
-    providers.finish(provider, fetch, Some(documents), now);
+    providers.finish(provider, fetch, fetched(documents), now);
 }
 
 fn describe((lookup, fetch): &(Lookup, Option<Fetch>)) -> (&'static str, bool) {
@@ -34,7 +42,7 @@ fn requests_share_a_fetch_and_pause_after_a_failure() {
     let at = |seconds| providers.look_up(&provider, None, START + seconds);
     let first = at(0);
     assert_eq!((describe(&first), describe(&at(0))), (("waits", true), ("waits", false)));
-    providers.finish(&provider, first.1.unwrap(), None, START);
+    providers.finish(&provider, first.1.unwrap(), failed(), START);
     assert_eq!(describe(&at(RETRY - 1)), ("none", false));
     assert_eq!(describe(&at(RETRY)), ("waits", true));
     assert_eq!(describe(&at(RETRY)), ("waits", true), "the worker of the last fetch has dropped it");
@@ -50,7 +58,7 @@ fn keys_are_refreshed_in_the_background_and_outlast_an_outage() {
     assert_eq!(describe(&at(REFRESH)), ("keys", true));
     assert_eq!(describe(&at(OUTDATED)), ("waits", true));
     let year = 365 * 86_400;
-    providers.finish(&provider, at(year).1.unwrap(), None, START + year);
+    providers.finish(&provider, at(year).1.unwrap(), failed(), START + year);
     assert_eq!(describe(&at(year + RETRY)), ("keys", true));
 
     fill(&providers, &provider, documents(&signer), START + 2 * year);
@@ -68,10 +76,10 @@ fn unknown_keys_cause_one_fetch_in_an_interval() {
     let first = at(0);
     assert_eq!((describe(&first), describe(&at(0))), (("waits", true), ("waits", false)));
     assert_eq!(describe(&providers.look_up(&provider, None, START)), ("keys", false));
-    providers.finish(&provider, first.1.unwrap(), Some(documents(&signer)), START);
+    providers.finish(&provider, first.1.unwrap(), fetched(documents(&signer)), START);
     assert_eq!(describe(&at(UNKNOWN_KEY_INTERVAL - 1)), ("keys", false));
     let fetch = at(UNKNOWN_KEY_INTERVAL).1.unwrap();
-    providers.finish(&provider, fetch, Some(documents(&Signer::new("new"))), START + UNKNOWN_KEY_INTERVAL);
+    providers.finish(&provider, fetch, fetched(documents(&Signer::new("new"))), START + UNKNOWN_KEY_INTERVAL);
     assert_eq!(describe(&at(3 * UNKNOWN_KEY_INTERVAL)), ("keys", false), "there are newer ones already");
 }
 

@@ -1,7 +1,7 @@
 //! API keys (`api-key-secret`).
 //!
 //! The name of a key replaces it in the request before any other rule runs. Backends, mirrors, authentication services,
-//! error pages and variables therefore all get the name, and none of them the key.
+//! error pages and header rules therefore all get the name, and none of them the key.
 
 use http::HeaderValue;
 use portcullis_snapshot::api_keys::ApiKeyAuth;
@@ -36,6 +36,7 @@ pub fn exchange(
     request.remove_fields(removed);
 
     let Some((_, name)) = valid else { return RuleOutcome::Challenge(challenge(auth, is_offered)) };
+    context.record.set_field(&auth.name_field, &name);
     request.add_field(&auth.name_field, name);
     RuleOutcome::Allow(Identity::default())
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, Response};
-use portcullis_snapshot::auth_filter::{AuthFilter, AuthProtocol, AuthService, FieldEdit};
+use portcullis_snapshot::auth_filter::{AuthFilter, AuthProtocol, AuthService};
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_telemetry::reasons::Reason;
 
@@ -109,13 +109,7 @@ fn fields_for(
     if afford(scope.vouched.len() + filter.edits.len() + identity.0.len(), fields.headers.len()) {
         let mut writer = fields.writer();
         writer.remove_vouched(&scope.vouched);
-        for edit in &filter.edits {
-            match edit {
-                FieldEdit::Set(name, value) => writer.set(name, Some(value.clone())),
-                FieldEdit::Add(name, value) => writer.append(name, value),
-                FieldEdit::Remove(name) => writer.set(name, None),
-            }
-        }
+        filter.edits.iter().for_each(|edit| writer.edit(edit));
         writer.set_all(&identity.0);
     }
     fields

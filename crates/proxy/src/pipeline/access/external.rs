@@ -232,7 +232,7 @@ fn fields_for(
     ] {
         writer.set(&HeaderName::from_static(name), value);
     }
-    // The service could take them for the claims of a verified token.
+    // The service could take them for the claims of a verified token. Those that can have credentials are still there.
     matched.route.policy.token.iter().flat_map(|it| &it.fields).for_each(|(name, _)| writer.set(name, None));
     if afford(auth.request_fields.len(), writer.headers.len()) {
         auth.request_fields.iter().for_each(|(name, value)| writer.set(name, filled(value, values)));

@@ -75,6 +75,7 @@ pub async fn run(
     let mut identity = Identity::default();
     let services = filters.services.as_deref().unwrap_or_default();
     auth_filter::run(request, services, &scope, &mut identity, context).await?;
+    context.filtering.get_or_insert_default().vouched.extend(identity.0.iter().map(|(name, _)| name.clone()));
     identity.0.into_iter().for_each(|(name, value)| request.add_field(&name, value));
     context.due_filters().into_iter().for_each(|pass| pass.is_due = false);
     Ok(())

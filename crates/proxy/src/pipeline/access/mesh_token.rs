@@ -5,14 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::HeaderValue;
-use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
 use portcullis_snapshot::tokens::{MeshTokens, TokenSource, TokenUsage};
 use portcullis_tokens::claims::Claims;
 use portcullis_tokens::token::{Token, TokenError};
 
 use super::outcome::{Identity, RuleOutcome};
-use super::token::{failure, find, invalid};
+use super::token::{failure, find, invalid, is_in_query};
 use super::token_cache::MeshToken;
 use crate::pipeline::providers::{self, Verified, VerifyError};
 use crate::pipeline::receive::request::ClientRequest;
@@ -76,8 +75,7 @@ impl<'a> Found<'a> {
             }
         }
         // Istio verifies this parameter too, so a backend may rely on it.
-        let is_token = |pair: &str| percent_decode_str(pair).take(13).eq(*b"access_token=");
-        if has_default_source && request.uri().query().is_some_and(|query| query.split('&').any(is_token)) {
+        if has_default_source && is_in_query(request) {
             return Err("a token in the query is not accepted: send it as Authorization: Bearer");
         }
         Ok(found)

@@ -91,7 +91,14 @@ impl Tally {
     /// Fails if the rule cannot decide.
     pub fn add(&mut self, outcome: RuleOutcome) -> Result<(), Box<Refusal>> {
         match outcome {
-            RuleOutcome::Allow(Identity(fields)) => self.identity.get_or_insert_default().0.extend(fields),
+            RuleOutcome::Allow(later) => match &mut self.identity {
+                // Of two values for a field, the backend gets the later one.
+                Some(Identity(fields)) => {
+                    fields.retain(|(name, _)| later.0.iter().all(|(other, _)| other != name));
+                    fields.extend(later.0);
+                }
+                None => self.identity = Some(later),
+            },
             RuleOutcome::Deny(refusal) => self.refusal = Some(refusal),
             RuleOutcome::Challenge(challenge) => self.challenge.get_or_insert_default().add(challenge),
             RuleOutcome::Unavailable(refusal) => return Err(refusal),
@@ -131,6 +138,16 @@ mod tests {
             }
         }
         tally.conclude(None).map_or_else(|refusal| refusal.status().as_u16(), |_| 200)
+    }
+
+    #[test]
+    fn a_later_rule_replaces_a_field() {
+        let field = |name, value| (HeaderName::from_static(name), HeaderValue::from_static(value));
+        let mut tally = Tally::new(false);
+        for fields in [vec![field("a", "1"), field("b", "1")], vec![field("a", "2")]] {
+            assert!(tally.add(RuleOutcome::Allow(Identity(fields))).is_ok());
+        }
+        assert_eq!(tally.conclude(None).ok().unwrap().0, [field("b", "1"), field("a", "2")]);
     }
 
     #[test]

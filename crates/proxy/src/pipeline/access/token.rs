@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue};
+use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
 use portcullis_snapshot::tokens::{TokenAuth, TokenSource};
 use portcullis_telemetry::reasons::Reason;
@@ -97,6 +98,12 @@ pub fn has_token(headers: &HeaderMap, source: &TokenSource) -> bool {
     find(headers, source) != Ok(None)
 }
 
+/// Whether the query has the parameter of RFC 6750, section 2.3.
+pub(super) fn is_in_query(request: &ClientRequest<'_>) -> bool {
+    let is_token = |pair: &str| percent_decode_str(pair).take(13).eq(*b"access_token=");
+    request.uri().query().is_some_and(|query| query.split('&').any(is_token))
+}
+
 /// A backend could read another value than the one that is verified.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("the header or cookie with the token is repeated")]
@@ -109,13 +116,17 @@ pub(super) fn find<'a>(
 ) -> Result<Option<&'a [u8]>, Repeated> {
     let token = match source {
         TokenSource::Bearer => {
-            only(headers.get_all(AUTHORIZATION).iter())?.and_then(|line| after(b"bearer ", line))
+            let line = only(headers.get_all(AUTHORIZATION).iter())?;
+            line.and_then(|line| after(b"bearer ", line).or_else(|| after(b"bearer\t", line)))
         }
         TokenSource::Field(name, prefix) => {
             let lines = headers.iter().filter(|(other, _)| is_spelling_of(other.as_str(), name.as_str()));
             only(lines)?.and_then(|(_, line)| after(prefix.as_bytes(), line))
         }
-        TokenSource::Cookie(name) => only(cookies::all(headers, name))?,
+        TokenSource::Cookie(name) => {
+            only(cookies::lookalikes(headers, name))?;
+            cookies::all(headers, name).next()
+        }
     };
     Ok(token.filter(|token| !token.is_empty()))
 }
@@ -150,6 +161,11 @@ mod tests {
             (&cookie, "cookie: s=b; t=a", Ok(Some("a"))),
             (&cookie, "cookie: t=", Ok(None)),
             (&cookie, "cookie: t=a; t=b", Err(Repeated)),
+            (&cookie, "cookie: t=a; t =b", Err(Repeated)),
+            (&cookie, "cookie: t=a; s=1 t=b", Err(Repeated)),
+            (&cookie, "cookie: s=1,t=b; t=a", Err(Repeated)),
+            (&cookie, "cookie: st=b; s=t=c; t=a; u=t", Ok(Some("a"))),
+            (&bearer, "authorization: Bearer\ta", Ok(Some("a"))),
         ] {
             let fields = lines.lines().map(|line| line.split_once(": ").unwrap());
             let headers =

@@ -194,11 +194,18 @@ impl<'a> ClientRequest<'a> {
 
     /// Removes fields in every spelling, from the header and the trailers.
     pub fn remove_fields(&mut self, names: Vec<HeaderName>) {
-        fields::remove_all(self.head.headers_mut(), |name| fields::is_one_of(name, &names));
+        self.remove_from_header(|name| fields::is_one_of(name, &names));
         if !names.is_empty() && !self.head.body().is_end_stream() {
-            *self.head.body_mut() =
-                self.take_body().without_trailers(move |name| fields::is_one_of(name, &names));
+            self.remove_from_trailers(move |name| fields::is_one_of(name, &names));
         }
+    }
+
+    pub fn remove_from_header(&mut self, is_removed: impl Fn(&HeaderName) -> bool) {
+        fields::remove_all(self.head.headers_mut(), is_removed);
+    }
+
+    pub fn remove_from_trailers(&mut self, is_removed: impl Fn(&HeaderName) -> bool + 'static) {
+        *self.head.body_mut() = self.take_body().without_trailers(is_removed);
     }
 
     /// The values of the client must be removed before.
@@ -232,10 +239,6 @@ impl<'a> ClientRequest<'a> {
         let path = self.uri().path().parse().unwrap_or_default();
         set_target(self.head, path);
         query
-    }
-
-    pub fn remove_fields(&mut self, is_removed: impl Fn(&HeaderName) -> bool) {
-        fields::remove_all(self.head.headers_mut(), is_removed);
     }
 
     pub fn take_body(&mut self) -> RequestBody {

@@ -9,12 +9,10 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::oidc::{CALLBACK_PATH, LOGOUT_PATH};
 
-use super::view::RouteView;
 use super::{matching, misdirected};
 use crate::pipeline::access::oidc::{callback, logout};
-use crate::pipeline::access::{certificate, closed};
-use crate::pipeline::context::RequestContext;
-use crate::pipeline::fields::is_user_field;
+use crate::pipeline::access::{certificate, closed, listener};
+use crate::pipeline::context::{LoginRole, RequestContext};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 
@@ -31,40 +29,68 @@ pub fn intercept(
     if context.connection.tunnel.is_some() {
         return Ok(());
     }
-    context.own_cookies = request.take_own_cookies().or_else(|| context.accel.as_mut()?.own_cookies.take());
-    let is_own_path =
-        matches!(request.path(), CALLBACK_PATH | LOGOUT_PATH) && context.connection.subrequest.is_none();
-    if !is_own_path && !request.headers().keys().any(is_user_field) {
-        return Ok(());
+    context.login_role = LoginRole::Guards;
+    // The stage runs again after the filters of a listener.
+    if context.own_cookies.is_none() {
+        context.own_cookies =
+            request.take_own_cookies().or_else(|| context.accel.as_mut()?.own_cookies.take());
     }
-    let routes = routes_with_login(&matching::find(request, snapshot).0);
-    Refusal::check_work()?;
-    if routes.is_empty() {
-        return Ok(());
+    if matches!(request.path(), CALLBACK_PATH | LOGOUT_PATH) && context.connection.subrequest.is_none() {
+        answer(request, snapshot, context)?;
     }
-    // The public paths of an application trust the same fields as its other ones.
-    request.remove_fields(is_user_field);
-    if !is_own_path {
-        return Ok(());
-    }
-    let query = request.take_query();
-    closed::check_blocklists(request)?;
-    let (view, _) = matching::find(request, snapshot);
-    misdirected::check(&view)?;
-    certificate::check(&view)?;
-    Err(match request.path() {
-        CALLBACK_PATH => callback::answer(request, &query, &routes, context),
-        _ => logout::answer(request, &routes, context),
-    })
+    Ok(())
 }
 
-/// One route for each login that a request to the host can meet, the oldest first.
-fn routes_with_login(view: &RouteView<'_>) -> Vec<Arc<Route>> {
-    let hosts: Vec<&Arc<Host>> = match view.listener {
-        Some(listener) => listener.serving(view.request.host()).collect(),
-        None => view.rules.into_iter().collect(),
+/// Returns `Ok` if the request is not for a login.
+#[cold]
+fn answer(
+    request: &mut ClientRequest<'_>,
+    snapshot: &Snapshot,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    let (view, route) = matching::find(request, snapshot);
+    let hosts = match view.listener {
+        Some(listener) => listener.serving(request.host()).collect(),
+        None => Vec::from_iter(view.rules),
     };
-    let all = hosts.iter().flat_map(|host| host.routes.iter().chain(&host.unmatched));
+    let mut routes = routes_with_login(hosts);
+    Refusal::check_work()?;
+    // The login of a guest takes only its own callbacks and sessions from the route of another namespace.
+    let holds_path = |login: &Arc<Route>| {
+        view.rules.zip(route).is_none_or(|(host, route)| {
+            !host.is_guest(login) || login.ingress.namespace == route.ingress.namespace
+        })
+    };
+    let is_meant = |route: &Arc<Route>| {
+        route.policy.oidc.as_ref().is_some_and(|login| match request.path() {
+            CALLBACK_PATH => callback::is_for(request.uri().query().unwrap_or_default(), &login.client),
+            _ => logout::is_for(context.own_cookies.as_ref(), &login.client),
+        })
+    };
+    if !routes.iter().any(|login| holds_path(login) || is_meant(login)) {
+        return Ok(());
+    }
+    closed::check_blocklists(request)?;
+    misdirected::check(&view)?;
+    listener::check(&view, context)?;
+    certificate::check(&view)?;
+    context.login_role = LoginRole::Responds;
+    let query = request.take_query();
+    if request.path() == LOGOUT_PATH {
+        return Err(logout::answer(request, &routes, context));
+    }
+    // Cookies ignore ports, so the session must have what the rules on all of them name.
+    let name = request.host();
+    let listeners = snapshot.gateways.0.keys().filter_map(|site| snapshot.listener(*site, name));
+    let of_ingresses = name.and_then(|name| snapshot.hosts.find(name));
+    routes.extend(routes_with_login(listeners.flat_map(|it| it.serving(name)).chain(of_ingresses).collect()));
+    Refusal::check_work()?;
+    Err(callback::answer(request, &query, &routes, context))
+}
+
+/// One route for each login, the oldest first.
+fn routes_with_login(hosts: Vec<&Arc<Host>>) -> Vec<Arc<Route>> {
+    let all = hosts.into_iter().flat_map(|host| host.routes.iter().chain(&host.unmatched));
     let all = all.flat_map(Route::with_alternatives).take_while(|_| work::spend(ROUTE_COST));
     let mut seen = HashSet::default();
     let is_new =

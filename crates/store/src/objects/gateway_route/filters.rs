@@ -116,6 +116,7 @@ pub(super) fn decode_filters(
             }
         }
     }
+    filters.late_edits = edits.split_off(filters.auth.last().map_or(0, |last| last.filter.edits.len()));
     filters.headers = (!headers.is_empty()).then(|| Arc::new(headers));
     Ok(())
 }

@@ -42,6 +42,8 @@ pub(super) fn request(
     body: ForwardedBody,
 ) -> Result<(Outgoing, HeaderMap), Failure> {
     about_client.insert_into(&mut headers);
+    // Envoy sets it for a body that it has cut. The gateway cuts none.
+    headers.remove("x-envoy-auth-partial-body");
     let mut check = describe(request, &headers, &service.filter.request_fields);
     let body = body.encoded(|bytes| {
         let http = &mut check.attributes.request.http;
@@ -173,9 +175,7 @@ fn consent(ok: OkResponse, headers: &HeaderMap) -> Result<Consent, Failure> {
         consent.replaced.push(name);
     }
     consent.replaced.extend(consent.fields.keys().cloned());
-    consent
-        .for_client
-        .extend(fields(&ok.response_headers)?.into_iter().map(|(name, value, _)| (name, value)));
+    consent.for_client = fields(&ok.response_headers)?;
     Ok(consent)
 }
 

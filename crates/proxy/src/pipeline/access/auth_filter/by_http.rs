@@ -88,7 +88,7 @@ pub async fn verdict(
             replaced: copied.into(),
             fields: only(copied).into_iter().collect(),
             // For example a session that was refreshed.
-            for_client: only(&[SET_COOKIE]),
+            for_client: only(&[SET_COOKIE]).into_iter().map(|(name, line)| (name, line, true)).collect(),
         })),
         _ if status.is_server_error() => Err(Failure::Status(status)),
         _ => {

@@ -23,8 +23,8 @@ pub struct Consent {
     pub replaced: Vec<HeaderName>,
     /// For the backend.
     pub fields: HeaderMap,
-    /// For the response.
-    pub for_client: Vec<(HeaderName, HeaderValue)>,
+    /// For the response, each with whether it is appended.
+    pub for_client: Vec<(HeaderName, HeaderValue, bool)>,
 }
 
 pub struct Denial {

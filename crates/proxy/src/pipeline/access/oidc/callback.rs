@@ -36,6 +36,11 @@ struct Callback {
     issuer: Option<String>,
 }
 
+/// Whether the query of a callback names `client`.
+pub fn is_for(query: &str, client: &OidcClient) -> bool {
+    form::parameter(query, "state").is_some_and(|state| state.split('.').next() == Some(&*client.id))
+}
+
 /// `routes` are those of the host with a login.
 #[cold]
 pub fn answer(

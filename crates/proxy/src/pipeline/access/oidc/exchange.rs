@@ -31,6 +31,14 @@ struct TokenResponse {
     error: Option<String>,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum UserInfoError {
+    #[error("{0}")]
+    Outage(String),
+    #[error("{0}")]
+    Unusable(String),
+}
+
 pub struct Exchange<'a> {
     pub pipeline: &'a Rc<Pipeline>,
     pub client: &'a OidcClient,
@@ -50,15 +58,19 @@ impl Exchange<'_> {
         let token = tokens.id_token.ok_or_else(|| self.failed("the provider sent no ID token"))?;
         let claims = self.verify(&token, flow).await?;
         let source = self.metadata.userinfo_endpoint.as_ref().zip(tokens.access_token);
-        let Some((endpoint, token)) = source.filter(|_| user::is_incomplete(&claims, self.client, logins))
-        else {
+        let is_required = user::lacks_required(&claims, self.client, logins);
+        let Some((endpoint, token)) = source.filter(|_| is_required || user::lacks_address(&claims)) else {
             return Ok(claims);
         };
-        // Rules only allow, so a missing claim admits no other user.
-        Ok(self.complete(&claims, endpoint, &token).await.unwrap_or_else(|error| {
+        self.complete(&claims, endpoint, &token).await.or_else(|error| {
             tracing::warn!(issuer = &*self.client.provider.issuer, %error, "cannot read the UserInfo of a login");
-            claims
-        }))
+            match error {
+                // The session would deny the user for longer than the outage lasts.
+                UserInfoError::Outage(_) if is_required => Err(unavailable()),
+                // Rules only allow, so a missing claim admits no other user.
+                _ => Ok(claims),
+            }
+        })
     }
 
     async fn redeem(
@@ -123,18 +135,23 @@ impl Exchange<'_> {
         Ok(claims)
     }
 
-    async fn complete(&self, claims: &Claims, endpoint: &str, token: &str) -> Result<Claims, String> {
+    async fn complete(&self, claims: &Claims, endpoint: &str, token: &str) -> Result<Claims, UserInfoError> {
+        use UserInfoError::{Outage, Unusable};
         let request =
             Request::get(endpoint).header(AUTHORIZATION, format!("Bearer {token}")).header(ACCEPT, JSON);
-        let request =
-            request.body(Bytes::new()).map_err(|_| "the endpoint or the access token is malformed")?;
+        let request = request
+            .body(Bytes::new())
+            .map_err(|_| Unusable("the endpoint or the access token is malformed".into()))?;
         let response = providers::send(&self.pipeline.upstream, &self.client.provider, request).await;
-        let response = response.map_err(|error| error.to_string())?;
-        if response.status() != StatusCode::OK {
-            return Err(format!("HTTP status {}", response.status()));
+        let response = response.map_err(|error| Outage(error.to_string()))?;
+        let status = response.status();
+        if status != StatusCode::OK {
+            let is_outage = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+            return Err((if is_outage { Outage } else { Unusable })(format!("HTTP status {status}")));
         }
-        let info = Claims::from_json(response.body()).ok_or("the response is no JSON object")?;
-        Ok(user::completed(claims, &info).ok_or("the response is about another user")?)
+        let info = Claims::from_json(response.body());
+        let info = info.ok_or_else(|| Unusable("the response is no JSON object".into()))?;
+        user::completed(claims, &info).ok_or_else(|| Unusable("the response is about another user".into()))
     }
 
     /// For a fault of the provider or of the client's registration.

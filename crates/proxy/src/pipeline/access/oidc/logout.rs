@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::{HeaderValue, StatusCode};
 use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::oidc::OidcClient;
 use portcullis_telemetry::reasons::Reason;
 
 use super::{form, session};
@@ -12,6 +13,11 @@ use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::{providers, responses};
+
+/// Whether `cookies` have a session of `client`.
+pub fn is_for(cookies: Option<&HeaderValue>, client: &OidcClient) -> bool {
+    cookies.is_some_and(|cookies| session::sealed(cookies, client).is_some())
+}
 
 /// `routes` are those of the host with a login, the oldest first.
 #[cold]
@@ -30,9 +36,9 @@ pub fn answer(
         Refusal::ready(responses::with_cookies(response, deletion), Reason::Logout)
     };
     let mut logins = routes.iter().filter_map(|route| route.policy.oidc.as_ref());
-    let in_use =
-        logins.find(|login| cookies.is_some_and(|cookies| session::sealed(cookies, &login.client).is_some()));
-    let Some(login) = in_use.cloned() else { return respond(None) };
+    let in_use = logins.clone().find(|login| is_for(cookies, &login.client));
+    // The session at the provider can outlast the cookie.
+    let Some(login) = in_use.or_else(|| logins.next()).cloned() else { return respond(None) };
     let pipeline = request.visitor().connection.pipeline.clone();
     Refusal::deferred(Reason::Logout, async move {
         let (client, metadata) =

@@ -54,8 +54,12 @@ impl Session {
 
     fn meets(&self, condition: &Condition) -> bool {
         let values = self.claims.get(&*condition.name);
-        values.is_some_and(|values| {
-            condition.accepts_any() || values.iter().any(|value| condition.names(value))
+        values.is_some_and(|values| match condition.accepts_any() {
+            // The claim can be there because another rule names its value `false`.
+            true => {
+                values.is_empty() || values.iter().any(|it| it != "0" && !it.eq_ignore_ascii_case("false"))
+            }
+            false => values.iter().any(|value| condition.names(value)),
         })
     }
 

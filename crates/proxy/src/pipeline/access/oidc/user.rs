@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use portcullis_base::work;
 use portcullis_snapshot::oidc::{Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin};
-use portcullis_tokens::claims::Claims;
+use portcullis_tokens::claims::{Claims, list_item};
+use portcullis_tokens::rules::is_affirmative;
 use serde_json::Value;
 
 use super::session::Session;
@@ -14,10 +15,18 @@ const EMAIL_VERIFIED: &str = "email_verified";
 /// Work units for comparing one value of a claim with a condition.
 const VALUE_COST: usize = 100;
 
-/// Whether the ID token lacks a claim that the UserInfo endpoint may have. `logins` are those that share the session.
-pub fn is_incomplete(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>]) -> bool {
-    let named = conditions(logins).filter(|it| *it.name != *EMAIL_DOMAIN).map(Condition::claim);
-    claims.text(EMAIL).is_none() || named.chain(&client.passed_groups).any(|name| claims.get(name).is_none())
+/// Whether the ID token lacks a claim that the configuration names. `logins` are those that share the session.
+pub fn lacks_required(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>]) -> bool {
+    let lacks = |condition: &Condition| match &*condition.name {
+        EMAIL | EMAIL_DOMAIN => lacks_address(claims),
+        _ => claims.get(condition.claim()).is_none(),
+    };
+    conditions(logins).any(lacks) || client.passed_groups.iter().any(|name| claims.get(name).is_none())
+}
+
+/// Whether the ID token lacks the e-mail address, or does not say if it is verified.
+pub fn lacks_address(claims: &Claims) -> bool {
+    claims.text(EMAIL).is_none() || !claims.as_map().contains_key(EMAIL_VERIFIED)
 }
 
 /// Adds the claims of a UserInfo response. `None` if it is about another user (OpenID Connect Core, section 5.3.2).
@@ -28,7 +37,8 @@ pub fn completed(claims: &Claims, info: &Claims) -> Option<Claims> {
     let mut all = info.as_map().clone();
     all.extend(claims.as_map().clone());
     // An address and its verification come from the same source.
-    let source = if claims.text(EMAIL).is_some() { claims } else { info };
+    let is_same = claims.text(EMAIL).is_none_or(|address| Some(address) == info.text(EMAIL));
+    let source = if is_same && lacks_address(claims) { info } else { claims };
     all.remove(EMAIL_VERIFIED);
     all.extend(source.as_map().get(EMAIL_VERIFIED).map(|it| (EMAIL_VERIFIED.to_owned(), it.clone())));
     Some(all.into())
@@ -50,7 +60,11 @@ pub fn session(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>], 
             return None;
         }
         let named: Vec<_> = values.iter().filter(|it| condition.names(it)).map(|it| it.to_string()).collect();
-        if !named.is_empty() || (condition.accepts_any() && !values.is_empty()) {
+        let is_affirmative = match &*condition.name {
+            EMAIL | EMAIL_DOMAIN => address.is_some(),
+            _ => claims.get(condition.claim()).is_some_and(is_affirmative),
+        };
+        if !named.is_empty() || (condition.accepts_any() && is_affirmative) {
             session.claims.entry(condition.name.to_string()).or_default().extend(named);
         }
     }
@@ -60,7 +74,7 @@ pub fn session(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>], 
     };
     groups.retain(|group| is_field_value(group));
     // A backend would read a name with a comma as two groups.
-    let groups: Vec<_> = groups.iter().map(|group| group.replace(',', "%2C")).collect();
+    let groups: Vec<_> = groups.iter().map(|group| list_item(group)).collect();
     let text = |name| claims.text(name).filter(|it| is_field_value(it));
     let (address, name) =
         (address.map_or("", |(address, _)| address), text("preferred_username").unwrap_or_default());
@@ -157,6 +171,20 @@ mod tests {
             |token| Some(is_allowed("email_domain = shop.test", &completed(&claims(&token), &info)?));
         assert_eq!(passes(json!({"sub": "1"})), Some(true));
         assert_eq!(passes(json!({"sub": "1", "email": "boss@shop.test"})), Some(false));
+        assert_eq!(passes(json!({"sub": "1", "email": "ann@shop.test"})), Some(true));
+        assert_eq!(
+            passes(json!({"sub": "1", "email": "ann@shop.test", "email_verified": false})),
+            Some(false)
+        );
         assert_eq!(passes(json!({"sub": "2"})), None);
+    }
+
+    #[test]
+    fn a_rule_without_a_value_denies_a_claim_that_is_false() {
+        let logins = ["paid", "paid = false"].map(|rules| Arc::new(login("shop", rules)));
+        for (paid, passes) in [(json!(true), true), (json!(false), false), (json!("False"), false)] {
+            let session = session(&claims(&json!({"sub": "1", "paid": paid})), &logins[0].client, &logins, 0);
+            assert_eq!(session.unwrap().verdict(&logins[0], 0) == Verdict::Allowed, passes, "{paid}");
+        }
     }
 }

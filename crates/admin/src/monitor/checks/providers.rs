@@ -1,0 +1,41 @@
+//! Identity providers whose documents cannot be fetched.
+
+use portcullis_proxy::exchange::providers::Outage;
+
+use super::Checks;
+use crate::monitor::hosts::ServedRoute;
+use crate::monitor::problem::{Problem, State};
+
+impl Checks<'_> {
+    /// Requests cause the fetches, so a provider has no problem before the first one that needs it.
+    pub fn provider(&self, served: &ServedRoute) -> Option<Problem> {
+        let policy = &served.route.policy;
+        let of_token = policy.token.as_ref().map(|auth| (&auth.provider, "jwt"));
+        let of_login = policy.oidc.as_ref().map(|login| (&login.client.provider, "oidc"));
+        let problems = of_token.into_iter().chain(of_login).filter_map(|(provider, prefix)| {
+            let (Outage { error, since }, has_keys) =
+                self.configuration.providers.as_ref()?.outage(provider)?;
+            let (state, symptom, consequence) = match has_keys {
+                true => (State::Degraded, "Provider lost", "The last keys stay in use."),
+                false => (State::Fails, "503 response", "Requests that need its keys get 503."),
+            };
+            let action = format!(
+                "Check that the provider runs and the gateway can reach it, or correct {prefix}-issuer and \
+                 {prefix}-ca-secret"
+            );
+            Some(Problem {
+                state,
+                reason: "ProviderUnavailable",
+                symptom,
+                message: format!(
+                    "The last request to the issuer {} failed: {error}. {consequence}",
+                    provider.issuer
+                ),
+                repair: self.repairs.edit(&served.owner(), &action),
+                object: Some(served.owner()),
+                since: i64::try_from(since).unwrap_or(self.now),
+            })
+        });
+        problems.min_by_key(|problem| problem.state)
+    }
+}
