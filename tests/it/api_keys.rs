@@ -129,8 +129,35 @@ fn the_target_of_an_internal_redirect_checks_the_key_without_getting_it() {
         .ingress(&Ingress::new("public", "api.example").path("Prefix", "/public", "files"))
         .start();
     for (target, expected) in [("/private", &["x-api-key-name: ann"][..]), ("/public", &[])] {
-        let response = ask(&gateway, "api", &format!("X-API-Key: {KEY}\r\nX-To: {target}\r\n"));
+        let response =
+            ask(&gateway, "api", &format!("X-API-Key: {KEY}\r\nX-API-Key-Name: root\r\nX-To: {target}\r\n"));
         assert_eq!(response.text(), format!("GET {target}"));
         assert_eq!(received(&files), expected);
+    }
+}
+
+#[test]
+fn the_log_and_the_cache_of_auth_url_have_the_name_and_not_the_key() {
+    let web = Backend::echo();
+    let policy = Backend::on_request(|request, wire| {
+        let status = if request.field("x-api-key-name") == Some("ann") { 200 } else { 403 };
+        _ = wire.send(format!("HTTP/1.1 {status} \r\nContent-Length: 0\r\n\r\n"));
+        After::Close
+    });
+    let ingress = protected("api")
+        .annotation("auth-url", "http://policy.default.svc.cluster.local/")
+        .annotation("auth-cache-key", "$http_x_api_key$http_x_tenant");
+    let gateway = setup(&web)
+        .named("keys.yaml", &secret(&format!("ann: {KEY}, bob: 0123456789-of-bob")))
+        .setting("log-format-upstream: '$status for $http_x_api_key_name with $http_x_api_key'")
+        .service("policy", &[policy.address()])
+        .ingress(&ingress)
+        .start();
+    for (key, status, name) in
+        [(KEY, 200, "ann"), ("0123456789-of-bob", 403, "bob"), ("0123456789-of-eve", 401, "-")]
+    {
+        let fields = format!("X-API-Key: {key}\r\nX-API-Key-Name: root\r\nX-Tenant: blue\r\n");
+        assert_eq!(ask(&gateway, "api", &fields).status, status);
+        eventually(name, || gateway.log().contains(&format!("{status} for {name} with -")));
     }
 }

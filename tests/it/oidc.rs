@@ -2,6 +2,7 @@
 
 pub mod browser;
 mod features;
+mod identity;
 mod pitfalls;
 pub mod provider;
 
@@ -128,7 +129,7 @@ fn a_user_logs_in_is_described_to_the_backend_and_logs_out() {
 
     let end = format!("{}/end?client_id=shop%3Aweb", site.provider.issuer());
     assert_eq!(browser.open(LOGOUT).field("location"), Some(&*end));
-    assert_eq!((browser.open("/").status, browser.open(LOGOUT).status), (302, 200));
+    assert_eq!((browser.open("/").status, browser.open(LOGOUT).status), (302, 303));
     ["sign_in", "login_completed", "logout"].iter().for_each(|reason| assert_logged(&gateway, reason));
 }
 
@@ -255,6 +256,7 @@ fn bad_configuration_closes_the_route_and_says_why() {
         ("/i", "oidc-secret", "blog/login", "a Secret in the same namespace"),
         ("/j", "oidc-session-lifetime", "59s", "from a minute to a year"),
         ("/k", "oidc-ca-secret", "no-ca", "shop/no-ca"),
+        ("/l", "oidc-pass-groups", "true", "the name of a claim"),
     ];
     let routes =
         cases.map(|(path, name, value, _)| site.protected("shop", path, "sub").annotate(name, value).clone());

@@ -253,3 +253,86 @@ fn nothing_that_lifts_a_login_of_ingress_nginx_lifts_the_token() {
     assert_eq!(ask(&gateway, "a", origin).field("access-control-allow-origin"), Some("*"));
     assert_eq!(backend.requests().len(), 3);
 }
+
+#[test]
+fn nothing_reads_a_claim_header_of_the_client() {
+    let issuer = Issuer::start();
+    let (backend, redirecting) = (
+        Backend::echo(),
+        Backend::on_request(|_, wire| {
+            _ = wire.send("HTTP/1.1 200 OK\r\nX-Accel-Redirect: /files/a\r\nContent-Length: 0\r\n\r\n");
+            After::Close
+        }),
+    );
+    let with_user = |name| issuer.ingress(name).own_annotation("jwt-claim-headers", "X-User: sub");
+    let internal = "location /files/ { internal; proxy_pass http://web.default.svc; }";
+    let gateway = Setup::new()
+        .setting("controller-class: k8s.io/ingress-nginx")
+        .setting("log-format-upstream: 'logged $uri $args $http_x_user $http_authorization'")
+        .service("web", &[backend.address()])
+        .service("app", &[redirecting.address()])
+        .ingress(
+            &with_user("a")
+                .path("Prefix", "/download", "app")
+                .annotation("server-snippet", internal)
+                .annotation("configuration-snippet", "proxy_set_header X-Copy $http_x_user;"),
+        )
+        .ingress(
+            &with_user("any").annotation("satisfy", "any").annotation("allowlist-source-range", "127.0.0.1"),
+        )
+        .start();
+    let fields = bearer(&issuer.token(json!({}))) + "X-User: root\r\n";
+    for (host, target, user) in
+        [("a", "/", Some("ann")), ("a", "/download", None), ("any", "/last?access_token=eyJ", Some("ann"))]
+    {
+        let response =
+            gateway.client().ask(format!("GET {target} HTTP/1.1\r\nHost: {host}.example\r\n{fields}\r\n"));
+        let seen = backend.requests().pop().unwrap();
+        assert_eq!(
+            (response.status, seen.field("x-user"), seen.field("x-copy")),
+            (200, user, None),
+            "{target}"
+        );
+    }
+    eventually("the log", || gateway.log().contains("logged /last"));
+    let log = gateway.log();
+    assert!(
+        !log.lines().any(|it| it.contains("logged /") && (it.contains("root") || it.contains("eyJ"))),
+        "{log}"
+    );
+}
+
+#[test]
+fn an_issuer_that_withdraws_all_keys_is_a_problem_of_the_host() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let ingress = issuer.ingress("a").own_annotation("jwt-source", "header X-Token");
+    let gateway = Setup::new().service("web", &[backend.address()]).ingress(&ingress).start();
+    let status = |token: &str| ask(&gateway, "a", &format!("X-Token: {token}\r\n")).status;
+    let old = issuer.token(json!({}));
+    assert_eq!(status(&old), 200);
+    issuer.publish(Some(json!({"keys": []}).to_string()));
+    assert_eq!(status(&Signer::new("next").sign(&issuer.claims(json!({})))), 503);
+    eventually("the cached token is rejected", || status(&old) == 503);
+    for path in ["problems", "explain?url=http://a.example/"] {
+        eventually(path, || {
+            let text = api(&gateway, path).to_string();
+            text.contains("no usable signature key") && text.contains("correct jwt-issuer")
+        });
+    }
+}
+
+#[test]
+fn rules_without_effect_are_reported() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let canary = Ingress::new("canary", "a.example").path("Prefix", "/", "web").annotation("canary", "true");
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&site("a").own_annotation("jwt-issuer", ""))
+        .ingress(&canary.annotation("canary-weight", "50").own_annotation("jwt-issuer", &issuer.url))
+        .start();
+    let diagnostics = gateway.admin("/api/v1/diagnostics");
+    assert!(
+        ["EmptyAnnotation", "set them on Ingress default/a"].iter().all(|it| diagnostics.contains(it)),
+        "{diagnostics}"
+    );
+}

@@ -142,6 +142,24 @@ fn filters_run_in_order_before_redirects_and_after_preflights() {
 }
 
 #[test]
+fn a_later_modifier_changes_the_fields_of_the_service() {
+    let (web, login) = (Backend::echo(), login());
+    let check = filter("login", BY_HTTP);
+    let modifier = "{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: X-User, value: all}], remove: [X-Role]}}";
+    let rules =
+        [rule("/after", &format!("{check}, {modifier}")), rule("/before", &format!("{modifier}, {check}"))];
+    let gateway = setup(&web)
+        .service("login", &[login.address()])
+        .manifest(http_route("web", &rules.join(",")))
+        .start();
+    for (path, expected) in [("/after", [Some("all"), None]), ("/before", [Some("root"), Some("admin")])] {
+        assert_eq!(ask(&gateway, path, "admin", "").status, 200);
+        let seen = last(&web);
+        assert_eq!(["x-user", "x-role"].map(|name| seen.field(name)), expected, "{path}");
+    }
+}
+
+#[test]
 fn a_service_that_fails_allows_nothing() {
     let (web, login, silent) = (Backend::echo(), login(), Backend::on_request(|_, _| After::KeepAlive));
     let rules = ["stopped", "empty", "flaky"].map(|name| rule(&format!("/{name}"), &filter(name, BY_HTTP)));

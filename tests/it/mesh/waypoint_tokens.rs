@@ -66,6 +66,21 @@ fn rejects_invalid_tokens_and_passes_requests_without_one() {
 }
 
 #[test]
+fn a_port_without_a_protocol_is_not_relayed_past_the_rules() {
+    let backend = Backend::echo();
+    let it = Services::before(backend.address(), &[]);
+    it.apply(&[
+        WAYPOINT,
+        &it.api(LABEL, "unknown"),
+        &authentication(json!([{"issuer": "https://a.example"}])),
+    ]);
+    let response =
+        it.client(Some(&it.web)).ask("GET  / HTTP/1.1\r\nHost: api\r\nAuthorization: Bearer forged\r\n\r\n");
+    assert_eq!((response.status, backend.connections()), (400, 0));
+    assert_eq!(status(&it, "/", ""), 200);
+}
+
+#[test]
 fn policies_match_the_principal_and_the_claims() {
     let (backend, issuer) = (Backend::echo(), Issuer::start());
     let it = Services::before(backend.address(), &[]);

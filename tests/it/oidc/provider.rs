@@ -26,6 +26,7 @@ pub struct State {
     pub forger: Option<Signer>,
     /// Replaces members of the discovery document.
     pub metadata: Value,
+    /// Null makes the endpoint fail.
     pub userinfo: Value,
     /// By code: the authorization request and the claims.
     grants: HashMap<String, (HashMap<String, String>, Value)>,
@@ -105,6 +106,7 @@ impl State {
             "/token" => {
                 self.token(request).map_or_else(|error| (400, json!({"error": error})), |it| (200, it))
             }
+            "/me" if self.userinfo.is_null() => (503, json!({})),
             "/me" if request.field("authorization") == Some("Bearer access-token") => {
                 (200, self.userinfo.clone())
             }
