@@ -311,7 +311,7 @@ fn an_issuer_that_withdraws_all_keys_is_a_problem_of_the_host() {
     let old = issuer.token(json!({}));
     assert_eq!(status(&old), 200);
     issuer.publish(Some(json!({"keys": []}).to_string()));
-    assert_eq!(status(&Signer::new("next").sign(&issuer.claims(json!({})))), 503);
+    assert_eq!(status(&Signer::new("next").sign(&issuer.claims(json!({})))), 401);
     eventually("the cached token is rejected", || status(&old) == 503);
     for path in ["problems", "explain?url=http://a.example/"] {
         eventually(path, || {

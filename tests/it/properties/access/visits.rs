@@ -53,6 +53,7 @@ pub struct Known<'a> {
 pub fn log_in(client: &mut Client, provider: &Provider, site: &Site, group: &str) -> String {
     let mut probe = Probe::new(Protocol::Http1, &site.host, "/enter");
     (probe.peer.source, probe.peer.certificate) = (OFFICE, Some(Certificate::Trusted));
+    probe.field("x-badge", "valid");
     let mut send = |probe: &Probe| {
         let response = client.send(probe).response.unwrap();
         assert_eq!(response.status, 302, "{probe}: {}", response.text());

@@ -20,6 +20,7 @@ use portcullis_telemetry::reasons::Reason;
 
 use super::login_cache::{CacheKey, LoginResponse};
 use super::outcome::{Challenge, Identity, RuleOutcome};
+use super::token;
 use crate::client::body::RequestBody;
 use crate::pipeline::context::{LoginCookies, RequestContext};
 use crate::pipeline::fields::{OutgoingFields, RULE_COST, afford, filled};
@@ -124,7 +125,10 @@ async fn response_for(
     let values = scripted::values(scripted, request, Some(&matched.route));
     let url = url_for(request, auth, &values)?;
     let route = scripted.and_then(|scripted| scripted.base.as_ref()).unwrap_or(&matched.route);
-    let key = auth.cache.as_ref().and_then(|cache| CacheKey::new(cache, route, &url, &values));
+    let key = auth
+        .cache
+        .as_ref()
+        .and_then(|cache| CacheKey::new(cache, route, &url, client_of(request, route), &values));
     Refusal::check_work()?;
     if let Some(known) = key.as_ref().and_then(|key| cache.get(key, request.headers(), deadlines.now())) {
         return Ok(known);
@@ -150,6 +154,15 @@ async fn response_for(
         cache.put(key, rules, &response, request.headers(), deadlines.now());
     }
     Ok(response)
+}
+
+/// The name of the API key, and the token. The service may decide by them, although `auth-cache-key` names only
+/// headers that are empty by now.
+fn client_of<'a>(request: &'a ClientRequest<'_>, route: &'a Route) -> [&'a [u8]; 2] {
+    let (policy, headers) = (&route.policy, request.headers());
+    let name = policy.api_keys.as_ref().and_then(|auth| headers.get(&auth.name_field));
+    let token = policy.token.as_ref().and_then(|auth| token::find(headers, &auth.source).ok()?);
+    [name.map(HeaderValue::as_bytes), token].map(Option::unwrap_or_default)
 }
 
 /// The status that stands for a missing response. No status of these allows, challenges or denies.

@@ -15,8 +15,6 @@ use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::external_auth::AuthCache;
 use portcullis_snapshot::hosts::Route;
 
-use super::token;
-
 const MAX_ENTRIES: usize = 4096;
 /// For the header fields of all entries, in bytes.
 const MAX_SIZE: usize = 32 << 20;
@@ -37,11 +35,12 @@ pub struct CacheKey {
 
 impl CacheKey {
     /// `None` if the request has none of the credentials that the key consists of: the client may have authenticated
-    /// otherwise, and every stranger has the same key.
+    /// otherwise, and every stranger has the same key. `client` is what other rules have identified it by.
     pub fn new(
         rules: &AuthCache,
         route: &Arc<Route>,
         url: &Uri,
+        client: [&[u8]; 2],
         request: &RequestValues<'_>,
     ) -> Option<Self> {
         let values: Vec<_> = rules.key.values(request).collect();
@@ -51,13 +50,9 @@ impl CacheKey {
             return None;
         }
         let (address, url) = (Arc::as_ptr(route).addr().to_ne_bytes(), url.to_string());
-        // The fields that say who the client is are empty in the key, although the service may decide by them.
-        let (policy, headers) = (&route.policy, request.headers);
-        let name = policy.api_keys.as_ref().and_then(|auth| headers.get(&auth.name_field));
-        let token = policy.token.as_ref().and_then(|auth| token::find(headers, &auth.source).ok()?);
-        let (name, token) = (name.map_or(&[][..], HeaderValue::as_bytes), token.unwrap_or_default());
-        let scope = [&address[..], request.host.as_bytes(), url.as_bytes(), name, token];
-        let digest = digest_of(scope.into_iter().chain(values.iter().map(|(value, _)| &value[..])))?;
+        let scope = [&address[..], request.host.as_bytes(), url.as_bytes()];
+        let digest =
+            digest_of(scope.into_iter().chain(client).chain(values.iter().map(|(value, _)| &value[..])))?;
         Some(Self { digest, route: Arc::downgrade(route) })
     }
 }
