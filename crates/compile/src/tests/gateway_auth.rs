@@ -28,14 +28,18 @@ fn is_closed(world: &World) -> bool {
     answer(world, HOST, "/") == "500" || listener.filters.as_ref().is_some_and(|it| it.services.is_none())
 }
 
+/// The diagnostics of `compile`, and what decoding has reported about the rule and its backends.
+fn reasons(world: &World) -> Vec<String> {
+    let route = world.store.gateways().route(&(Kind::HttpRoute, ObjectName::new("a", "web"))).unwrap();
+    let rule = &route.rules[0];
+    let unsupported = rule.unsupported.iter().chain(rule.backends.iter().flat_map(|it| &it.unsupported));
+    unsupported.map(ToString::to_string).chain(world.diagnostics()).collect()
+}
+
 fn assert_closed(filters: &Value, named: &str) {
     for world in worlds(filters) {
         assert!(is_closed(&world), "{named}");
-        assert!(
-            world.diagnostics().iter().any(|it| it.contains(named)),
-            "{named}: {:#?}",
-            world.diagnostics()
-        );
+        assert!(reasons(&world).iter().any(|it| it.contains(named)), "{named}: {:#?}", reasons(&world));
     }
 }
 
@@ -92,5 +96,5 @@ fn a_grant_opens_and_an_invalid_tls_policy_closes() {
 fn a_filter_of_a_backend_closes_its_share() {
     let route = with(route("a", 1, "a", "/"), "spec/rules/0/backendRefs/0/filters", json!([filter()]));
     let world = world([gateway("a", 1, None), route]);
-    assert!(is_closed(&world) && world.diagnostics().iter().any(|it| it.contains("move it to the rule")));
+    assert!(is_closed(&world) && reasons(&world).iter().any(|it| it.contains("move it to the rule")));
 }
