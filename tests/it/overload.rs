@@ -165,7 +165,8 @@ fn uploads_that_stall_after_their_admission_are_shed() {
 #[test]
 fn socket_buffers_of_slow_readers_count() {
     let (backend, healthy) = (pages(4 << 20), Backend::echo());
-    let gateway = setup(backend.address(), &[], &healthy).setting("memory-limit: 96m").start();
+    // An idle debug build takes about 90 MiB of this.
+    let gateway = setup(backend.address(), &[], &healthy).setting("memory-limit: 160m").start();
     let request = |_| {
         let mut client = TcpStream::connect(gateway.http).unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nHost: a.example\r\n\r\n").unwrap();
@@ -173,7 +174,7 @@ fn socket_buffers_of_slow_readers_count() {
     };
     let _clients: Vec<_> = (0..200).map(request).collect();
     eventually("shedding", || shed(&gateway, "connection_closed") + shed(&gateway, "request_refused") > 0);
-    eventually("less memory than the limit", || used_mib(&gateway) < 96);
+    eventually("less memory than the limit", || used_mib(&gateway) < 160);
     assert!(sample(&gateway, r#"portcullis_memory_used_bytes{part="sockets"}"#) > 4 << 20);
     assert_healthy(&gateway);
 }

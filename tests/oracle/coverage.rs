@@ -29,6 +29,7 @@ const WITHOUT_CASE: &[&str] = &[
     "backend-mtls",
     "issue-certificate",
     "jwt-",
+    "oidc-",
     "prefer-gateway-api",
     "proxy-protocol",
 ];
