@@ -4,5 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 export GOTOOLCHAIN=auto
-go test -c -o bin/suite .
-go build -o bin/echo-basic sigs.k8s.io/gateway-api-conformance-images/echo-basic
+# Both programs mostly wait, so optimizing them only costs time.
+flags=(-gcflags='all=-N -l -dwarf=false' -ldflags=-w)
+go test "${flags[@]}" -vet=off -c -o bin/suite .
+go build "${flags[@]}" -o bin/echo-basic sigs.k8s.io/gateway-api-conformance-images/echo-basic

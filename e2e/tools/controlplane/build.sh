@@ -23,7 +23,7 @@ if [ ! -x "$binary" ]; then
     for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
         flags+=" -X $package.gitVersion=v$version -X $package.gitMajor=1 -X $package.gitMinor=$minor"
     done
-    CGO_ENABLED=0 go build -trimpath -p 2 -ldflags "$flags" -o "$binary.new" .
+    CGO_ENABLED=0 go build -trimpath -p 2 -gcflags=all=-dwarf=false -ldflags "$flags" -o "$binary.new" .
     mv "$binary.new" "$binary"
     find "$target" -maxdepth 1 -name 'kubelite-*' ! -name "kubelite-$key" -delete
     echo "built in $((SECONDS - started)) s" >&2
