@@ -34,6 +34,8 @@ type gateway struct {
 	// Process ID of the generation.
 	generation int
 	dumps      int
+	// The last dump of the worker.
+	profile []byte
 }
 
 // startGateway appends `more` to the metadata of the Ingress.
@@ -148,11 +150,11 @@ func (g *gateway) count(run func() error) (int, error) {
 	if err != nil || len(files) == 0 {
 		return 0, fmt.Errorf("callgrind wrote no dump %d of process %d", g.dumps, g.generation)
 	}
-	dump, err := os.ReadFile(files[len(files)-1])
+	g.profile, err = os.ReadFile(files[len(files)-1])
 	if err != nil {
 		return 0, err
 	}
-	totals := regexp.MustCompile(`(?m)^totals: (\d+)`).FindSubmatch(dump)
+	totals := regexp.MustCompile(`(?m)^totals: (\d+)`).FindSubmatch(g.profile)
 	if totals == nil {
 		return 0, fmt.Errorf("%s has no totals", files[len(files)-1])
 	}

@@ -55,22 +55,19 @@ func startProvider() (*httptest.Server, error) {
 	})), nil
 }
 
-// logIn returns a function that sends requests with the cookie of a session.
-func (c *http1) logIn() (func(count int) error, error) {
-	page, flow, err := c.redirect(path, "Accept: text/html\r\n")
+// logIn returns the header line with the cookie of a session.
+func logIn(g *gateway) (string, error) {
+	browser, err := newHTTP1(g, host)
 	if err != nil {
-		return nil, err
+		return "", err
+	}
+	page, flow, err := browser.redirect(path, "Accept: text/html\r\n")
+	if err != nil {
+		return "", err
 	}
 	query := url.Values{"code": {page.Query().Get("nonce")}, "state": {page.Query().Get("state")}}
-	_, session, err := c.redirect("/.portcullis/callback?"+query.Encode(), flow)
-	return func(count int) error {
-		for range count {
-			if err := c.request(host, session); err != nil {
-				return err
-			}
-		}
-		return nil
-	}, err
+	_, session, err := browser.redirect("/.portcullis/callback?"+query.Encode(), flow)
+	return session, err
 }
 
 // redirect returns the location of the response, and the header line that sends its cookie back.

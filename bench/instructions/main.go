@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path/filepath"
+	"strings"
 )
 
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
@@ -38,11 +40,51 @@ type operation struct {
 	limit   int
 	// Operations in each measurement, and before the first.
 	count int
-	run   func(count int) error
+	// Runs right before the measurement, because the gateway closes connections that wait.
+	connect connector
 }
 
+type (
+	traffic   func(count int) error
+	connector func(*gateway) (traffic, error)
+)
+
+// always is for traffic that opens its own connections.
+func always(run traffic) connector {
+	return func(*gateway) (traffic, error) { return run, nil }
+}
+
+// requestsWith uses HTTP/1.1 and adds the lines in `fields`.
+func requestsWith(host, fields string) connector {
+	return func(g *gateway) (traffic, error) {
+		client, err := newHTTP1(g, host)
+		return func(count int) error { return client.requests(count, host, fields) }, err
+	}
+}
+
+// sessionRequests sends the cookie of a login at `origin`.
+func sessionRequests(origin *gateway) connector {
+	return func(g *gateway) (traffic, error) {
+		cookie, err := logIn(origin)
+		if err != nil {
+			return nil, err
+		}
+		return requestsWith(host, cookie)(g)
+	}
+}
+
+func http2Requests(g *gateway) (traffic, error) {
+	client, err := newHTTP2(g)
+	return client.requests, err
+}
+
+var (
+	program  = flag.String("program", "../../target/release/portcullis", "gateway, built with --release")
+	only     = flag.String("only", "", "measure only the operations whose name contains this text")
+	profiles = flag.String("profiles", "", "folder that gets the profile of each operation, for callgrind_annotate")
+)
+
 func main() {
-	program := flag.String("program", "../../target/release/portcullis", "gateway, built with --release")
 	flag.Parse()
 	withinLimits, err := measure(*program)
 	if err != nil {
@@ -60,18 +102,6 @@ func measure(program string) (bool, error) {
 		return false, err
 	}
 	defer gateway.stop()
-	http1, err := newHTTP1(gateway, host)
-	if err != nil {
-		return false, err
-	}
-	withToken, err := newHTTP1(gateway, tokenHost)
-	if err != nil {
-		return false, err
-	}
-	http2, err := newHTTP2(gateway)
-	if err != nil {
-		return false, err
-	}
 	// The other counts are those of a gateway without HTTP/3.
 	quicGateway, err := startGateway(program, true, "")
 	if err != nil {
@@ -88,27 +118,24 @@ func measure(program string) (bool, error) {
 		return false, err
 	}
 	defer loginGateway.stop()
-	browser, err := newHTTP1(loginGateway, host)
-	if err != nil {
-		return false, err
-	}
-	withSession, err := browser.logIn()
-	if err != nil {
-		return false, err
-	}
+	bearer := "Authorization: Bearer " + gateway.issuer.token + "\r\n"
 	operations := []operation{
-		{gateway, "HTTP/1.1 request", limitHTTP1, 500, http1.requests},
-		{gateway, "HTTP/1.1, token not checked", limitToken, 500, gateway.issuer.requests(http1, host)},
-		{gateway, "HTTP/1.1, cached token", limitToken, 500, gateway.issuer.requests(withToken, tokenHost)},
-		{loginGateway, "HTTP/1.1 with a session", limitSession, 500, withSession},
-		{gateway, "HTTP/2 request, 10 streams", limitHTTP2, 1000, http2.requests},
-		{gateway, "full handshake and GET", limitHandshake, 40, gateway.handshakes},
-		{quicGateway, "HTTP/3 request, 1 stream", limitHTTP3, 500, newHTTP3(quicGateway).requests},
-		{quicGateway, "HTTP/3 request, 10 streams", limitHTTP3Streams, 1000, (&quicStreams{gateway: quicGateway}).requests},
+		{gateway, "HTTP/1.1 request", limitHTTP1, 500, requestsWith(host, "")},
+		{gateway, "HTTP/1.1, token not checked", limitToken, 500, requestsWith(host, bearer)},
+		{gateway, "HTTP/1.1, cached token", limitToken, 500, requestsWith(tokenHost, bearer)},
+		{gateway, "HTTP/1.1, session not checked", limitSession, 500, sessionRequests(loginGateway)},
+		{loginGateway, "HTTP/1.1, cached session", limitSession, 500, sessionRequests(loginGateway)},
+		{gateway, "HTTP/2 request, 10 streams", limitHTTP2, 1000, http2Requests},
+		{gateway, "full handshake and GET", limitHandshake, 40, always(gateway.handshakes)},
+		{quicGateway, "HTTP/3 request, 1 stream", limitHTTP3, 500, always(newHTTP3(quicGateway).requests)},
+		{quicGateway, "HTTP/3 request, 10 streams", limitHTTP3Streams, 1000, always((&quicStreams{gateway: quicGateway}).requests)},
 	}
 	withinLimits := true
-	fmt.Printf("%-28s %12s %12s\n", "instructions", "count", "limit")
+	fmt.Printf("%-30s %12s %12s\n", "instructions", "count", "limit")
 	for _, operation := range operations {
+		if !strings.Contains(operation.name, *only) {
+			continue
+		}
 		count, err := operation.lowestCount()
 		if err != nil {
 			return false, fmt.Errorf("%s: %w", operation.name, err)
@@ -117,22 +144,29 @@ func measure(program string) (bool, error) {
 		if count > operation.limit {
 			withinLimits, remark = false, "  above the limit"
 		}
-		fmt.Printf("%-28s %12d %12d%s\n", operation.name, count, operation.limit, remark)
+		fmt.Printf("%-30s %12d %12d%s\n", operation.name, count, operation.limit, remark)
 	}
 	return withinLimits, nil
 }
 
 func (o operation) lowestCount() (int, error) {
-	if err := o.run(o.count); err != nil {
+	run, err := o.connect(o.gateway)
+	if err != nil {
+		return 0, err
+	}
+	if err := run(o.count); err != nil {
 		return 0, err
 	}
 	lowest := math.MaxInt
 	for range measurements {
-		total, err := o.gateway.count(func() error { return o.run(o.count) })
+		total, err := o.gateway.count(func() error { return run(o.count) })
 		if err != nil {
 			return 0, err
 		}
 		lowest = min(lowest, total/o.count)
 	}
-	return lowest, nil
+	if *profiles != "" {
+		err = os.WriteFile(filepath.Join(*profiles, strings.ReplaceAll(o.name, "/", "")), o.gateway.profile, 0o644)
+	}
+	return lowest, err
 }

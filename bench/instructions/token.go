@@ -42,18 +42,6 @@ func startIssuer() (*issuer, error) {
 	return &issuer{url, signed + "." + encode(signature)}, err
 }
 
-// requests sends the token to `host`.
-func (i *issuer) requests(client *http1, host string) func(count int) error {
-	return func(count int) error {
-		for range count {
-			if err := client.request(host, "Authorization: Bearer "+i.token+"\r\n"); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
 func (i *issuer) ingress() string {
 	return fmt.Sprintf(`---
 apiVersion: networking.k8s.io/v1

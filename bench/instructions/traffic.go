@@ -98,9 +98,9 @@ func newHTTP1(g *gateway, host string) (*http1, error) {
 	return &http1{connection, bufio.NewReader(connection)}, nil
 }
 
-func (c *http1) requests(count int) error {
+func (c *http1) requests(count int, host, fields string) error {
 	for range count {
-		if err := c.request(host, ""); err != nil {
+		if err := c.request(host, fields); err != nil {
 			return err
 		}
 	}
