@@ -87,7 +87,8 @@ async fn identify(
     };
     if let Some(services) = &policy.auth_filters {
         let Matched { route, certificate, .. } = matched;
-        auth_filter::check_rule(request, route, certificate.as_deref(), services, &mut admitted.0, context)
+        let certificate = certificate.as_deref();
+        Box::pin(auth_filter::check_rule(request, route, certificate, services, &mut admitted.0, context))
             .await?;
         redirects::follow(request, route, context.scripted.as_deref())?;
     }
@@ -133,7 +134,7 @@ pub fn screen(
 }
 
 /// Asks for the token, then for the password and the authentication service, as nginx does. The login is last,
-/// so that it starts only if nothing else decides.
+/// so that it starts only if nothing else decides. Large futures are boxed, so that other rules do not pay for them.
 async fn authenticate(
     request: &ClientRequest<'_>,
     matched: &Matched,
@@ -150,10 +151,10 @@ async fn authenticate(
         tally.add(token::check(request, auth, context.grpc.as_ref()).await)?;
     }
     if let Some(auth) = policy.auth.as_ref().filter(|_| tally.is_open()) {
-        tally.add(password::check(request, auth, &matched.route.ingress.namespace).await)?;
+        tally.add(Box::pin(password::check(request, auth, &matched.route.ingress.namespace)).await)?;
     }
     if let Some(auth) = policy.external_auth.as_ref().filter(|_| tally.is_open()) {
-        tally.add(external::check(request, matched, auth, context).await)?;
+        tally.add(Box::pin(external::check(request, matched, auth, context)).await)?;
     }
     let mut session = None;
     if let Some(login) = policy.oidc.as_ref().filter(|_| tally.is_open()) {

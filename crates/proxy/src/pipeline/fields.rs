@@ -53,13 +53,18 @@ pub fn vouched<'a>(
     let filters = policy.auth_filters.iter().flat_map(|services| &**services);
     let identity = policy.identity_fields().chain(filters.flat_map(|it| it.filter.response_fields()));
     let keeps_password = policy.auth.is_some() && settings.controller_class == NGINX_CONTROLLER;
-    let names = set.chain(identity).filter(|name| *name != HOST && is_configurable(name)).cloned();
-    names.chain(keeps_password.then_some(AUTHORIZATION)).collect()
+    let mut names = Vec::from_iter(keeps_password.then_some(AUTHORIZATION));
+    // `collect` would step through all these adapters for each name.
+    set.chain(identity)
+        .filter(|name| *name != HOST && is_configurable(name))
+        .for_each(|name| names.push(name.clone()));
+    names
 }
 
 /// Whether a backend could take `name` for one of `names`.
 pub fn is_one_of(name: &HeaderName, names: &[HeaderName]) -> bool {
-    names.iter().any(|other| is_spelling_of(name.as_str(), other.as_str()))
+    let name = name.as_str();
+    names.iter().any(|other| is_spelling_of(name, other.as_str()))
 }
 
 /// Whether a backend could take `name` for a field about the user of a login.
@@ -158,6 +163,8 @@ impl FieldWriter<'_> {
 
     /// Removes the values that the client sent for these fields.
     pub fn remove_vouched(&mut self, names: &[HeaderName]) {
-        remove_all(self.headers, |name| is_one_of(name, names));
+        if !names.is_empty() {
+            remove_all(self.headers, |name| is_one_of(name, names));
+        }
     }
 }

@@ -139,28 +139,29 @@ impl Configured {
     #[inline(never)]
     fn new(request: &ClientRequest<'_>, route: &Route, context: &RequestContext<'_>) -> Box<Self> {
         let (scripted, policy) = (context.scripted.as_deref(), &*route.policy);
-        let (rules, values) = (
-            scripted::header_rules(scripted, policy.headers.as_deref()),
-            scripted::values(scripted, request, Some(route)),
-        );
+        let rules = scripted::header_rules(scripted, policy.headers.as_deref());
         let identity = policy.identity_fields().count();
         let count = rules.clone().map(|rules| rules.request.len() + rules.added.len()).sum::<usize>();
         if !fields::afford(count + identity, request.headers().len()) {
             return Box::default();
         }
-        let set = rules.clone().flat_map(|rules| {
-            let values = scripted::values_in(scripted, rules, values);
-            rules.request.iter().map(move |(name, text)| (name.clone(), fields::filled(text, &values)))
-        });
-        let input =
-            rules.clone().flat_map(|rules| &rules.input).filter(|_| !request.head().body().is_end_stream());
-        Box::new(Self {
+        let mut all = Box::new(Self {
             vouched: fields::vouched(policy, rules.clone(), &context.settings.settings),
-            input: input.cloned().collect(),
-            set: set.collect(),
-            added: rules.flat_map(|rules| &rules.added).cloned().collect(),
             late_edits: policy.late_edits.clone(),
-        })
+            ..Self::default()
+        });
+        for rules in rules {
+            let values = scripted::values(scripted, request, Some(route));
+            let values = scripted::values_in(scripted, rules, values);
+            all.set.extend(
+                rules.request.iter().map(|(name, text)| (name.clone(), fields::filled(text, &values))),
+            );
+            all.added.extend_from_slice(&rules.added);
+            if !request.head().body().is_end_stream() {
+                all.input.extend_from_slice(&rules.input);
+            }
+        }
+        all
     }
 
     #[inline(never)]
