@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::thread;
 
 use anyhow::Context;
+use portcullis_ca::instance::Listeners;
 use portcullis_net::listen;
 use portcullis_proxy::worker::{ListenerKind, WorkerListener};
 use portcullis_settings::Settings;
@@ -18,7 +19,7 @@ pub(super) struct Sockets {
     /// By worker.
     pub workers: Vec<Vec<WorkerListener>>,
     pub admin: TcpListener,
-    pub ca: Vec<TcpListener>,
+    pub ca: Listeners,
     pub webhook: Option<TcpListener>,
 }
 
@@ -31,7 +32,7 @@ impl Sockets {
         let count = worker_count(settings);
         let listeners = listeners(settings, count);
         let mut workers: Vec<Vec<WorkerListener>> = (0..count).map(|_| Vec::new()).collect();
-        let (mut admin, mut webhook, mut ca) = (None, None, Vec::new());
+        let (mut admin, mut webhook, mut ca) = (None, None, Listeners::default());
         for (listener, sockets) in listeners.iter().zip(link.listen(listeners.clone())?) {
             let kind = match listener.port {
                 Port::HttpPort => ListenerKind::Http,
@@ -47,7 +48,11 @@ impl Sockets {
                     continue;
                 }
                 Port::CaPort => {
-                    ca.extend(sockets);
+                    ca.csr = sockets.into_iter().next();
+                    continue;
+                }
+                Port::CaBundlePort => {
+                    ca.bundle = sockets.into_iter().next();
                     continue;
                 }
             };
@@ -80,8 +85,11 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
         }
     }
     if settings.ca {
-        let address = SocketAddr::new(settings.ca_bind_address, settings.ca_port);
-        listeners.push(SocketRequest { port: Port::CaPort, address, sockets: 1 });
+        let bundle = settings.ca_bundle_port.map(|number| (Port::CaBundlePort, number));
+        for (port, number) in [(Port::CaPort, settings.ca_port)].into_iter().chain(bundle) {
+            let address = SocketAddr::new(settings.ca_bind_address, number);
+            listeners.push(SocketRequest { port, address, sockets: 1 });
+        }
     }
     listeners.push(admin_port(settings));
     if let Some(address) = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server) {

@@ -3,7 +3,6 @@
 //! The gateway works without it: a CA that cannot start reports why (`problem`) and is retried. It starts when this
 //! generation serves and stops before it drains, so two generations run a CA only for a moment.
 
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,9 +23,10 @@ use portcullis_ca::controller::ControllerOptions;
 use portcullis_ca::distribution::RootConfigMaps;
 use portcullis_ca::hosts::HostOptions;
 use portcullis_ca::identity::{self, CustomDnsNames};
-use portcullis_ca::instance::{CaProblem, Instance, InstanceOptions, lower_thread_priority};
+use portcullis_ca::instance::{CaProblem, Instance, InstanceOptions, Listeners, lower_thread_priority};
 use portcullis_ca::key::KeyAlgorithm;
 use portcullis_ca::metrics::Metrics;
+use portcullis_ca::pod_certificates::PodCertificateOptions;
 use portcullis_ca::renewal::GracePeriod;
 use portcullis_ca::roots::RootOptions;
 use portcullis_ca::signing_ca::CaSource;
@@ -48,7 +48,7 @@ const RESYNC: Duration = Duration::from_secs(5);
 
 pub struct WorkloadCa {
     shared: Shared,
-    sockets: Vec<TcpListener>,
+    sockets: Listeners,
     problem: watch::Sender<Option<Diagnostic>>,
     stop: watch::Sender<bool>,
     thread: Option<JoinHandle<()>>,
@@ -68,7 +68,7 @@ impl WorkloadCa {
     /// gateway.
     pub fn new(
         settings: &Arc<Settings>,
-        sockets: Vec<TcpListener>,
+        sockets: Listeners,
         identity: &OwnIdentity,
         pod: &PodIdentity,
     ) -> Option<Self> {
@@ -131,7 +131,7 @@ impl WorkloadCa {
         if self.thread.is_some() {
             return Ok(());
         }
-        for socket in &self.sockets {
+        for socket in self.sockets.iter() {
             listen::start(socket).context("cannot listen on the port of the workload CA")?;
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -171,7 +171,7 @@ impl WorkloadCa {
 
 async fn run(
     shared: &Shared,
-    sockets: &mut Vec<TcpListener>,
+    sockets: &mut Listeners,
     problem: &watch::Sender<Option<Diagnostic>>,
     mut stop: Stop,
 ) -> anyhow::Result<()> {
@@ -185,17 +185,18 @@ async fn run(
     };
     let instance = instance?;
     problem.send_replace(None);
-    let listeners = sockets.iter().map(TcpListener::try_clone).collect::<Result<_, _>>()?;
+    let listeners = sockets.try_clone()?;
     let describe = |found: &CaProblem| match found {
         CaProblem::Election { .. } => diagnostic("WorkloadCaLeaseUnavailable", &found.to_string()),
         CaProblem::Root(_) => diagnostic("WorkloadCaRootUnavailable", &found.to_string()),
+        CaProblem::PodCertificates(_) => diagnostic("PodCertificatesUnavailable", &found.to_string()),
     };
     let report = |found: Option<&CaProblem>| drop(problem.send_replace(found.map(describe)));
     let mut running = pin!(instance.run(listeners, stop.clone(), report));
     tokio::select! {
         result = &mut running => return Ok(result?),
         // While the CA drains, new clients must be refused instead of waiting in a queue that is not read.
-        () = stopped(&mut stop) => sockets.clear(),
+        () = stopped(&mut stop) => *sockets = Listeners::default(),
     }
     Ok(running.await?)
 }
@@ -237,6 +238,12 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
         lifetime: settings.ca_secret_cert_ttl,
         ..AccountOptions::default()
     };
+    let signer = settings.ca_pod_certificate_signer.as_deref().map(str::parse).transpose();
+    let pod_certificates = signer.context("ca-pod-certificate-signer")?.map(|signer| PodCertificateOptions {
+        signer,
+        accounts: accounts.clone(),
+        kubeconfig: settings.kubeconfig.clone(),
+    });
     let hosts = HostOptions {
         key: KeyAlgorithm::default(),
         lifetime: settings.ca_secret_cert_ttl,
@@ -270,6 +277,7 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
         },
         source: settings.ca_dir.clone().map_or(CaSource::Store, CaSource::Directory),
         namespaces: Vec::new(),
+        pod_certificates,
         token_review: true,
         ttl: TtlPolicy { default: settings.ca_workload_cert_ttl, max: settings.ca_max_workload_cert_ttl },
         hosts: settings.ca_host_identities.clone(),

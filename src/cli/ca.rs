@@ -170,6 +170,7 @@ fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
 
 struct Context {
     store: AnyStore,
+    kubeconfig: Option<PathBuf>,
     root: RootOptions,
     ca_source: CaSource,
     root_cert: Option<PathBuf>,
@@ -201,6 +202,7 @@ impl Context {
         let ca_source = common.ca_dir.map_or(CaSource::Store, CaSource::Directory);
         Ok(Self {
             store,
+            kubeconfig: common.kubeconfig,
             root,
             ca_source,
             root_cert: common.root_cert,

@@ -124,6 +124,7 @@ pub enum Port {
     HbonePort,
     AdminPort,
     CaPort,
+    CaBundlePort,
     WebhookPort,
 }
 
@@ -163,7 +164,7 @@ impl Port {
     pub const fn is_for_traffic(self) -> bool {
         match self {
             Self::HttpPort | Self::HttpsPort | Self::MeshPort | Self::HbonePort => true,
-            Self::AdminPort | Self::CaPort | Self::WebhookPort => false,
+            Self::AdminPort | Self::CaPort | Self::CaBundlePort | Self::WebhookPort => false,
         }
     }
 
@@ -175,6 +176,7 @@ impl Port {
             Self::HbonePort => "hbone-port",
             Self::AdminPort => "admin-port",
             Self::CaPort => "ca-port",
+            Self::CaBundlePort => "ca-bundle-port",
             Self::WebhookPort => "webhook-port",
         }
     }

@@ -13,6 +13,7 @@ mod programs;
 #[path = "../support/required.rs"]
 mod required;
 mod site;
+mod spiffe;
 
 use std::path::Path;
 use std::process::Command;

@@ -6,6 +6,7 @@
 mod agents;
 mod citadel_state;
 mod installing;
+mod pod_certificates;
 mod takeover;
 mod waypoint;
 

@@ -314,6 +314,14 @@ ca:
   customDnsNames: []
   # Node agents, which request certificates for the pods on their node.
   trustedNodeAccounts: [istio-system/ztunnel]
+  # Signs the certificates of podCertificate volumes (Kubernetes 1.37): see docs/pod-certificates.md.
+  podCertificates:
+    enabled: false
+    # Each installation needs its own.
+    signerName: portcullis.dev/workload
+  # Serves the roots to other trust domains as a SPIFFE bundle, on port 8061 of the Services.
+  bundleEndpoint:
+    enabled: false
   # The following values apply to the mode Deployment.
   replicaCount: 2
   # Namespaces to which Secrets, ConfigMaps and the permissions for them are limited. Default: all.

@@ -42,3 +42,18 @@ spec:
       annotations:
         summary: "The CA cannot update some Secrets of ServiceAccounts"
         description: "The log of {{ $labels.pod }} names them."
+    - alert: PortcullisPodCertificatesWait
+      # A change of leader takes up to 20 s.
+      expr: max(portcullis_ca_pod_certificate_longest_wait_seconds) > 60
+      for: 1m
+      labels: { severity: critical }
+      annotations:
+        summary: "A pod has waited {{ $value | humanizeDuration }} for its certificate, and cannot start or renew it"
+        description: "Check that the CA has a leader, and the log of the leader."
+    - alert: PortcullisPodCertificatesUnavailable
+      expr: max(portcullis_ca_pod_certificate_problem) > 0
+      for: 5m
+      labels: { severity: warning }
+      annotations:
+        summary: "The CA cannot sign pod certificates or publish its ClusterTrustBundle"
+        description: "Its log has the reason."

@@ -25,7 +25,7 @@ pub enum CsrError {
     #[error("the key of the certificate signing request is too weak: RSA needs at least 2048 bits")]
     WeakKey,
     #[error(
-        "the key of the certificate signing request has an unsupported type: use ECDSA P-256 or P-384, Ed25519 or RSA"
+        "the key of the certificate signing request has an unsupported type: use ECDSA P-256, P-384 or P-521, Ed25519 or RSA"
     )]
     UnsupportedKey,
     #[error("the signature algorithm of the certificate signing request is weak or unsupported")]
@@ -88,17 +88,19 @@ pub fn create(key: &super::key::PrivateKey) -> Result<String, super::key::KeyErr
 }
 
 #[derive(Clone, Copy)]
-enum KeyKind {
+pub(crate) enum KeyKind {
     Rsa,
     P256,
     P384,
+    P521,
     Ed25519,
 }
 
 impl KeyKind {
-    fn of(info: &SubjectPublicKeyInfo<'_>) -> Result<Self, CsrError> {
+    pub(crate) fn of(info: &SubjectPublicKeyInfo<'_>) -> Result<Self, CsrError> {
         const CURVE_P256: &str = "1.2.840.10045.3.1.7";
         const CURVE_P384: &str = "1.3.132.0.34";
+        const CURVE_P521: &str = "1.3.132.0.35";
         match info.algorithm.algorithm.to_id_string().as_str() {
             "1.2.840.113549.1.1.1" => match info.parsed() {
                 Ok(ParsedKey::RSA(key)) if rsa_bits(key.modulus) >= 2048 => Ok(Self::Rsa),
@@ -110,6 +112,7 @@ impl KeyKind {
                 match curve.map(|oid| oid.to_id_string()).as_deref() {
                     Some(CURVE_P256) => Ok(Self::P256),
                     Some(CURVE_P384) => Ok(Self::P384),
+                    Some(CURVE_P521) => Ok(Self::P521),
                     _ => Err(CsrError::UnsupportedKey),
                 }
             }
@@ -130,6 +133,9 @@ impl KeyKind {
             (Self::P384, "1.2.840.10045.4.3.2") => &aws::ECDSA_P384_SHA256_ASN1,
             (Self::P384, "1.2.840.10045.4.3.3") => &aws::ECDSA_P384_SHA384_ASN1,
             (Self::P384, "1.2.840.10045.4.3.4") => &aws::ECDSA_P384_SHA512_ASN1,
+            (Self::P521, "1.2.840.10045.4.3.2") => &aws::ECDSA_P521_SHA256_ASN1,
+            (Self::P521, "1.2.840.10045.4.3.3") => &aws::ECDSA_P521_SHA384_ASN1,
+            (Self::P521, "1.2.840.10045.4.3.4") => &aws::ECDSA_P521_SHA512_ASN1,
             (Self::Ed25519, "1.3.101.112") => &aws::ED25519,
             _ => return Err(CsrError::UnsupportedSignature),
         })

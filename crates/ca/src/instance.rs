@@ -1,4 +1,4 @@
-//! A running CA: controller, CSR service, token issuers, pods and leader election.
+//! A running CA: controller, CSR service, bundle endpoint, signer of pod certificates and leader election.
 //!
 //! `portcullis ca serve` runs it in the foreground, the gateway in a separate thread.
 
@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pod::PodIdentity;
+use portcullis_net::control_port::stopped;
 use portcullis_tls::own_identity::OwnIdentity;
 use portcullis_tls::services::ServiceTls;
 use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use time::OffsetDateTime;
+use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -26,11 +28,14 @@ use super::authn::jwt::JwtIssuer;
 use super::authn::token_review::TokenReviewer;
 use super::authority::TtlPolicy;
 use super::bundle::RootBundle;
+use super::bundle_endpoint::BundleEndpoint;
 use super::controller::{Controller, ControllerOptions};
 use super::leadership::Leadership;
 use super::listener;
 use super::metrics::Metrics;
 use super::own_certificate::OwnCertificate;
+use super::pod_certificates::PodCertificateOptions;
+use super::pod_certificates::signer::Signer;
 use super::server_certificate::{ServerCertificate, ServerCertificateError, csr_tls};
 use super::service::{CertificateService, SigningLimits};
 use super::signing_ca::{CaSource, SigningCaError};
@@ -49,6 +54,8 @@ pub struct InstanceOptions {
     pub source: CaSource,
     /// Limits Secrets and ConfigMaps in a cluster to these namespaces; empty means all.
     pub namespaces: Vec<String>,
+    /// Has no effect outside a cluster.
+    pub pod_certificates: Option<PodCertificateOptions>,
     /// Verifies tokens with the API server.
     pub token_review: bool,
     pub ttl: TtlPolicy,
@@ -75,6 +82,24 @@ pub struct InstanceOptions {
     pub max_connections: usize,
 }
 
+#[derive(Debug, Default)]
+pub struct Listeners {
+    pub csr: Option<TcpListener>,
+    pub bundle: Option<TcpListener>,
+}
+
+impl Listeners {
+    pub fn iter(&self) -> impl Iterator<Item = &TcpListener> {
+        self.csr.iter().chain(&self.bundle)
+    }
+
+    pub fn try_clone(&self) -> std::io::Result<Self> {
+        let clone =
+            |listener: &Option<TcpListener>| listener.as_ref().map(TcpListener::try_clone).transpose();
+        Ok(Self { csr: clone(&self.csr)?, bundle: clone(&self.bundle)? })
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum InstanceError {
     #[error(transparent)]
@@ -96,6 +121,8 @@ pub enum CaProblem {
     Election { requirement: String, error: String },
     #[error("uses the certificate in its memory: {0}")]
     Root(String),
+    #[error("cannot provide pod certificates: {0}")]
+    PodCertificates(String),
 }
 
 pub struct Instance {
@@ -106,6 +133,7 @@ pub struct Instance {
     server_certificate: ServerCertificate,
     own: Option<OwnCertificate>,
     issuers: Issuers,
+    metrics: Metrics,
 }
 
 impl Instance {
@@ -142,33 +170,69 @@ impl Instance {
             authenticators,
             setup.ttl,
             SigningLimits::default(),
-            metrics,
+            metrics.clone(),
             now,
         );
         let trusted = setup.trusted.clone();
         service.set_impersonation(Impersonation { trusted, clusters: BTreeMap::new() });
-        Ok(Self { store, setup, controller, service: Arc::new(service), server_certificate, own, issuers })
+        Ok(Self {
+            store,
+            setup,
+            controller,
+            service: Arc::new(service),
+            server_certificate,
+            own,
+            issuers,
+            metrics,
+        })
     }
 
     /// Runs until `stop` becomes true, then drains open calls. Calls `report` when the problem changes.
     pub async fn run(
         self,
-        listeners: Vec<TcpListener>,
+        listeners: Listeners,
         mut stop: watch::Receiver<bool>,
         report: impl Fn(Option<&CaProblem>),
     ) -> Result<(), InstanceError> {
-        let Self { store, setup, mut controller, service, mut server_certificate, mut own, issuers } = self;
-        let server = serve(
-            listeners,
-            server_certificate.tls(),
-            Arc::clone(&service),
-            setup.max_connections,
-            stop.clone(),
-        )?;
+        let Self { store, setup, mut controller, service, mut server_certificate, mut own, issuers, metrics } =
+            self;
+        let authority = controller.authority();
+        let mut threads = Threads::default();
+        if let Some(socket) = listeners.csr {
+            let (tls, server) = (server_certificate.tls(), Arc::clone(&service).into_server());
+            let (max_connections, stop) = (setup.max_connections, stop.clone());
+            threads.serve("ca-service", socket, move |socket| {
+                listener::serve(socket, tls, server, max_connections, stop)
+            })?;
+        }
+        if let Some(socket) = listeners.bundle {
+            let trust_domain = &setup.controller.root.trust_domain;
+            let endpoint = BundleEndpoint::new(Arc::clone(&authority), trust_domain, &setup.hosts, now())?;
+            let stop = stop.clone();
+            threads.serve("ca-bundle", socket, move |socket| endpoint.serve(socket, stop))?;
+        }
         let mut tasks = JoinSet::new();
         let mut leadership =
             Leadership::start(&store, &setup.controller.root.storage_namespace, &setup.pod, stop.clone());
         controller.set_leadership(leadership.is_leader.clone());
+        let (problem_sender, mut signer_problem) = watch::channel(None);
+        if let (AnyStore::Kubernetes(_), Some(options)) = (&store, setup.pod_certificates.clone()) {
+            let signer = Signer {
+                options,
+                scope: setup.namespaces.clone(),
+                authority: Arc::clone(&authority),
+                is_leader: leadership.is_leader.clone(),
+                metrics: metrics.pod_certificates,
+                problem: problem_sender,
+            };
+            let mut stop = stop.clone();
+            threads.spawn("ca-signer", runtime()?, async move || {
+                tokio::select! {
+                    _ = signer.run() => {}
+                    () = stopped(&mut stop) => {}
+                }
+            })?;
+        }
         let mut reported = None;
         if let AnyStore::Kubernetes(store) = &store
             && !setup.trusted.is_empty()
@@ -182,13 +246,13 @@ impl Instance {
                 issuers.follow(move |issuers| service.set_authenticators(tokens.authenticators(issuers))),
             );
         }
-        let authority = controller.authority();
         let mut resync = interval(setup.resync.max(MIN_RESYNC_INTERVAL));
         resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 _ = resync.tick() => {}
                 Ok(()) = leadership.error.changed() => {}
+                Ok(()) = signer_problem.changed() => {}
                 () = controller.changed() => sleep(DEBOUNCE).await,
                 _ = stop.wait_for(|stop| *stop) => break,
             }
@@ -198,7 +262,8 @@ impl Instance {
                 () = leadership.lost() => {}
                 _ = stop.wait_for(|stop| *stop) => break,
             }
-            let problem = problem(&controller, &leadership);
+            let problem = problem(&controller, &leadership)
+                .or_else(|| signer_problem.borrow().clone().map(CaProblem::PodCertificates));
             if problem != reported {
                 report(problem.as_ref());
                 reported = problem;
@@ -219,11 +284,7 @@ impl Instance {
             }
         }
         let _ = leadership.task.await;
-        let joined = tokio::task::spawn_blocking(move || server.join()).await;
-        match joined {
-            Ok(Ok(())) => Ok(()),
-            _ => Err(std::io::Error::other("its thread panicked").into()),
-        }
+        Ok(threads.join().await?)
     }
 }
 
@@ -256,36 +317,50 @@ impl AuthenticatorFactory {
     }
 }
 
-/// Uses a separate thread, so that long reconciliations do not delay calls.
-fn serve(
-    listeners: Vec<TcpListener>,
-    tls: watch::Receiver<ServiceTls>,
-    service: Arc<CertificateService>,
-    max_connections: usize,
-    stop: watch::Receiver<bool>,
-) -> std::io::Result<thread::JoinHandle<()>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut ready = Vec::new();
-    {
-        let _inside = runtime.enter();
-        for listener in listeners {
-            listener.set_nonblocking(true)?;
-            ready.push(tokio::net::TcpListener::from_std(listener)?);
+/// The parts that clients wait for. Each has its own thread, so that long reconciliations do not delay it.
+#[derive(Default)]
+struct Threads(Vec<thread::JoinHandle<()>>);
+
+impl Threads {
+    fn spawn(
+        &mut self,
+        name: &str,
+        runtime: Runtime,
+        work: impl AsyncFnOnce() + Send + 'static,
+    ) -> std::io::Result<()> {
+        self.0.push(thread::Builder::new().name(name.to_owned()).spawn(move || {
+            lower_thread_priority();
+            runtime.block_on(work());
+        })?);
+        Ok(())
+    }
+
+    fn serve<F: Future<Output = ()>>(
+        &mut self,
+        name: &str,
+        socket: TcpListener,
+        serve: impl FnOnce(tokio::net::TcpListener) -> F + Send + 'static,
+    ) -> std::io::Result<()> {
+        let runtime = runtime()?;
+        socket.set_nonblocking(true)?;
+        let socket = {
+            let _inside = runtime.enter();
+            tokio::net::TcpListener::from_std(socket)?
+        };
+        self.spawn(name, runtime, async move || serve(socket).await)
+    }
+
+    async fn join(self) -> std::io::Result<()> {
+        let join = move || self.0.into_iter().try_for_each(thread::JoinHandle::join);
+        match tokio::task::spawn_blocking(join).await {
+            Ok(Ok(())) => Ok(()),
+            _ => Err(std::io::Error::other("a thread panicked")),
         }
     }
-    let work = move || {
-        lower_thread_priority();
-        runtime.block_on(async {
-            let mut serving = JoinSet::new();
-            let per_port = max_connections / ready.len().max(1);
-            for listener in ready {
-                let server = Arc::clone(&service).into_server();
-                serving.spawn(listener::serve(listener, tls.clone(), server, per_port, stop.clone()));
-            }
-            serving.join_all().await;
-        });
-    };
-    thread::Builder::new().name("ca-service".to_owned()).spawn(work)
+}
+
+fn runtime() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 /// Workers that serve requests take precedence. On Linux, priorities are per thread.

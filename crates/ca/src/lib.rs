@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! store ──────────► roots / plugged_in ►  Authority ──► accounts (Secrets) ── distribution (ConfigMaps)
-//!                                            └────────► service (gRPC) ◄── authn
+//!                                            ├────────► service (gRPC) ◄── authn
+//!                                            └────────► pod_certificates, bundle_endpoint
 //! ```
 //!
 //! An [`authority::Authority`] is immutable; rotation and reload replace it. Callers pass the current time. Private
@@ -12,6 +13,7 @@ pub mod accounts;
 pub mod authn;
 pub mod authority;
 pub mod bundle;
+mod bundle_endpoint;
 pub mod certificate;
 pub mod client;
 pub mod controller;
@@ -30,6 +32,7 @@ pub mod listener;
 pub mod metrics;
 pub mod own_certificate;
 pub mod plugged_in;
+pub mod pod_certificates;
 mod profile;
 pub mod proto;
 pub mod renewal;

@@ -1,10 +1,11 @@
 //! Metrics of the CA, with the names of Istio's CA (Citadel) so that existing dashboards work.
 //!
-//! Counters are registered as gauges, because the text format would append `_total` to their names.
+//! Its counters are registered as gauges, because the text format would append `_total` to their names.
 
 use std::sync::atomic::AtomicI64;
 
 use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -19,6 +20,47 @@ type Number = Gauge<i64, AtomicI64>;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct SignError {
     error: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Reason {
+    reason: &'static str,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct PodCertificateMetrics {
+    pub has_problem: Number,
+    answers: Family<Reason, Counter>,
+    waiting: Number,
+    longest_wait: Number,
+}
+
+impl PodCertificateMetrics {
+    pub fn count_answer(&self, reason: &'static str) {
+        self.answers.get_or_create(&Reason { reason }).inc();
+    }
+
+    /// `oldest` is the creation time of the request that has waited longest.
+    pub fn set_waiting(&self, requests: usize, oldest: Option<OffsetDateTime>, now: OffsetDateTime) {
+        self.waiting.set(i64::try_from(requests).unwrap_or(i64::MAX));
+        self.longest_wait.set(oldest.map_or(0, |created| (now - created).whole_seconds().max(0)));
+    }
+
+    fn register(&self, registry: &mut Registry) {
+        registry.register("answers", "PodCertificateRequests answered, by reason", self.answers.clone());
+        let mut add = |name: &str, help: &str, metric: &Number| registry.register(name, help, metric.clone());
+        add("requests_waiting", "PodCertificateRequests without an answer", &self.waiting);
+        add(
+            "longest_wait_seconds",
+            "Age of the oldest PodCertificateRequest without an answer",
+            &self.longest_wait,
+        );
+        add(
+            "problem",
+            "1 if pods may not get certificates or roots; the log has the reason",
+            &self.has_problem,
+        );
+    }
 }
 
 /// Clones share their values.
@@ -36,6 +78,7 @@ pub struct Metrics {
     pub host_certificates: Number,
     pub host_certificates_failed: Number,
     pub is_leader: Number,
+    pub pod_certificates: PodCertificateMetrics,
     accounts_created: Number,
     accounts_deleted: Number,
     secrets_recreated: Number,
@@ -127,6 +170,7 @@ impl Metrics {
             "Failed updates of host certificates",
             &self.host_certificates_failed,
         );
+        self.pod_certificates.register(own.sub_registry_with_prefix("pod_certificate"));
     }
 
     /// Seconds until expiry are negative after it.

@@ -1,4 +1,4 @@
-//! Server certificate of the CSR service and of the admission webhook.
+//! Server certificate of the CSR service, the bundle endpoint and the admission webhook.
 //!
 //! Renewed after half of its lifetime and when the [`Authority`] changes.
 
@@ -46,7 +46,18 @@ impl ServerCertificate {
         authority: Arc<Authority>,
         now: OffsetDateTime,
     ) -> Result<Self, ServerCertificateError> {
-        let names = names_of(hosts);
+        Self::with_uri(build_tls, hosts, None, authority, now)
+    }
+
+    /// `uri` is a SPIFFE ID, which [`Self::set_hosts`] removes.
+    pub(crate) fn with_uri(
+        build_tls: BuildTls,
+        hosts: &[String],
+        uri: Option<String>,
+        authority: Arc<Authority>,
+        now: OffsetDateTime,
+    ) -> Result<Self, ServerCertificateError> {
+        let names: Vec<_> = uri.map(SubjectName::Uri).into_iter().chain(names_of(hosts)).collect();
         let (tls, renew_at) = issue(build_tls, &names, &authority, now)?;
         Ok(Self { build_tls, names, tls: watch::Sender::new(tls), authority, renew_at })
     }

@@ -13,6 +13,8 @@ pub mod memory;
 
 use portcullis_base::names::object::ObjectName;
 
+use crate::bundle::RootBundle;
+
 pub use self::ingress_hosts::{CertificateRequest, IngressHosts};
 pub use portcullis_store::objects::Namespace;
 pub use portcullis_store::objects::raw::{Account, RawConfigMap, RawSecret, ResourceVersion, SecretBytes};
@@ -81,4 +83,12 @@ pub trait CaStore: Send + Sync {
     fn issued_secrets(&self) -> impl Future<Output = Result<Vec<RawSecret>, StoreError>> + Send;
 
     fn namespaces(&self) -> impl Future<Output = Result<Vec<Namespace>, StoreError>> + Send;
+
+    /// The roots in a ClusterTrustBundle; `None` if it does not exist, as in every store outside a cluster.
+    fn cluster_trust_bundle(
+        &self,
+        _name: &str,
+    ) -> impl Future<Output = Result<Option<RootBundle>, StoreError>> + Send {
+        async { Ok(None) }
+    }
 }

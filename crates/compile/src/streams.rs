@@ -109,6 +109,7 @@ pub(super) fn taken_by(settings: &Settings, port: u16) -> Option<&'static str> {
         ("hbone-port", settings.hbone_port),
         ("admin-port", Some(settings.admin_port)),
         ("ca-port", settings.ca.then_some(settings.ca_port)),
+        ("ca-bundle-port", settings.ca_bundle_port.filter(|_| settings.ca)),
         ("validating-webhook", webhook.map(|address| address.port())),
     ];
     ports.into_iter().find(|(_, taken)| *taken == Some(port)).map(|(setting, _)| setting)

@@ -277,6 +277,7 @@ const KUBERNETES_ONLY: &[&str] = &[
     "validating-webhook-configuration",
     "validating-webhook-certificate",
     "validating-webhook-key",
+    "ca-pod-certificate-signer",
     "keep-objects",
     "update-status",
     "publish-status-address",

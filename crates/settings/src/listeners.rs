@@ -12,6 +12,7 @@ impl Settings {
             ("mesh-port", self.mesh_port),
             ("hbone-port", self.hbone_port),
             ("ca-port", self.ca.then_some(self.ca_port)),
+            ("ca-bundle-port", self.ca_bundle_port.filter(|_| self.ca)),
             ("validating-webhook", self.validating_webhook.map(|address| address.port())),
         ];
         listeners.into_iter().filter_map(|(key, port)| Some((key, port.filter(|port| *port != 0)?)))

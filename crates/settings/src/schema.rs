@@ -475,6 +475,9 @@ settings! {
     /// Port of the CA's CSR service. With 0, the system selects one.
     ca_port: u16 = 8060,
         Restart("listeners are opened before workers start"), None, "15012";
+    /// Port of the CA's SPIFFE bundle endpoint on `ca-bind-address`. Default: disabled.
+    ca_bundle_port: Option<u16> = None,
+        Restart("listeners are opened before workers start"), None, "8061";
     /// Namespace for the Secrets of the CA.
     ca_storage_namespace: String = "istio-system".into(),
         Restart("the CA is started with the process"), None, "mesh";
@@ -497,6 +500,10 @@ settings! {
     /// Removes DNS names that are not configured from these Secrets. Default: a valid certificate keeps its names.
     ca_prune_dns_names: bool = false,
         Restart("the CA is started with the process"), None, "true";
+    /// Signs the PodCertificateRequests for this signer name, and publishes its ClusterTrustBundle. Requires
+    /// Kubernetes 1.37.
+    ca_pod_certificate_signer: Option<String> = None,
+        Restart("the CA is started with the process"), None, "portcullis.dev/workload";
     /// Issues TLS Secrets for Ingresses with the annotation `issue-certificate`.
     ca_ingress_certificates: bool = true,
         Restart("the CA is started with the process"), None, "false";

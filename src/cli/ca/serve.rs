@@ -15,9 +15,10 @@ use portcullis_ca::authority::TtlPolicy;
 use portcullis_ca::controller::ControllerOptions;
 use portcullis_ca::hosts::HostOptions;
 use portcullis_ca::identity::CustomDnsNames;
-use portcullis_ca::instance::{CaProblem, Instance, InstanceOptions};
+use portcullis_ca::instance::{CaProblem, Instance, InstanceOptions, Listeners};
 use portcullis_ca::key::KeyAlgorithm;
 use portcullis_ca::metrics::Metrics;
+use portcullis_ca::pod_certificates::{PodCertificateOptions, SignerName};
 use portcullis_ca::renewal::GracePeriod;
 use portcullis_ca::roots::RootOptions;
 use portcullis_ca::store::any::AnyStore;
@@ -42,7 +43,10 @@ pub struct CaServeArgs {
     /// Address and port for /metrics and /healthz. Default: --monitoring-port, otherwise disabled.
     #[arg(long, value_name = "ADDRESS")]
     admin_address: Option<String>,
-    /// Address for --grpc-port and --monitoring-port. Default: all.
+    /// Port of the SPIFFE bundle endpoint. Default: disabled.
+    #[arg(long, value_name = "PORT")]
+    bundle_port: Option<u16>,
+    /// Address for --grpc-port, --monitoring-port and --bundle-port. Default: all.
     #[arg(long, value_name = "IP", env = "PORTCULLIS_CA_BIND_ADDRESS")]
     bind_address: Option<IpAddr>,
     /// DNS names and IP addresses in the certificate of the CSR service. Default: localhost, and the Services
@@ -91,6 +95,10 @@ pub struct CaServeArgs {
     /// Run the CSR service without creating Secrets for ServiceAccounts.
     #[arg(long, switch(), default_value_t = false)]
     server_only: bool,
+    /// Sign the PodCertificateRequests for this signer name, such as portcullis.dev/workload, and publish its
+    /// ClusterTrustBundle. Requires Kubernetes 1.37.
+    #[arg(long, value_name = "NAME")]
+    pod_certificate_signer: Option<SignerName>,
     /// Create TLS Secrets for Ingresses with the annotation portcullis.dev/issue-certificate.
     #[arg(long)]
     ingress_certificates: bool,
@@ -122,6 +130,7 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
 
     let default = args.citadel.grpc_port.is_none().then_some(DEFAULT_GRPC_ADDRESS);
     let grpc = listen(args.grpc_address.as_deref().or(default), args.bind_address, args.citadel.grpc_port)?;
+    let bundle = listen(None, args.bind_address, args.bundle_port)?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let (stop, stopped) = watch::channel(false);
@@ -144,13 +153,16 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
     if let Some(listener) = &grpc {
         println!("serving istio.v1.auth.IstioCertificateService on {}", listener.local_addr()?);
     }
+    if let Some(listener) = &bundle {
+        println!("serving the SPIFFE bundle on {}", listener.local_addr()?);
+    }
     let report = |problem: Option<&CaProblem>| {
         // The controller logs problems of the root.
-        if let Some(problem @ CaProblem::Election { .. }) = problem {
+        if let Some(problem @ (CaProblem::Election { .. } | CaProblem::PodCertificates(_))) = problem {
             tracing::error!("the CA {problem}");
         }
     };
-    instance.run(grpc.into_iter().collect(), stopped, report).await?;
+    instance.run(Listeners { csr: grpc, bundle }, stopped, report).await?;
     if let Some(admin) = admin {
         admin.await?;
     }
@@ -212,16 +224,28 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
         );
     }
     anyhow::ensure!(
-        !args.server_only || args.grpc_address.is_some() || args.citadel.grpc_port != Some(0),
+        args.pod_certificate_signer.is_none() || matches!(context.store, AnyStore::Kubernetes(_)),
+        "--pod-certificate-signer requires --source kubernetes"
+    );
+    let has_grpc = args.grpc_address.is_some() || args.citadel.grpc_port != Some(0);
+    anyhow::ensure!(
+        !args.server_only || has_grpc || args.pod_certificate_signer.is_some(),
         "--server-only requires a --grpc-port other than 0"
     );
     let default_ttl = args.workload_cert_ttl.unwrap_or(TtlPolicy::default().default);
     anyhow::ensure!(default_ttl.as_secs() > 0, "--workload-cert-ttl must be at least 1s");
+    let accounts = account_options(context, args)?;
+    let pod_certificates = args.pod_certificate_signer.clone().map(|signer| PodCertificateOptions {
+        signer,
+        accounts: accounts.clone(),
+        kubeconfig: context.kubeconfig.clone(),
+    });
     Ok(InstanceOptions {
         max_connections: portcullis_net::files::FileLimit::of_process().0 / 4 * 3,
-        controller: options(context, args)?,
+        controller: controller_options(context, args, accounts),
         source: args.citadel.ca_source(context)?,
         namespaces,
+        pod_certificates,
         token_review: args.citadel.sds_enabled,
         ttl: TtlPolicy { default: default_ttl, max: args.max_workload_cert_ttl },
         hosts: host_identities(context, args),
@@ -237,7 +261,7 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
     })
 }
 
-fn options(context: &Context, args: &CaServeArgs) -> anyhow::Result<ControllerOptions> {
+fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<AccountOptions> {
     let (dns_names, faults) = CustomDnsNames::parse(&args.custom_dns_names);
     for fault in faults {
         tracing::warn!(%fault, "ignored an entry of --custom-dns-names");
@@ -257,7 +281,7 @@ fn options(context: &Context, args: &CaServeArgs) -> anyhow::Result<ControllerOp
         ..GracePeriod::default()
     };
     grace.check()?;
-    let accounts = AccountOptions {
+    Ok(AccountOptions {
         trust_domain: context.trust_domain.clone(),
         storage_namespace: context.root.storage_namespace.clone(),
         key: args.workload_key_algorithm,
@@ -268,19 +292,21 @@ fn options(context: &Context, args: &CaServeArgs) -> anyhow::Result<ControllerOp
         enable_by_default: citadel.enable_namespaces_by_default || !citadel.namespaces().is_empty(),
         pkcs1: !citadel.pkcs8_keys,
         dual_use: citadel.experimental_dual_use,
-    };
-    let accounts = (!args.server_only).then_some(accounts);
+    })
+}
+
+fn controller_options(context: &Context, args: &CaServeArgs, accounts: AccountOptions) -> ControllerOptions {
     let hosts = HostOptions {
         key: args.workload_key_algorithm,
-        lifetime,
-        grace,
+        lifetime: accounts.lifetime,
+        grace: accounts.grace,
         reserved: host_identities(context, args),
     };
     let hosts = args.ingress_certificates.then_some(hosts);
     let root = RootOptions {
-        grace_percent: citadel.root_grace_percent(),
+        grace_percent: args.citadel.root_grace_percent(),
         max_workload_ttl: Some(args.max_workload_cert_ttl),
         ..context.root.clone()
     };
-    Ok(ControllerOptions { root, accounts, hosts, maps: context.maps })
+    ControllerOptions { root, accounts: (!args.server_only).then_some(accounts), hosts, maps: context.maps }
 }

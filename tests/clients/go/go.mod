@@ -5,10 +5,12 @@ go 1.26.0
 require (
 	github.com/coder/websocket v1.8.16
 	github.com/quic-go/quic-go v0.67.0
+	github.com/spiffe/go-spiffe/v2 v2.8.2
 	google.golang.org/grpc v1.86.0
 )
 
 require (
+	github.com/go-jose/go-jose/v4 v4.1.5 // indirect
 	github.com/quic-go/qpack v0.6.0 // indirect
 	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/net v0.65.0 // indirect

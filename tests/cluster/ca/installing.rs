@@ -16,7 +16,7 @@ use crate::rights::kubeconfig_of;
 const CONFIG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/config");
 
 /// Container and kubeconfig.
-fn deployment(plane: &ControlPlane, namespace: &str, name: &str) -> (Value, PathBuf) {
+pub(super) fn deployment(plane: &ControlPlane, namespace: &str, name: &str) -> (Value, PathBuf) {
     let pod =
         plane.kubectl(&["-n", namespace, "get", "deployment", name, "-o=jsonpath={.spec.template.spec}"]);
     let pod: Value = serde_json::from_str(&pod).unwrap();
@@ -24,7 +24,7 @@ fn deployment(plane: &ControlPlane, namespace: &str, name: &str) -> (Value, Path
     (pod["containers"][0].clone(), kubeconfig)
 }
 
-fn start_ca(plane: &ControlPlane) -> Service {
+pub(super) fn start_ca(plane: &ControlPlane) -> Service {
     let (container, kubeconfig) = deployment(plane, "istio-system", "portcullis-ca");
     let arguments = container["args"].as_array().unwrap().iter().filter_map(Value::as_str);
     let mut program = Command::new(env!("CARGO_BIN_EXE_portcullis"));
@@ -52,7 +52,7 @@ pub(super) fn start_gateway(plane: &ControlPlane) -> (Gateway, String, u16) {
 }
 
 /// A new account gets a Secret, and certificates under each name that agents verify.
-fn expect_certificates(plane: &ControlPlane, address: &str, account: &str) {
+pub(super) fn expect_certificates(plane: &ControlPlane, address: &str, account: &str) {
     plane.kubectl(&["-n", "default", "create", "serviceaccount", account]);
     eventually("no Secret", || {
         plane.try_kubectl(&["-n", "default", "get", "secret", &format!("istio.{account}")], "")
@@ -80,7 +80,7 @@ fn expect_errors(gateway: &Gateway, expected: &[&str]) {
 }
 
 /// Saves the next CA the wait for the Lease.
-fn stop(plane: &ControlPlane, service: Service) {
+pub(super) fn stop(plane: &ControlPlane, service: Service) {
     drop(service);
     plane.kubectl(&["-n", "istio-system", "delete", "lease", "portcullis-ca-leader"]);
 }
@@ -127,7 +127,7 @@ fn the_chart_installs_a_working_ca() {
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn the_chart_has_alerts_and_a_network_policy_for_the_ca() {
     let helm = helm();
-    let values = "{ ca: { enabled: true }, controller: { networkPolicy: { enabled: true }, \
+    let values = "{ ca: { enabled: true, bundleEndpoint: { enabled: true } }, controller: { networkPolicy: { enabled: true }, \
                   metrics: { enabled: true, serviceMonitor: { enabled: true }, prometheusRule: { enabled: true } } } }";
     let objects: Vec<Value> = serde_saphyr::from_multiple(&rendered(&helm, values)).unwrap();
     let spec = |kind: &str| {
@@ -135,6 +135,8 @@ fn the_chart_has_alerts_and_a_network_policy_for_the_ca() {
     };
     assert_eq!(spec("PrometheusRule")["groups"][0]["rules"][0]["alert"], "PortcullisCaRootExpires");
     assert_eq!(spec("NetworkPolicy")["podSelector"], spec("Deployment")["selector"]);
+    assert_eq!(spec("NetworkPolicy")["ingress"][0]["ports"][1]["port"], "ca-bundle");
+    assert!(spec("Deployment").to_string().contains("--bundle-port=8061"));
     assert_eq!(spec("ServiceMonitor")["namespaceSelector"]["matchNames"][0], "istio-system");
 }
 

@@ -3,6 +3,13 @@
 {{- if (.Values.ca).enabled }}{{ .Values.ca.mode }}{{ end -}}
 {{- end -}}
 
+{{- /* The name under which the CA signs pod certificates, or nothing. */ -}}
+{{- define "portcullis.caSignerName" -}}
+{{- if and (.Values.ca).enabled ((.Values.ca).podCertificates).enabled -}}
+{{- default "portcullis.dev/workload" .Values.ca.podCertificates.signerName -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "portcullis.caSelectorLabels" -}}
 app.kubernetes.io/name: {{ include "portcullis.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -35,6 +42,10 @@ ca-trust-domain: {{ quote .Values.mesh.trustDomain }}
 ca-enable-namespaces-by-default: {{ .Values.ca.enableNamespacesByDefault }}
 ca-custom-dns-names: {{ join "," .Values.ca.customDnsNames | quote }}
 ca-trusted-node-accounts: {{ join "," .Values.ca.trustedNodeAccounts | quote }}
+ca-pod-certificate-signer: {{ include "portcullis.caSignerName" . | quote }}
+{{- if (.Values.ca.bundleEndpoint).enabled }}
+ca-bundle-port: 8061
+{{- end }}
 {{- end }}
 {{- if (.Values.mesh).enabled }}
 {{- $issued := printf "%s/istio.%s" .Release.Namespace (include "portcullis.serviceAccountName" .) }}
@@ -61,6 +72,9 @@ mesh-root-namespace: {{ quote .Values.mesh.rootNamespace }}
 {{- define "portcullis.meshPorts" -}}
 {{- if eq (include "portcullis.caMode" .) "Gateway" }}
 ca: 8060
+{{- if (.Values.ca.bundleEndpoint).enabled }}
+ca-bundle: 8061
+{{- end }}
 {{- end }}
 {{- if (.Values.mesh).enabled }}
 mesh: 15443

@@ -61,6 +61,12 @@ spec:
         {{- with $ca.listenedNamespaces }}
         - --listened-namespaces={{ join "," . }}
         {{- end }}
+        {{- with include "portcullis.caSignerName" . }}
+        - --pod-certificate-signer={{ . }}
+        {{- end }}
+        {{- if ($ca.bundleEndpoint).enabled }}
+        - --bundle-port=8061
+        {{- end }}
         {{- range $flag, $value := $ca.extraArgs }}
         {{- $value = include "portcullis.text" $value }}
         - {{ ternary (printf "--%s" $flag) (printf "--%s=%s" $flag $value) (empty $value) | quote }}
@@ -70,6 +76,9 @@ spec:
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
         ports:
         - { name: ca, containerPort: 8060 }
+        {{- if ($ca.bundleEndpoint).enabled }}
+        - { name: ca-bundle, containerPort: 8061 }
+        {{- end }}
         - { name: admin, containerPort: 15014 }
         readinessProbe:
           httpGet: { path: /healthz, port: admin }
@@ -94,6 +103,9 @@ spec:
   ingress:
   - ports:
     - { protocol: TCP, port: ca }
+    {{- if ($ca.bundleEndpoint).enabled }}
+    - { protocol: TCP, port: ca-bundle }
+    {{- end }}
   {{- with .Values.controller.networkPolicy.adminFrom }}
   - from: {{- toYaml . | nindent 4 }}
     ports:

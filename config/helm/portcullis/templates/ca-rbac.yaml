@@ -18,6 +18,12 @@ metadata:
   namespace: {{ $ca.namespace }}
   labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
 rules: {{- get $rules "Role/portcullis-ca" | toYaml | nindent 0 }}
+{{- if include "portcullis.caSignerName" . }}
+- apiGroups: [""]
+  resources: [configmaps]
+  resourceNames: [portcullis-pod-certificates]
+  verbs: [list, watch, patch]
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -34,6 +40,14 @@ metadata:
   name: {{ $name }}
   labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
 rules: {{- get $rules "ClusterRole/portcullis-ca" | toYaml | nindent 0 }}
+{{- if include "portcullis.caSignerName" . }}
+- apiGroups: [certificates.k8s.io]
+  resources: [podcertificaterequests]
+  verbs: [list, watch]
+- apiGroups: [certificates.k8s.io]
+  resources: [podcertificaterequests/status]
+  verbs: [patch]
+{{- end }}
 {{- if $ca.listenedNamespaces }}
 {{- range $ca.listenedNamespaces }}
 ---
@@ -79,6 +93,34 @@ metadata:
   name: {{ $name }}-node-agents
   labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}-node-agents }
+subjects: [{{ toJson $account }}]
+{{- end }}
+{{- with $signer := include "portcullis.caSignerName" . }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-signer
+  labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
+rules:
+- apiGroups: [certificates.k8s.io]
+  resources: [signers]
+  resourceNames: [{{ quote $signer }}]
+  verbs: [sign, attest]
+- apiGroups: [certificates.k8s.io]
+  resources: [clustertrustbundles]
+  verbs: [create]
+- apiGroups: [certificates.k8s.io]
+  resources: [clustertrustbundles]
+  resourceNames: [{{ printf "%s:roots" (replace "/" ":" $signer) | quote }}]
+  verbs: [get, list, watch, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $name }}-signer
+  labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}-signer }
 subjects: [{{ toJson $account }}]
 {{- end }}
 {{- end }}

@@ -25,6 +25,9 @@ spec:
   ports:
   - { name: tls-citadel, port: 8060, targetPort: ca }
   - { name: tls-istiod, port: 15012, targetPort: ca }
+  {{- if ($ca.bundleEndpoint).enabled }}
+  - { name: tls-bundle, port: 8061, targetPort: ca-bundle }
+  {{- end }}
 {{- end }}
 {{- range $index, $service := $ca.services }}
 ---
@@ -43,6 +46,9 @@ spec:
   ports:
   - { name: tls-citadel, port: 8060, targetPort: ca }
   - { name: tls-istiod, port: 15012, targetPort: ca }
+  {{- if ($ca.bundleEndpoint).enabled }}
+  - { name: tls-bundle, port: 8061, targetPort: ca-bundle }
+  {{- end }}
   {{- /* In one Service only, so that each pod is scraped once. */}}
   {{- if eq $index 0 }}
   - { name: http-monitoring, port: 15014, targetPort: admin }

@@ -37,6 +37,14 @@ fn a_p384_key_is_accepted_with_a_sha256_signature() {
 }
 
 #[test]
+fn a_p521_key_is_accepted_with_each_sha2_signature() {
+    for hash in ["-sha256", "-sha384", "-sha512"] {
+        PublicKey::from_csr(&openssl_request(&["ec", "-pkeyopt", "ec_paramgen_curve:P-521"], &[hash]))
+            .unwrap();
+    }
+}
+
+#[test]
 fn ca_09_a_request_with_an_invalid_signature_is_rejected() {
     let (_, mut der) = ec_request();
     let last = der.len() - 1;
@@ -49,7 +57,7 @@ fn weak_and_unsupported_keys_and_signatures_are_rejected() {
     let refused =
         |new_key: &[&str], more: &[&str]| PublicKey::from_csr(&openssl_request(new_key, more)).unwrap_err();
     assert_eq!(refused(&["rsa:1024"], &[]), CsrError::WeakKey);
-    assert_eq!(refused(&["ec", "-pkeyopt", "ec_paramgen_curve:P-521"], &[]), CsrError::UnsupportedKey);
+    assert_eq!(refused(&["ec", "-pkeyopt", "ec_paramgen_curve:P-224"], &[]), CsrError::UnsupportedKey);
     assert_eq!(refused(&["ec", "-pkeyopt", "ec_paramgen_curve:secp256k1"], &[]), CsrError::UnsupportedKey);
     assert_eq!(refused(&["rsa:2048"], &["-sha1"]), CsrError::UnsupportedSignature);
 }

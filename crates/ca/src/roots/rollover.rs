@@ -7,8 +7,8 @@
 //! 3. **drop**: the old roots are removed from the bundle.
 //!
 //! The next phase must not start before all workloads have the result of the current one; [`Readiness`] lists what is
-//! missing. ConfigMaps and Secrets are checked. Clients of the CSR service cannot be checked, so the maximum lifetime
-//! of their certificates must pass.
+//! missing. ConfigMaps, Secrets and the records of pod certificates are checked. Clients of the CSR service cannot be
+//! checked, so the maximum lifetime of their certificates must pass.
 
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use crate::certificate::Certificate;
 use crate::distribution::{self, RootConfigMaps};
 use crate::hosts;
 use crate::key::PrivateKey;
+use crate::pod_certificates::ledger;
 use crate::profile;
 use crate::store::{CaStore, RawSecret, StoreError};
 
@@ -152,6 +153,7 @@ async fn missing<S: CaStore>(
         RolloverState::Steady => {}
         RolloverState::Trust { next, .. } => {
             missing.extend(maps_without(store, options, maps, next).await?);
+            missing.extend(ledger::missing_root(store, &options.storage_namespace, next).await?);
             missing.extend(
                 secrets
                     .iter()
@@ -161,6 +163,7 @@ async fn missing<S: CaStore>(
         }
         RolloverState::Sign { .. } => {
             let signer = &material.certificate;
+            missing.extend(ledger::outstanding(store, &options.storage_namespace, signer, now).await?);
             missing.extend(
                 secrets
                     .iter()

@@ -5,6 +5,7 @@ use portcullis_base::names::object::ObjectName;
 use super::directory::DirectoryStore;
 use super::kubernetes::{KubernetesStore, WatchOptions};
 use super::{Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret, StoreError};
+use crate::bundle::RootBundle;
 
 #[derive(Clone)]
 pub enum AnyStore {
@@ -78,5 +79,9 @@ impl CaStore for AnyStore {
 
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         ask!(self, namespaces())
+    }
+
+    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<RootBundle>, StoreError> {
+        ask!(self, cluster_trust_bundle(name))
     }
 }

@@ -7,6 +7,7 @@
 mod kinds;
 mod mirror;
 mod scope;
+pub(crate) mod signer_store;
 
 use std::slice;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ use super::{
     Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
     ResourceVersion, StoreError, documents,
 };
+use crate::bundle::RootBundle;
+use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
 use crate::{accounts, distribution, hosts, plugged_in, roots};
 
 const JSON: &str = "application/json";
@@ -294,6 +297,17 @@ impl CaStore for KubernetesStore {
             return Ok(listed_namespaces.iter().map(|name| Namespace::named(name)).collect());
         }
         self.all(|mirrors| mirrors.namespaces.as_ref(), kinds::namespaces()).await
+    }
+
+    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<RootBundle>, StoreError> {
+        match self.api.get(&kinds::trust_bundles().path_of(name)).await {
+            Ok(text) => {
+                let bundle = ClusterTrustBundle::decode(&ApiObject::parse(&text).map_err(refused)?);
+                Ok(Some(RootBundle::from_pem(bundle.pem.as_bytes()).unwrap_or_default()))
+            }
+            Err(ApiError::Refused { code: 404, .. }) => Ok(None),
+            Err(error) => Err(refused(error)),
+        }
     }
 }
 

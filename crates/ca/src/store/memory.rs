@@ -9,6 +9,7 @@ use super::{
     Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
     ResourceVersion, StoreError,
 };
+use crate::bundle::RootBundle;
 use crate::hosts;
 
 #[derive(Default)]
@@ -18,6 +19,7 @@ pub struct Contents {
     pub accounts: Vec<Account>,
     pub namespaces: Vec<Namespace>,
     pub ingresses: Vec<IngressHosts>,
+    pub cluster_trust_bundles: BTreeMap<String, RootBundle>,
     /// Returned by all reads, if set.
     pub fail_reads: Option<StoreError>,
     /// Returned by all writes, if set.
@@ -141,5 +143,9 @@ impl CaStore for MemoryStore {
 
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         Ok(self.readable()?.namespaces.clone())
+    }
+
+    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<RootBundle>, StoreError> {
+        Ok(self.readable()?.cluster_trust_bundles.get(name).cloned())
     }
 }

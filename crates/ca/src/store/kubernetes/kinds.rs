@@ -73,6 +73,10 @@ pub fn config_maps() -> Collection {
     core("configmaps")
 }
 
+pub fn trust_bundles() -> Collection {
+    Collection::new(&["certificates.k8s.io/v1"], "clustertrustbundles")
+}
+
 pub fn secret(object: &ApiObject<'_>) -> Option<RawSecret> {
     RawSecret::decode(object.name.clone(), &object.document, ResourceVersion(object.version().to_owned()))
         .ok()

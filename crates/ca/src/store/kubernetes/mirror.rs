@@ -4,8 +4,9 @@
 //! deletions.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use arc_swap::ArcSwapOption;
 use portcullis_base::names::object::ObjectName;
 use portcullis_kube::{Api, ApiError, List, Page, Watch, WatchEvent};
 use tokio::sync::watch;
@@ -17,18 +18,28 @@ type Items<T> = BTreeMap<ObjectName, T>;
 pub struct Mirror<T> {
     /// `None` until the first list is complete.
     items: Mutex<Option<Items<T>>>,
+    refusal: ArcSwapOption<ApiError>,
     changes: watch::Sender<u64>,
 }
 
 impl<T: Clone + PartialEq> Mirror<T> {
     /// `changes` is incremented with every change and shared by all mirrors of a store.
     pub fn new(changes: watch::Sender<u64>) -> Self {
-        Self { items: Mutex::default(), changes }
+        Self { items: Mutex::default(), refusal: ArcSwapOption::empty(), changes }
     }
 
     /// `None` until the first list is complete.
     pub fn all(&self) -> Option<Vec<T>> {
         self.items().as_ref().map(|items| items.values().cloned().collect())
+    }
+
+    pub fn get(&self, name: &ObjectName) -> Option<T> {
+        self.items().as_ref()?.get(name).cloned()
+    }
+
+    /// The missing permission or resource type because of which the watch does not open.
+    pub fn refusal(&self) -> Option<Arc<ApiError>> {
+        self.refusal.load_full()
     }
 
     pub fn is_listed(&self) -> bool {
@@ -97,7 +108,11 @@ impl<T: Clone + PartialEq> Mirror<T> {
                 None => self.forget(&object.name),
             },
             WatchEvent::Deleted(object) => self.remove(&object.name),
-            WatchEvent::Opened | WatchEvent::Idle | WatchEvent::Confirmed(_) | WatchEvent::Failed(_) => {}
+            WatchEvent::Failed(error @ (ApiError::Absent | ApiError::Refused { code: 403, .. })) => {
+                self.refusal.store(Some(Arc::new(error)));
+            }
+            WatchEvent::Opened => self.refusal.store(None),
+            WatchEvent::Idle | WatchEvent::Confirmed(_) | WatchEvent::Failed(_) => {}
         }
     }
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use portcullis_kube::ApiError;
+
 use super::mirror::Mirror;
 
 pub enum Scoped<T> {
@@ -27,6 +29,14 @@ impl<T: Clone + PartialEq> Scoped<T> {
     /// Whether [`Self::all`] may omit a namespace.
     pub fn is_partial(&self) -> bool {
         matches!(self, Self::Namespaces(mirrors) if !mirrors.values().all(|mirror| mirror.is_listed()))
+    }
+
+    /// The first [`Mirror::refusal`].
+    pub fn refusal(&self) -> Option<Arc<ApiError>> {
+        match self {
+            Self::Cluster(mirror) => mirror.refusal(),
+            Self::Namespaces(mirrors) => mirrors.values().find_map(|mirror| mirror.refusal()),
+        }
     }
 
     pub fn of(&self, namespace: &str) -> Option<&Mirror<T>> {

@@ -1,0 +1,110 @@
+//! Record of how long pod certificates can be valid, for each key of the CA.
+//!
+//! Kubernetes deletes requests after minutes, so a replacement of the key could not find their certificates. The signer
+//! extends this record before it hands out a certificate that it does not cover.
+
+use std::collections::BTreeMap;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
+use portcullis_base::names::object::ObjectName;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::SignerName;
+use super::request::timestamp;
+use crate::certificate::Certificate;
+use crate::store::{CaStore, StoreError};
+
+/// In the storage namespace.
+pub const MAP: &str = "portcullis-pod-certificates";
+const SIGNER: &str = "signer";
+/// Followed by a hash of the public key.
+const VALID_UNTIL: &str = "valid-until.";
+/// Added to each extension, so that a steady stream of certificates costs one write in this time.
+const HEADROOM: time::Duration = time::Duration::HOUR;
+
+/// The data of the ConfigMap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ledger(pub BTreeMap<String, String>);
+
+impl Ledger {
+    /// Whether the record includes a certificate of `issuer` that expires at `not_after`.
+    pub fn covers(&self, issuer: &Certificate, not_after: OffsetDateTime) -> bool {
+        self.0.get(&entry_of(issuer)).and_then(|text| parse(text)).is_some_and(|until| not_after <= until)
+    }
+
+    pub fn extend(&mut self, issuer: &Certificate, not_after: OffsetDateTime) {
+        if !self.covers(issuer, not_after) {
+            self.0.insert(entry_of(issuer), timestamp(not_after.saturating_add(HEADROOM)));
+        }
+    }
+
+    /// The later time for each key, without those that have passed.
+    pub fn merged(&self, stored: &Self, signer: &SignerName, now: OffsetDateTime) -> Self {
+        let mut data = stored.0.clone();
+        for (key, text) in &self.0 {
+            if parse(text) > data.get(key).and_then(|text| parse(text)) {
+                data.insert(key.clone(), text.clone());
+            }
+        }
+        data.retain(|_, text| parse(text).is_none_or(|until| now <= until));
+        data.insert(SIGNER.to_owned(), signer.to_string());
+        Self(data)
+    }
+}
+
+/// The reason against signing with `next`, if pods do not get that root yet.
+pub async fn missing_root<S: CaStore>(
+    store: &S,
+    storage_namespace: &str,
+    next: &Certificate,
+) -> Result<Option<String>, StoreError> {
+    let (name, Some(ledger)) = read(store, storage_namespace).await? else { return Ok(None) };
+    let Some(signer) = ledger.0.get(SIGNER).and_then(|text| text.parse::<SignerName>().ok()) else {
+        return Ok(Some(format!("ConfigMap {name}: {SIGNER} is not a signer name")));
+    };
+    let bundle = signer.bundle_name();
+    let has_root = store.cluster_trust_bundle(&bundle).await?.is_some_and(|roots| roots.contains(next));
+    Ok((!has_root).then(|| {
+        format!(
+            "ClusterTrustBundle {bundle} does not hold the next root yet (if pod certificates are disabled, delete the ConfigMap {name})"
+        )
+    }))
+}
+
+/// The reasons against removing all roots except `current`.
+pub async fn outstanding<S: CaStore>(
+    store: &S,
+    storage_namespace: &str,
+    current: &Certificate,
+    now: OffsetDateTime,
+) -> Result<Vec<String>, StoreError> {
+    let (name, Some(ledger)) = read(store, storage_namespace).await? else { return Ok(Vec::new()) };
+    let current = entry_of(current);
+    let of_other_keys = ledger.0.iter().filter(|(key, _)| key.starts_with(VALID_UNTIL) && **key != current);
+    let reason = |(key, text): (&String, &String)| match parse(text) {
+        Some(until) if until < now => None,
+        Some(_) => Some(format!("pod certificates of the old key may be valid until {text}")),
+        None => Some(format!("ConfigMap {name}: {key} is not a time")),
+    };
+    Ok(of_other_keys.filter_map(reason).collect())
+}
+
+async fn read<S: CaStore>(store: &S, namespace: &str) -> Result<(ObjectName, Option<Ledger>), StoreError> {
+    let name = ObjectName::new(namespace, MAP);
+    let map = store.config_maps(MAP).await?.into_iter().find(|map| map.name == name);
+    Ok((name, map.map(|map| Ledger(map.data))))
+}
+
+/// A renewed root keeps its key, and so its entry.
+fn entry_of(issuer: &Certificate) -> String {
+    format!("{VALID_UNTIL}{:.16}", HEXLOWER.encode(digest(&SHA256, &issuer.public_key_info).as_ref()))
+}
+
+fn parse(text: &str) -> Option<OffsetDateTime> {
+    OffsetDateTime::parse(text, &Rfc3339).ok()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,65 @@
+use std::time::Duration;
+
+use super::*;
+use crate::distribution::RootConfigMaps;
+use crate::fixtures::{NOW, TestCa, ca_params, hours, self_signed};
+use crate::roots::{RootOptions, rollover};
+use crate::store::RawConfigMap;
+use crate::store::memory::MemoryStore;
+
+fn signer() -> SignerName {
+    "example.com/pods".parse().unwrap()
+}
+
+fn put(store: &MemoryStore, namespace: &str, ledger: &Ledger) {
+    let name = ObjectName::new(namespace, MAP);
+    let data = ledger.merged(&Ledger::default(), &signer(), NOW).0;
+    let map = RawConfigMap { name: name.clone(), labels: BTreeMap::new(), data, version: None };
+    store.contents().config_maps.insert(name, map);
+}
+
+#[test]
+fn a_record_only_grows_until_its_time_has_passed() {
+    let [one, other] = ["one", "other"].map(|name| TestCa::root(ca_params(name)).signer().clone());
+    let (mut long, mut short) = (Ledger::default(), Ledger::default());
+    long.extend(&one, NOW + hours(48));
+    long.extend(&one, NOW + hours(1));
+    short.extend(&one, NOW + hours(2));
+    for merged in [long.merged(&short, &signer(), NOW), short.merged(&long, &signer(), NOW)] {
+        assert!(merged.covers(&one, NOW + hours(49)) && !merged.covers(&one, NOW + hours(50)));
+        assert!(!merged.covers(&other, NOW));
+    }
+    assert!(!long.merged(&short, &signer(), NOW + hours(50)).covers(&one, NOW));
+}
+
+#[tokio::test]
+async fn a_key_replacement_waits_for_the_bundle_and_for_certificates_of_the_old_key() {
+    let (store, options) = (MemoryStore::default(), RootOptions::default());
+    let maps = RootConfigMaps { all_namespaces: false, legacy: false };
+    let advance = |now| rollover::advance(&store, &options, &maps, Duration::ZERO, false, now);
+    let refusal = async |now| advance(now).await.unwrap_err().to_string();
+    let old = self_signed(&store).await.authority;
+    let mut ledger = Ledger::default();
+    ledger.extend(old.signer(), NOW + hours(24));
+    put(&store, "istio-system", &ledger);
+    let mut of_tenant = Ledger::default();
+    of_tenant.extend(old.signer(), NOW + hours(999));
+    put(&store, "a-tenant", &of_tenant);
+    let publish = |roots| store.contents().cluster_trust_bundles.insert(signer().bundle_name(), roots);
+
+    let both = advance(NOW).await.unwrap().authority;
+    assert!(refusal(NOW).await.contains("ClusterTrustBundle example.com:pods:roots does not hold"));
+    publish(old.roots().clone());
+    assert!(refusal(NOW).await.contains("ClusterTrustBundle"));
+    publish(both.roots().clone());
+
+    let new = advance(NOW).await.unwrap().authority;
+    ledger.extend(new.signer(), NOW + hours(999));
+    put(&store, "istio-system", &ledger);
+    assert!(refusal(NOW + hours(24)).await.contains("old key may be valid until 2026-03-02T13:00:00Z"));
+    let name = ObjectName::new("istio-system", MAP);
+    store.contents().config_maps.get_mut(&name).unwrap().data.insert("valid-until.0".into(), "soon".into());
+    assert!(refusal(NOW + hours(26)).await.ends_with("valid-until.0 is not a time"));
+    put(&store, "istio-system", &ledger);
+    assert_eq!(advance(NOW + hours(26)).await.unwrap().authority.roots().len(), 1);
+}

@@ -1,0 +1,187 @@
+//! A PodCertificateRequest and the answer to it.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use portcullis_base::document::Element;
+use portcullis_base::names::object::ObjectName;
+use portcullis_kube::ApiObject;
+use portcullis_tls::spiffe::SpiffeId;
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::accounts::{self, AccountOptions};
+use crate::authority::{Authority, BACKDATE, IssueError};
+use crate::certificate::{Certificate, CertificateError};
+use crate::csr::{CsrError, PublicKey};
+use crate::identity::WorkloadNames;
+use crate::renewal;
+use crate::store::Namespace;
+
+/// The API server rejects a shorter validity period.
+const MIN_LIFETIME: Duration = Duration::from_secs(3600);
+/// The API server requires this distance between `beginRefreshAt` and both ends of the validity period.
+const REFRESH_MARGIN: time::Duration = time::Duration::minutes(10);
+
+/// A request without an answer. The API server has verified that the pod runs on the requesting node with this account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub name: ObjectName,
+    pub uid: String,
+    pub version: String,
+    pub created: OffsetDateTime,
+    account: String,
+    max_lifetime: Duration,
+    /// DER of a PKCS#10 request.
+    stub: Vec<u8>,
+    has_annotations: bool,
+}
+
+#[derive(Debug)]
+pub enum Answer {
+    Issued { chain: String, leaf: Box<Certificate>, refresh_at: OffsetDateTime },
+    Denied(Denial),
+}
+
+/// Final: the kubelet makes no further request for this volume.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Denial {
+    #[error(
+        "the CA issues no certificates in this namespace: check its labels ca.istio.io/override and ca.istio.io/env, then re-create the pod"
+    )]
+    Namespace,
+    #[error("the signer accepts no userAnnotations: remove them from the podCertificate volume")]
+    Annotations,
+    #[error("spec.stubPKCS10Request: {0}")]
+    Csr(#[from] CsrError),
+    #[error("spec.serviceAccountName: {0}")]
+    Identity(String),
+}
+
+/// A fault of the CA. The request stays open, because the condition `Failed` is as final as a denial.
+#[derive(Debug, thiserror::Error)]
+pub enum SignError {
+    #[error("the CA certificate is valid until {0}, and Kubernetes requires one more hour: renew it")]
+    Expiring(OffsetDateTime),
+    #[error(transparent)]
+    Issue(#[from] IssueError),
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+}
+
+impl Request {
+    /// `None` if the request has an answer. Invalid fields lead to a denial.
+    pub fn decode(object: &ApiObject<'_>) -> Option<Self> {
+        let document = &object.document;
+        // The API server only accepts the conditions Issued, Denied and Failed.
+        if !document.items_at(["status", "conditions"]).is_empty() {
+            return None;
+        }
+        let text = |part: &str, key: &str| document.text_at([part, key]).unwrap_or_default();
+        let max_lifetime = match document.at(["spec", "maxExpirationSeconds"]) {
+            Some(Element::Integer(seconds)) => Duration::from_secs(u64::try_from(*seconds).unwrap_or(0)),
+            _ => MIN_LIFETIME,
+        };
+        Some(Self {
+            name: object.name.clone(),
+            uid: text("metadata", "uid").to_owned(),
+            version: object.version().to_owned(),
+            created: OffsetDateTime::parse(text("metadata", "creationTimestamp"), &Rfc3339)
+                .unwrap_or(OffsetDateTime::UNIX_EPOCH),
+            account: text("spec", "serviceAccountName").to_owned(),
+            max_lifetime,
+            stub: STANDARD.decode(text("spec", "stubPKCS10Request")).unwrap_or_default(),
+            has_annotations: matches!(
+                document.at(["spec", "unverifiedUserAnnotations"]),
+                Some(Element::Map(entries)) if !entries.is_empty()
+            ),
+        })
+    }
+
+    pub fn answer(
+        &self,
+        namespace: &Namespace,
+        authority: &Authority,
+        options: &AccountOptions,
+        now: OffsetDateTime,
+    ) -> Result<Answer, SignError> {
+        let (key, names) = match self.check(namespace, options) {
+            Ok(subject) => subject,
+            Err(denial) => return Ok(Answer::Denied(denial)),
+        };
+        // The API server counts from `notBefore`.
+        let lifetime = options.lifetime.min(self.max_lifetime).max(MIN_LIFETIME);
+        let issued = authority.issue(&key, &names, lifetime - BACKDATE.unsigned_abs(), now)?;
+        let chain = authority.chain_pem(&issued.leaf);
+        let leaf = Certificate::from_der(issued.leaf)?;
+        if leaf.not_after - leaf.not_before < MIN_LIFETIME {
+            return Err(SignError::Expiring(authority.expires_at()));
+        }
+        let refresh_at = renewal::due_at(&leaf, &self.name, &options.grace)
+            .max(leaf.not_before + REFRESH_MARGIN)
+            .min(leaf.not_after - REFRESH_MARGIN);
+        Ok(Answer::Issued { chain, leaf: Box::new(leaf), refresh_at })
+    }
+
+    fn check(
+        &self,
+        namespace: &Namespace,
+        options: &AccountOptions,
+    ) -> Result<(PublicKey, WorkloadNames), Denial> {
+        if !accounts::managed(Some(namespace), options) {
+            return Err(Denial::Namespace);
+        }
+        if self.has_annotations {
+            return Err(Denial::Annotations);
+        }
+        let key = PublicKey::from_csr_der(&self.stub)?;
+        let id = SpiffeId::new(&options.trust_domain, &self.name.namespace, &self.account)
+            .map_err(|error| Denial::Identity(error.to_string()))?;
+        let dns_names = options.dns_names.of(&self.name.namespace, &self.account).to_vec();
+        let names = WorkloadNames::new(id, dns_names).map_err(|error| Denial::Identity(error.to_string()))?;
+        Ok((key, names.with_dual_use(options.dual_use)))
+    }
+}
+
+impl Answer {
+    /// The reason of the condition.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Issued { .. } => "Issued",
+            Self::Denied(Denial::Namespace) => "NamespaceNotEnabled",
+            // Kubernetes defines these two.
+            Self::Denied(Denial::Annotations) => "InvalidUnverifiedUserAnnotations",
+            Self::Denied(Denial::Csr(CsrError::UnsupportedKey | CsrError::WeakKey)) => "UnsupportedKeyType",
+            Self::Denied(Denial::Csr(_) | Denial::Identity(_)) => "InvalidRequest",
+        }
+    }
+
+    pub fn status(&self, now: OffsetDateTime) -> Value {
+        let conditions = |kind: &str, message: String| {
+            json!([{
+                "type": kind, "status": "True", "reason": self.reason(), "message": message,
+                "lastTransitionTime": timestamp(now),
+            }])
+        };
+        match self {
+            Self::Denied(denial) => json!({ "conditions": conditions("Denied", denial.to_string()) }),
+            Self::Issued { chain, leaf, refresh_at } => json!({
+                "conditions": conditions("Issued", format!("{}, serial {}", leaf.uris.concat(), leaf.serial)),
+                "certificateChain": chain,
+                "notBefore": timestamp(leaf.not_before),
+                "notAfter": timestamp(leaf.not_after),
+                "beginRefreshAt": timestamp(*refresh_at),
+            }),
+        }
+    }
+}
+
+/// In whole seconds, as Kubernetes stores it.
+pub(super) fn timestamp(time: OffsetDateTime) -> String {
+    time.replace_nanosecond(0).unwrap_or(time).format(&Rfc3339).unwrap_or_default()
+}
+
+#[cfg(test)]
+pub(super) mod tests;

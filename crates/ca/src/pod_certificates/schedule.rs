@@ -1,0 +1,74 @@
+//! The order in which open requests are answered: namespaces take turns, and a request that fails delays no other.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use portcullis_base::fair_queue::one_pass;
+
+use super::request::Request;
+
+/// Requests of one namespace between two checks for newer ones.
+const SHARE: usize = 16;
+/// The first and the longest delay after a failure.
+const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+/// Consecutive failures, in three seconds, after which the error is reported.
+const LASTING: u32 = 6;
+
+#[derive(Default)]
+pub struct Schedule {
+    pass: std::vec::IntoIter<Arc<Request>>,
+    /// By UID. An entry stays until the watch reports the answer, so that no request is answered twice.
+    started: HashMap<String, Attempts>,
+}
+
+#[derive(Default)]
+struct Attempts {
+    failures: u32,
+    last_error: String,
+    /// `None` while an attempt runs, and after one that succeeded.
+    retry_at: Option<Instant>,
+}
+
+impl Schedule {
+    /// The next request to answer, which then counts as answered unless it has [`failed`](Self::failed). Calls `open`
+    /// for all open requests when a pass is complete.
+    pub fn next(&mut self, open: impl FnOnce() -> Vec<Arc<Request>>, now: Instant) -> Option<Arc<Request>> {
+        if self.pass.as_slice().is_empty() {
+            self.plan(open(), now);
+        }
+        let request = self.pass.next()?;
+        self.started.entry(request.uid.clone()).or_default().retry_at = None;
+        Some(request)
+    }
+
+    pub fn failed(&mut self, request: &Request, error: &str, now: Instant) {
+        if let Some(attempts) = self.started.get_mut(&request.uid) {
+            let delay = RETRY.0.saturating_mul(2_u32.saturating_pow(attempts.failures));
+            attempts.retry_at = Some(now + delay.min(RETRY.1));
+            attempts.failures = attempts.failures.saturating_add(1);
+            attempts.last_error = format!("PodCertificateRequest {}: {error}", request.name);
+        }
+    }
+
+    pub fn next_retry(&self) -> Option<Instant> {
+        self.started.values().filter_map(|attempts| attempts.retry_at).min()
+    }
+
+    /// Of a request that keeps failing.
+    pub fn lasting_error(&self) -> Option<&str> {
+        let lasting = self.started.values().filter(|attempts| attempts.failures >= LASTING);
+        lasting.map(|attempts| attempts.last_error.as_str()).min()
+    }
+
+    fn plan(&mut self, mut open: Vec<Arc<Request>>, now: Instant) {
+        self.started = open.iter().filter_map(|request| self.started.remove_entry(&request.uid)).collect();
+        let attempts = |request: &Request| self.started.get(&request.uid);
+        open.retain(|request| attempts(request).is_none_or(|it| it.retry_at.is_some_and(|at| at <= now)));
+        open.sort_by_cached_key(|request| (attempts(request).map_or(0, |it| it.failures), request.created));
+        self.pass = one_pass(open, SHARE, |request| Arc::clone(&request.name.namespace)).0.into_iter();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,243 @@
+//! Control loop of the signer. Every replica watches the open requests, so a new leader continues with all of them.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use portcullis_kube::ApiError;
+use time::OffsetDateTime;
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until};
+
+use super::PodCertificateOptions;
+use super::ledger::{self, Ledger};
+use super::request::{Answer, Request, SignError};
+use super::schedule::Schedule;
+use super::trust_bundle::{ClusterTrustBundle, OWNER};
+use crate::authority::Authority;
+use crate::certificate::Certificate;
+use crate::metrics::PodCertificateMetrics;
+use crate::store::StoreError;
+use crate::store::kubernetes::signer_store::SignerStore;
+
+/// Concurrent writes of answers.
+const CONCURRENCY: usize = 16;
+/// Interval of publishing roots, metrics and problems.
+const TICK: Duration = Duration::from_secs(1);
+const RECONNECT: Duration = Duration::from_secs(5);
+
+pub struct Signer {
+    pub options: PodCertificateOptions,
+    /// Namespaces of the requests; empty means all.
+    pub scope: Vec<String>,
+    pub authority: Arc<ArcSwap<Authority>>,
+    pub is_leader: watch::Receiver<bool>,
+    pub metrics: PodCertificateMetrics,
+    /// Why pods may not get certificates or roots.
+    pub problem: watch::Sender<Option<String>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Problem {
+    #[error(
+        "the API server has no PodCertificateRequest or ClusterTrustBundle in certificates.k8s.io/v1: upgrade to Kubernetes 1.37, or disable pod certificates"
+    )]
+    Unsupported,
+    #[error("{0}: grant the permissions that docs/pod-certificates.md lists")]
+    Forbidden(Arc<ApiError>),
+    #[error(
+        "ClusterTrustBundle {bundle} belongs to another installation, because its annotation {OWNER} is not {namespace}: use another signer name, or delete the bundle if that installation is gone"
+    )]
+    Foreign { bundle: String, namespace: String },
+    #[error("ClusterTrustBundle {0}: {1}")]
+    Bundle(String, ApiError),
+    #[error("ConfigMap {map}: {0}", map = ledger::MAP)]
+    Ledger(StoreError),
+    #[error("its namespace has not been listed yet")]
+    UnknownNamespace,
+    #[error(transparent)]
+    Sign(#[from] SignError),
+}
+
+/// The request, the reason in its answer, and the result of writing it.
+type Written = (Arc<Request>, &'static str, Result<(), ApiError>);
+
+struct Running {
+    signer: Signer,
+    store: SignerStore,
+    schedule: Schedule,
+    writes: FuturesUnordered<BoxFuture<'static, Written>>,
+    /// As last stored. Restores a ConfigMap that was deleted.
+    ledger: Ledger,
+}
+
+impl Signer {
+    /// Runs until dropped.
+    pub async fn run(self) -> Infallible {
+        let api = loop {
+            match portcullis_kube::connect(self.options.kubeconfig.as_deref()).await {
+                Ok(api) => break api,
+                Err(error) => self.report(Some(error.to_string())),
+            }
+            sleep(RECONNECT).await;
+        };
+        let PodCertificateOptions { signer, accounts, .. } = &self.options;
+        let store = SignerStore::follow(api, signer, &accounts.storage_namespace, &self.scope);
+        let (schedule, writes, ledger) = Default::default();
+        Running { signer: self, store, schedule, writes, ledger }.run().await
+    }
+
+    fn report(&self, problem: Option<String>) {
+        self.metrics.has_problem.set(problem.is_some().into());
+        if *self.problem.borrow() != problem {
+            self.problem.send_replace(problem);
+        }
+    }
+}
+
+impl Running {
+    async fn run(mut self) -> Infallible {
+        let (mut changes, mut leadership) = (self.store.changes(), self.signer.is_leader.clone());
+        let mut tick = interval(TICK);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let mut wake_at = None;
+            if self.may_start() {
+                let now = Instant::now();
+                match self.schedule.next(|| self.store.requests(), now) {
+                    Some(request) => {
+                        self.start(request).await;
+                        wake_at = Some(now);
+                    }
+                    None => wake_at = self.schedule.next_retry(),
+                }
+            }
+            tokio::select! {
+                _ = tick.tick() => self.maintain().await,
+                Ok(()) = leadership.changed() => self.maintain().await,
+                Some(written) = self.writes.next() => self.finish(written),
+                Ok(()) = changes.changed() => {}
+                () = wait_until(wake_at) => {}
+            }
+        }
+    }
+
+    /// The bundle decides between installations with the same signer name: only one can create it.
+    fn may_sign(&self) -> bool {
+        let bundle = || self.store.objects()?.bundle;
+        *self.signer.is_leader.borrow() && bundle().is_some_and(|bundle| self.owns(&bundle))
+    }
+
+    fn owns(&self, bundle: &ClusterTrustBundle) -> bool {
+        bundle.owner.as_ref() == Some(&self.signer.options.accounts.storage_namespace)
+    }
+
+    fn may_start(&self) -> bool {
+        self.writes.len() < CONCURRENCY && self.may_sign()
+    }
+
+    async fn start(&mut self, request: Arc<Request>) {
+        match self.answer(&request).await {
+            Ok(answer) => {
+                let write = self.store.write_status(&request, answer.status(OffsetDateTime::now_utc()));
+                let reason = answer.reason();
+                self.writes.push(Box::pin(async move { (request, reason, write.await) }));
+            }
+            Err(problem) => self.schedule.failed(&request, &problem.to_string(), Instant::now()),
+        }
+    }
+
+    async fn answer(&mut self, request: &Request) -> Result<Answer, Problem> {
+        let namespace = self.store.namespace(&request.name.namespace).ok_or(Problem::UnknownNamespace)?;
+        let (authority, now) = (self.signer.authority.load_full(), OffsetDateTime::now_utc());
+        let answer = request.answer(&namespace, &authority, &self.signer.options.accounts, now)?;
+        match &answer {
+            Answer::Issued { leaf, .. } if self.ledger.covers(authority.signer(), leaf.not_after) => {}
+            Answer::Issued { leaf, .. } => {
+                self.record(Some((authority.signer(), leaf.not_after))).await.map_err(Problem::Ledger)?;
+            }
+            Answer::Denied(denial) => {
+                tracing::info!(request = %request.name, %denial, "denied a PodCertificateRequest");
+            }
+        }
+        Ok(answer)
+    }
+
+    fn finish(&mut self, (request, reason, result): Written) {
+        match result {
+            Ok(()) => self.signer.metrics.count_answer(reason),
+            // If the request was deleted or answered, the watch reports that before the error lasts.
+            Err(error) => self.schedule.failed(&request, &error.to_string(), Instant::now()),
+        }
+    }
+
+    /// Stores the ledger if it differs, extended by a certificate with this issuer and expiry.
+    async fn record(
+        &mut self,
+        certificate: Option<(&Certificate, OffsetDateTime)>,
+    ) -> Result<(), StoreError> {
+        // A wrong `None` fails as a conflict.
+        let map = self.store.objects().and_then(|objects| objects.ledger);
+        let stored = Ledger(map.as_ref().map(|map| map.data.clone()).unwrap_or_default());
+        let mut wanted = self.ledger.merged(&stored, &self.signer.options.signer, OffsetDateTime::now_utc());
+        if let Some((issuer, not_after)) = certificate {
+            wanted.extend(issuer, not_after);
+        }
+        if wanted != stored {
+            self.store.write_ledger(map, &wanted).await?;
+        }
+        self.ledger = wanted;
+        Ok(())
+    }
+
+    async fn maintain(&mut self) {
+        let open = self.store.requests();
+        let oldest = open.iter().map(|request| request.created).min();
+        self.signer.metrics.set_waiting(open.len(), oldest, OffsetDateTime::now_utc());
+        let published = self.publish().await;
+        if !self.may_sign() {
+            self.schedule = Schedule::default();
+        }
+        let refusal = self.store.refusal().map(|error| match *error {
+            ApiError::Absent => Problem::Unsupported,
+            _ => Problem::Forbidden(error),
+        });
+        let problem = refusal.or(published.err()).map(|problem| problem.to_string());
+        self.signer.report(problem.or_else(|| self.schedule.lasting_error().map(str::to_owned)));
+    }
+
+    /// The ledger comes first, because a replacement of the key only waits for a bundle that the ledger names.
+    async fn publish(&mut self) -> Result<(), Problem> {
+        let Some(stored) = self.store.objects().map(|objects| objects.bundle) else { return Ok(()) };
+        let bundle = self.signer.options.signer.bundle_name();
+        let namespace = self.signer.options.accounts.storage_namespace.clone();
+        if stored.as_ref().is_some_and(|stored| !self.owns(stored)) {
+            return Err(Problem::Foreign { bundle, namespace });
+        }
+        if !*self.signer.is_leader.borrow() {
+            return Ok(());
+        }
+        match self.record(None).await {
+            Ok(()) | Err(StoreError::AlreadyExists(_) | StoreError::Conflict(_)) => {}
+            Err(error) => return Err(Problem::Ledger(error)),
+        }
+        let version = stored.as_ref().and_then(|stored| stored.version.clone());
+        let wanted = ClusterTrustBundle::new(self.signer.authority.load().roots(), &namespace, version);
+        if stored.as_ref() != Some(&wanted) {
+            self.store.write_bundle(&wanted).await.map_err(|error| Problem::Bundle(bundle, error))?;
+        }
+        Ok(())
+    }
+}
+
+/// Always lets the watches run, but does not wait for the next tick of the timer if the time has passed.
+async fn wait_until(time: Option<Instant>) {
+    match time {
+        Some(time) if time <= Instant::now() => tokio::task::yield_now().await,
+        Some(time) => sleep_until(time.into()).await,
+        None => std::future::pending().await,
+    }
+}

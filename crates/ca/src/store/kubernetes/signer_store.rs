@@ -1,0 +1,140 @@
+//! The objects of the signer of pod certificates, with watches of their own.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::Method;
+use portcullis_base::names::object::ObjectName;
+use portcullis_kube::{Api, ApiError, Collection};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use zeroize::Zeroizing;
+
+use super::kinds::{self, WatchedKind};
+use super::mirror::Mirror;
+use super::scope::Scoped;
+use super::{JSON, KubernetesStore, Watches};
+use crate::pod_certificates::SignerName;
+use crate::pod_certificates::ledger::{self, Ledger};
+use crate::pod_certificates::request::Request;
+use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
+use crate::store::{CaStore, Namespace, RawConfigMap, StoreError};
+
+const MERGE_PATCH: &str = "application/merge-patch+json";
+
+pub struct SignerStore {
+    signer: SignerName,
+    ledger_name: ObjectName,
+    requests: Scoped<Arc<Request>>,
+    /// `None` if the CA is limited to some namespaces, whose labels do not apply.
+    namespaces: Option<Arc<Mirror<Namespace>>>,
+    bundle: Arc<Mirror<ClusterTrustBundle>>,
+    ledger: Arc<Mirror<RawConfigMap>>,
+    watches: Watches,
+}
+
+/// The objects of which the signer has one each.
+pub struct SignerObjects {
+    pub bundle: Option<ClusterTrustBundle>,
+    pub ledger: Option<RawConfigMap>,
+}
+
+impl SignerStore {
+    /// An empty `scope` means all namespaces. Must be called within a Tokio runtime, which then runs the watches.
+    pub fn follow(api: Api, signer: &SignerName, storage_namespace: &str, scope: &[String]) -> Self {
+        let mut watches = Watches { api, changes: watch::Sender::new(0), tasks: JoinSet::new() };
+        let ledger_name = ObjectName::new(storage_namespace, ledger::MAP);
+        let open_requests = WatchedKind {
+            collection: requests().with_fields(format!("spec.signerName={signer}")),
+            decode: |object| Request::decode(object).map(Arc::new),
+        };
+        let bundle = WatchedKind {
+            collection: kinds::trust_bundles().with_fields(format!("metadata.name={}", signer.bundle_name())),
+            decode: |object| Some(ClusterTrustBundle::decode(object)),
+        };
+        let ledger =
+            WatchedKind { collection: kinds::config_maps().single(&ledger_name), decode: kinds::config_map };
+        Self {
+            signer: signer.clone(),
+            ledger_name,
+            requests: watches.within(scope, open_requests),
+            namespaces: scope.is_empty().then(|| watches.start(kinds::namespaces())),
+            bundle: watches.start(bundle),
+            ledger: watches.start(ledger),
+            watches,
+        }
+    }
+
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.watches.changes.subscribe()
+    }
+
+    /// Why a watch cannot work until an administrator acts.
+    pub fn refusal(&self) -> Option<Arc<ApiError>> {
+        let of_namespaces = || self.namespaces.as_ref()?.refusal();
+        let of_singles = || self.bundle.refusal().or_else(|| self.ledger.refusal());
+        self.requests.refusal().or_else(of_singles).or_else(of_namespaces)
+    }
+
+    /// Those without an answer.
+    pub fn requests(&self) -> Vec<Arc<Request>> {
+        self.requests.all().unwrap_or_default()
+    }
+
+    /// `None` until the watch has reported it.
+    pub fn namespace(&self, name: &str) -> Option<Namespace> {
+        match &self.namespaces {
+            Some(mirror) => mirror.get(&ObjectName::new("", name)),
+            None => Some(Namespace::named(name)),
+        }
+    }
+
+    /// `None` until both are listed.
+    pub fn objects(&self) -> Option<SignerObjects> {
+        Some(SignerObjects { bundle: self.bundle.all()?.pop(), ledger: self.ledger.all()?.pop() })
+    }
+
+    /// Fails if the request has changed since it was read.
+    pub fn write_status(
+        &self,
+        request: &Request,
+        status: Value,
+    ) -> impl Future<Output = Result<(), ApiError>> + use<> {
+        let api = self.watches.api.clone();
+        let path = requests().in_namespace(&request.name.namespace).path_of(&request.name.name) + "/status";
+        let patch =
+            json!({ "metadata": { "resourceVersion": request.version }, "status": status }).to_string();
+        async move { api.write(Method::PATCH, &path, MERGE_PATCH, Zeroizing::new(patch)).await.map(drop) }
+    }
+
+    /// A conflict is not an error: the watch reports what the other writer stored.
+    pub async fn write_bundle(&self, bundle: &ClusterTrustBundle) -> Result<(), ApiError> {
+        let (method, path, media_type) = match bundle.version {
+            None => (Method::POST, kinds::trust_bundles().path(&[]), JSON),
+            Some(_) => {
+                (Method::PATCH, kinds::trust_bundles().path_of(&self.signer.bundle_name()), MERGE_PATCH)
+            }
+        };
+        let body = Zeroizing::new(bundle.encode(&self.signer).to_string());
+        match self.watches.api.write(method, &path, media_type, body).await {
+            Ok(_) | Err(ApiError::Refused { code: 409, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Replaces exactly `stored`.
+    pub async fn write_ledger(
+        &self,
+        stored: Option<RawConfigMap>,
+        ledger: &Ledger,
+    ) -> Result<(), StoreError> {
+        let (labels, version) = stored.map_or((BTreeMap::new(), None), |map| (map.labels, map.version));
+        let map = RawConfigMap { name: self.ledger_name.clone(), labels, data: ledger.0.clone(), version };
+        KubernetesStore::new(self.watches.api.clone()).write_config_map(&map).await
+    }
+}
+
+fn requests() -> Collection {
+    Collection::new(&["certificates.k8s.io/v1"], "podcertificaterequests")
+}

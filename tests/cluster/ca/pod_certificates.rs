@@ -1,0 +1,225 @@
+//! Pod certificates with the permissions of the chart. The test creates the requests as a kubelet would, and the API
+//! server validates each answer.
+
+use std::fs;
+use std::process::Command;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use portcullis::ca::authority::verify;
+use portcullis::ca::bundle::RootBundle;
+use portcullis::ca::certificate::Certificate;
+use portcullis::testing::ports;
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::installing::{deployment, expect_certificates, install_chart, start_ca, stop};
+use super::{ControlPlane, Gateway, Service, command, eventually};
+use crate::chart::helm;
+
+const SIGNER: &str = "portcullis.dev/workload";
+const BUNDLE: &str = "portcullis.dev:workload:roots";
+const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
+const DAY: i64 = 24 * 3600;
+
+/// For the account `web`. `key` has the arguments of `openssl req -newkey`.
+fn request(plane: &ControlPlane, namespace: &str, name: &str, key: &str, changes: Value) {
+    let stub = Command::new("openssl")
+        .args("req -new -nodes -subj / -keyout /dev/null -outform DER -newkey".split(' '))
+        .args(key.split(' '))
+        .output()
+        .unwrap();
+    assert!(stub.status.success(), "{}", String::from_utf8_lossy(&stub.stderr));
+    let mut spec = json!({
+        "signerName": SIGNER, "podName": name, "podUID": name, "serviceAccountName": "web",
+        "serviceAccountUID": "1", "nodeName": "node", "nodeUID": "2",
+        "stubPKCS10Request": BASE64_STANDARD.encode(stub.stdout),
+    });
+    spec.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    let object = json!({
+        "apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest",
+        "metadata": { "namespace": namespace, "name": name }, "spec": spec,
+    });
+    plane.kubectl_with(&["create", "--validate=false", "-f", "-"], &object.to_string());
+}
+
+fn status(plane: &ControlPlane, namespace: &str, name: &str) -> Value {
+    let text = plane.kubectl(&["-n", namespace, "get", "podcertificaterequest", name, "-o=json"]);
+    serde_json::from_str::<Value>(&text).unwrap()["status"].take()
+}
+
+fn answer(plane: &ControlPlane, namespace: &str, name: &str) -> Value {
+    eventually(&format!("no answer for {name}"), || {
+        Some(status(plane, namespace, name)).filter(|it| it["conditions"].is_array()).ok_or_else(String::new)
+    })
+}
+
+fn leaf(plane: &ControlPlane, name: &str) -> Certificate {
+    let status = answer(plane, "shop", name);
+    let chain = status["certificateChain"].as_str().unwrap_or_else(|| panic!("{status}"));
+    let leaf = Certificate::first_from_pem(chain.as_bytes()).unwrap();
+    assert_eq!(leaf.uris, ["spiffe://cluster.local/ns/shop/sa/web"]);
+    leaf
+}
+
+/// Waits until the ClusterTrustBundle has `count` roots.
+fn roots(plane: &ControlPlane, count: usize) -> RootBundle {
+    eventually("other roots", || {
+        let pem = plane
+            .try_kubectl(&["get", "clustertrustbundle", BUNDLE, "-o=jsonpath={.spec.trustBundle}"], "")?;
+        Some(RootBundle::from_pem(pem.as_bytes()).unwrap()).filter(|roots| roots.len() == count).ok_or(pem)
+    })
+}
+
+fn trusts(roots: &RootBundle, leaf: &Certificate) -> bool {
+    verify(leaf.der(), &[], roots, webpki::KeyUsage::client_auth(), OffsetDateTime::now_utc()).is_ok()
+}
+
+/// Returns what the new phase waits for.
+fn rotate_key(plane: &ControlPlane, more: &[&str]) -> String {
+    let output = command(&plane.kubeconfig(), &[&["rotate-key", "--settle=0s"], more].concat()).output();
+    super::json(&output.unwrap())["rollover"]["waiting_for"][0].as_str().unwrap_or_default().to_owned()
+}
+
+fn expect_text(expected: &str, text: impl Fn() -> String) {
+    eventually(expected, || Some(text()).filter(|text| text.contains(expected)).ok_or_else(&text));
+}
+
+#[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
+fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
+    let (helm, mut plane) = (helm(), ControlPlane::start());
+    let install = |plane: &ControlPlane, values: &str| {
+        install_chart(&helm, plane, &format!("ca.enabled=true,ca.podCertificates.enabled=true,{values}"));
+    };
+    plane.namespace("shop");
+    plane.apply(
+        "apiVersion: v1\nkind: Namespace\nmetadata: { name: out, labels: { ca.istio.io/env: other } }",
+    );
+    install(&plane, "ca.extraArgs.server-only=true");
+    let first = start_ca(&plane);
+    let old_roots = roots(&plane, 1);
+
+    request(&plane, "shop", "foreign", P256, json!({ "signerName": "example.com/other" }));
+    // Key, requested lifetime, lifetime. The kubelet signs with a hash that matches the curve.
+    let kinds = [
+        ("rsa:3072", 3600, 3600),
+        ("rsa:4096", DAY, DAY),
+        (P256, 91 * DAY, 90 * DAY),
+        ("ec -pkeyopt ec_paramgen_curve:P-384 -sha384", DAY, DAY),
+        ("ec -pkeyopt ec_paramgen_curve:P-521 -sha512", DAY, DAY),
+        ("ed25519", DAY, DAY),
+    ];
+    let mut last_expiry = OffsetDateTime::UNIX_EPOCH;
+    for (number, (key, requested, lifetime)) in kinds.into_iter().enumerate() {
+        let name = format!("key-{number}");
+        request(&plane, "shop", &name, key, json!({ "maxExpirationSeconds": requested }));
+        let leaf = leaf(&plane, &name);
+        assert!(trusts(&old_roots, &leaf), "{key}");
+        assert_eq!((leaf.not_after - leaf.not_before).whole_seconds(), lifetime, "{key}");
+        last_expiry = last_expiry.max(leaf.not_after);
+    }
+    for (namespace, changes, reason) in [
+        ("out", json!({}), "NamespaceNotEnabled"),
+        (
+            "shop",
+            json!({ "unverifiedUserAnnotations": { "a.b/c": "d" } }),
+            "InvalidUnverifiedUserAnnotations",
+        ),
+    ] {
+        request(&plane, namespace, "denied", P256, changes);
+        let condition = answer(&plane, namespace, "denied")["conditions"][0].take();
+        assert_eq!([&condition["type"], &condition["reason"]], ["Denied", reason]);
+    }
+    assert!(status(&plane, "shop", "foreign")["conditions"].is_null());
+
+    // Without a leader, and after Kubernetes has deleted the answered requests.
+    stop(&plane, first);
+    plane.kubectl(&["-n", "shop", "delete", "podcertificaterequests", "--all", "--wait=false"]);
+    request(&plane, "shop", "waiting", P256, json!({}));
+    let signer = format!("--pod-certificate-signer={SIGNER}");
+    let flags = ["--storage-namespace=default", "--listened-namespaces=shop", "--server-only", &signer];
+    let other = Service::start(&plane, &plane.kubeconfig(), &flags);
+    expect_text("belongs to another installation", || fs::read_to_string(&other.log).unwrap());
+    eventually("the other installation has no leader", || {
+        plane.try_kubectl(&["-n", "default", "get", "configmap", "istio-security"], "")
+    });
+    drop(other);
+    assert!(
+        roots(&plane, 1).same_as(&old_roots) && status(&plane, "shop", "waiting")["conditions"].is_null()
+    );
+
+    let waits = rotate_key(&plane, &[]);
+    assert!(waits.contains(BUNDLE), "{waits}");
+    install(&plane, "ca.extraArgs.server-only=true,ca.listenedNamespaces={shop}");
+    let second = start_ca(&plane);
+    let of_old_key = leaf(&plane, "waiting");
+    assert!(trusts(&old_roots, &of_old_key));
+    let both = roots(&plane, 2);
+
+    let waits = rotate_key(&plane, &[]);
+    let until = waits.strip_prefix("pod certificates of the old key may be valid until ").expect(&waits);
+    assert!(OffsetDateTime::parse(until, &Rfc3339).unwrap() >= last_expiry);
+    let mut names = (0..).map(|number| format!("rotated-{number}"));
+    let of_new_key = eventually("the old key still signs", || {
+        let name = names.next().unwrap();
+        request(&plane, "shop", &name, P256, json!({}));
+        Some(leaf(&plane, &name)).filter(|leaf| !trusts(&old_roots, leaf)).ok_or(name)
+    });
+    assert!(trusts(&both, &of_old_key) && trusts(&both, &of_new_key));
+    rotate_key(&plane, &["--force"]);
+    let new_roots = roots(&plane, 1);
+    assert!(!trusts(&new_roots, &of_old_key) && trusts(&new_roots, &of_new_key));
+    stop(&plane, second);
+
+    install(&plane, "ca.mode=Gateway");
+    let (container, kubeconfig) = deployment(&plane, "portcullis", "portcullis");
+    let shipped = container["env"].as_array().unwrap().iter();
+    let mut variables: Vec<_> =
+        shipped.filter_map(|it| it["name"].as_str().zip(it["value"].as_str())).collect();
+    let [port, bundle_port] = ports::free().map(|port| port.to_string());
+    variables.extend([
+        ("POD_NAMESPACE", "portcullis"),
+        ("POD_NAME", "gateway-0"),
+        ("PORTCULLIS_CA_BIND_ADDRESS", "127.0.0.1"),
+        ("PORTCULLIS_CA_PORT", &port),
+        ("PORTCULLIS_CA_BUNDLE_PORT", &bundle_port),
+    ]);
+    let gateway = Gateway::start_with_variables(&kubeconfig, &variables, &[]);
+    request(&plane, "shop", "inside", P256, json!({}));
+    assert!(trusts(&new_roots, &leaf(&plane, "inside")));
+    let metrics = || gateway.admin("/metrics").unwrap().body;
+    expect_text("portcullis_ca_pod_certificate_answers_total{reason=\"Issued\"} 1\n", metrics);
+    let ca_file = plane.path().join("roots.pem");
+    fs::write(&ca_file, new_roots.to_pem()).unwrap();
+    let url = format!("https://localhost:{bundle_port}/");
+    let served = Command::new("curl").args(["-s", "--noproxy", "*", &url, "--cacert"]).arg(ca_file).output();
+    assert_eq!(super::json(&served.unwrap())["keys"][0]["use"], "x509-svid");
+
+    // A missing permission is reported, and the request waits for it.
+    let diagnostics = || format!("{:?}", gateway.general_diagnostics());
+    let binding = plane.kubectl(&["get", "clusterrolebinding", "portcullis-ca-signer", "-o=json"]);
+    plane.kubectl(&["delete", "clusterrolebinding", "portcullis-ca-signer"]);
+    let account = "--as=system:serviceaccount:portcullis:portcullis";
+    eventually("the permission stays", || {
+        let check = plane.try_kubectl(&["auth", "can-i", "create", "clustertrustbundles", account], "");
+        check.map_or(Ok(()), Err)
+    });
+    request(&plane, "shop", "forbidden", P256, json!({}));
+    expect_text("is not permitted to", diagnostics);
+    expect_text("portcullis_ca_pod_certificate_requests_waiting 1\n", metrics);
+    let mut binding: Value = serde_json::from_str(&binding).unwrap();
+    binding["metadata"] = json!({ "name": "portcullis-ca-signer" });
+    plane.apply(&binding.to_string());
+    leaf(&plane, "forbidden");
+
+    // As before Kubernetes 1.37.
+    let script = plane.path().join("kube-apiserver.sh");
+    let without = "--runtime-config=certificates.k8s.io/v1/podcertificaterequests=false --profiling";
+    plane.kill_api_server();
+    fs::write(&script, fs::read_to_string(&script).unwrap().replace("--profiling", without)).unwrap();
+    plane.start_api_server();
+    expect_text("upgrade to Kubernetes 1.37", diagnostics);
+    expect_text("portcullis_ca_pod_certificate_problem 1\n", metrics);
+    expect_certificates(&plane, &format!("localhost:{port}"), "older");
+}
