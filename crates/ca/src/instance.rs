@@ -12,7 +12,6 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::pod::PodIdentity;
 use portcullis_net::control_port::stopped;
 use portcullis_tls::own_identity::OwnIdentity;
-use portcullis_tls::services::ServiceTls;
 use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use time::OffsetDateTime;
 use tokio::runtime::Runtime;

@@ -132,23 +132,25 @@ fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
         assert_eq!([&condition["type"], &condition["reason"]], ["Denied", reason]);
     }
     assert!(status(&plane, "shop", "foreign")["conditions"].is_null());
-
-    // Without a leader, and after Kubernetes has deleted the answered requests.
     stop(&plane, first);
-    plane.kubectl(&["-n", "shop", "delete", "podcertificaterequests", "--all", "--wait=false"]);
-    request(&plane, "shop", "waiting", P256, json!({}));
+
+    // Another installation with the same signer name, for a namespace that gets no ConfigMap.
+    request(&plane, "kube-public", "contested", P256, json!({}));
     let signer = format!("--pod-certificate-signer={SIGNER}");
-    let flags = ["--storage-namespace=default", "--listened-namespaces=shop", "--server-only", &signer];
+    let flags =
+        ["--storage-namespace=default", "--listened-namespaces=kube-public", "--server-only", &signer];
     let other = Service::start(&plane, &plane.kubeconfig(), &flags);
     expect_text("belongs to another installation", || fs::read_to_string(&other.log).unwrap());
     eventually("the other installation has no leader", || {
         plane.try_kubectl(&["-n", "default", "get", "configmap", "istio-security"], "")
     });
+    assert!(roots(&plane, 1).same_as(&old_roots));
+    assert!(status(&plane, "kube-public", "contested")["conditions"].is_null());
     drop(other);
-    assert!(
-        roots(&plane, 1).same_as(&old_roots) && status(&plane, "shop", "waiting")["conditions"].is_null()
-    );
 
+    // Without a leader, and after Kubernetes has deleted the earlier requests.
+    plane.kubectl(&["delete", "podcertificaterequests", "-A", "--all", "--wait=false"]);
+    request(&plane, "shop", "waiting", P256, json!({}));
     let waits = rotate_key(&plane, &[]);
     assert!(waits.contains(BUNDLE), "{waits}");
     install(&plane, "ca.extraArgs.server-only=true,ca.listenedNamespaces={shop}");
