@@ -238,6 +238,7 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
         ..AccountOptions::default()
     };
     let hosts = HostOptions {
+        storage_namespace: settings.ca_storage_namespace.clone(),
         key: KeyAlgorithm::default(),
         lifetime: settings.ca_secret_cert_ttl,
         grace: GracePeriod::default(),

@@ -25,6 +25,11 @@ impl RootBundle {
         Ok(Self::new(Certificate::from_pem(text)?))
     }
 
+    /// Empty if `text` is invalid.
+    pub fn from_pem_lossy(text: &[u8]) -> Self {
+        Self::from_pem(text).unwrap_or_default()
+    }
+
     pub fn insert(&mut self, root: Certificate) {
         if !self.contains(&root) {
             self.roots.push(root);

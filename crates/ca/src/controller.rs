@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::accounts::{self, AccountOptions, History, ReconcileSummary};
 use super::authority::Authority;
-use super::distribution::{self, DistributionSummary, RootConfigMaps};
+use super::distribution::{self, RootConfigMaps};
 use super::hosts::{self, HostOptions};
 use super::metrics::Metrics;
 use super::roots::RootOptions;
@@ -175,7 +175,7 @@ impl<S: CaStore> Controller<S> {
             return;
         }
         let mut errors = BTreeSet::new();
-        let maps_are_current = log_store_error("ConfigMaps", self.distribute(&authority).await);
+        let maps_are_current = log_store_error("ConfigMaps", self.distribute(&authority, &mut errors).await);
         let accounts =
             log_store_error("accounts", self.reconcile_accounts(&authority, now, &mut errors).await);
         let hosts = log_store_error("hosts", self.reconcile_hosts(&authority, now, &mut errors).await);
@@ -219,13 +219,20 @@ impl<S: CaStore> Controller<S> {
     }
 
     /// Returns whether all ConfigMaps were up to date.
-    async fn distribute(&self, authority: &Authority) -> Result<bool, StoreError> {
+    async fn distribute(
+        &self,
+        authority: &Authority,
+        errors: &mut BTreeSet<String>,
+    ) -> Result<bool, StoreError> {
         let namespace = &self.options.root.storage_namespace;
         let done = distribution::distribute(&self.store, authority, namespace, &self.options.maps).await?;
         for (name, error) in &done.failed {
             tracing::warn!(config_map = %name, %error, "cannot write the root certificates");
         }
-        Ok(done == DistributionSummary::default())
+        errors.extend(
+            done.contested.iter().map(|(name, other)| format!("cannot update ConfigMap {name}: {other}")),
+        );
+        Ok(done.written == 0 && done.failed.is_empty())
     }
 
     async fn reconcile_accounts(

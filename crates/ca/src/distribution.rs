@@ -11,6 +11,7 @@ use portcullis_base::names::object::ObjectName;
 
 use super::authority::Authority;
 use super::bundle::RootBundle;
+use super::ownership::{OtherWriter, Ownership, Writer};
 use super::store::{CaStore, Namespace, RawConfigMap, StoreError};
 
 /// In every namespace; PEM under `root-cert.pem`.
@@ -110,6 +111,8 @@ pub struct DistributionSummary {
     pub written: usize,
     /// The next run retries them.
     pub failed: Vec<(ObjectName, StoreError)>,
+    /// Left unchanged.
+    pub contested: Vec<(ObjectName, OtherWriter)>,
 }
 
 /// Updates all ConfigMaps. Namespaces that are deleted meanwhile are not an error.
@@ -122,7 +125,23 @@ pub async fn distribute<S: CaStore>(
     let namespaces = store.namespaces().await?;
     let existing = read_maps(store, maps).await?;
     let mut done = DistributionSummary::default();
-    for map in missing_writes(authority, &namespaces, &existing, storage_namespace, maps) {
+    let writer = Writer::new(storage_namespace, authority);
+    let by_name: BTreeMap<&str, &Namespace> = namespaces.iter().map(|it| (it.name(), it)).collect();
+    let roots_in = |map: Option<&RawConfigMap>| map.and_then(parse_bundle).unwrap_or_default();
+    for mut map in missing_writes(authority, &namespaces, &existing, storage_namespace, maps) {
+        // Revocation lists belong with the roots beside them.
+        let name = if *map.name.name == *CRL_MAP { ROOT_MAP } else { &*map.name.name };
+        let ownership = existing.get(&ObjectName::new(map.name.namespace.clone(), name)).map(|it| {
+            writer.ownership(&it.labels, &roots_in(Some(it)), by_name.get(&*it.name.namespace).copied())
+        });
+        match ownership {
+            None | Some(Ownership::Own) => writer.mark(&mut map.labels, &roots_in(existing.get(&map.name))),
+            Some(Ownership::Assigned) => continue,
+            Some(Ownership::Contested(other)) => {
+                done.contested.push((map.name, other));
+                continue;
+            }
+        }
         match store.write_config_map(&map).await {
             Ok(()) => done.written += 1,
             Err(

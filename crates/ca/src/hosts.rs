@@ -17,6 +17,7 @@ use super::authority::Authority;
 use super::csr::PublicKey;
 use super::identity::is_dns_name;
 use super::key::{KeyAlgorithm, PrivateKey};
+use super::ownership::Writer;
 use super::profile::SubjectName;
 use super::renewal::{self, GracePeriod, IssueReason, RenewalAction};
 use super::store::{CaStore, IngressHosts, Namespace, RawSecret, StoreError};
@@ -33,6 +34,8 @@ const MAX_CONCURRENT_WRITES: usize = 16;
 
 #[derive(Clone, Debug)]
 pub struct HostOptions {
+    /// Identifies the installation in its Secrets.
+    pub storage_namespace: String,
     pub key: KeyAlgorithm,
     pub lifetime: Duration,
     pub grace: GracePeriod,
@@ -174,15 +177,18 @@ pub async fn reconcile<S: CaStore>(
 ) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
     let (ingresses, namespaces) = (store.ingresses().await?, store.namespaces().await?);
     let of_ingresses = ingresses.iter().map(|it| &*it.ingress.namespace);
-    let namespaces = namespaces.iter().map(Namespace::name).chain(of_ingresses).collect();
-    let RequestedHosts { hosts, refused } = collect_requests(&ingresses, &namespaces, options);
+    let namespaces: BTreeMap<&str, &Namespace> = namespaces.iter().map(|it| (it.name(), it)).collect();
+    let all_namespaces = namespaces.keys().copied().chain(of_ingresses).collect();
+    let RequestedHosts { hosts, refused } = collect_requests(&ingresses, &all_namespaces, options);
     let ours: BTreeMap<ObjectName, RawSecret> =
         store.issued_secrets().await?.into_iter().map(|secret| (secret.name.clone(), secret)).collect();
     let names: BTreeSet<ObjectName> = hosts.keys().chain(ours.keys()).cloned().collect();
-    let shares = WriteShares::default();
+    let (shares, writer) = (WriteShares::default(), Writer::new(&options.storage_namespace, authority));
     let one = async |name: ObjectName| {
         let (hosts, existing) = (hosts.get(&name), ours.get(&name));
-        let action = plan(&name, hosts, existing, authority, options, now);
+        let ownership =
+            || writer.ownership_of_secret(existing, ROOTS, namespaces.get(&*name.namespace).copied());
+        let action = plan(&name, hosts, existing, authority, options, now).restricted(ownership);
         let apply = apply_action(store, &name, hosts, existing, action.clone(), authority, options, now);
         let outcome = shares.apply(&name.namespace, &action, apply).await;
         (name, action, outcome)
@@ -207,16 +213,17 @@ async fn apply_action<S: CaStore>(
     options: &HostOptions,
     now: OffsetDateTime,
 ) -> Result<ReconcileOutcome, SecretError> {
+    let writer = Writer::new(&options.storage_namespace, authority);
     let done = match (action, hosts, existing) {
         (RenewalAction::Delete, _, Some(existing)) => store.delete_secret(existing).await,
         (RenewalAction::Unmanaged, ..) => return Err(SecretError::Unmanaged(name.clone())),
+        (RenewalAction::Contested(other), ..) => return Err(SecretError::Contested(other)),
         (RenewalAction::UpdateRoots, _, Some(existing)) => {
-            let mut secret = existing.clone();
-            secret.data.insert(ROOTS.to_owned(), authority.roots().to_pem().into());
-            store.write_secret(&secret).await
+            store.write_secret(&writer.with_roots(existing.clone(), ROOTS)).await
         }
         (RenewalAction::Issue(_), Some(hosts), _) => {
-            store.write_secret(&issue(name, hosts, existing, authority, options, now)?).await
+            let secret = issue(name, hosts, existing, authority, options, now)?;
+            store.write_secret(&writer.with_roots(secret, ROOTS)).await
         }
         _ => Ok(()),
     };
@@ -242,7 +249,6 @@ fn issue(
     secret.labels.insert(LABEL.0.to_owned(), LABEL.1.to_owned());
     secret.data.insert(CERTIFICATE.to_owned(), authority.chain_pem(&issued.leaf).into());
     secret.data.insert(KEY.to_owned(), key.to_pem().as_bytes().into());
-    secret.data.insert(ROOTS.to_owned(), authority.roots().to_pem().into());
     Ok(secret)
 }
 

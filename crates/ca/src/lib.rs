@@ -29,6 +29,7 @@ mod leadership;
 pub mod listener;
 pub mod metrics;
 pub mod own_certificate;
+pub mod ownership;
 pub mod plugged_in;
 mod profile;
 pub mod proto;

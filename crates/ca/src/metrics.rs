@@ -174,7 +174,7 @@ impl Metrics {
                 SecretError::Key(_) | SecretError::Identity(_) | SecretError::Names(_) => {
                     self.secret_request_errors.inc()
                 }
-                SecretError::Store(_) | SecretError::Unmanaged(_) => continue,
+                SecretError::Store(_) | SecretError::Unmanaged(_) | SecretError::Contested(_) => continue,
             };
         }
     }

@@ -10,6 +10,7 @@ use super::authority::{Authority, BACKDATE};
 use super::bundle::RootBundle;
 use super::certificate::Certificate;
 use super::key::PrivateKey;
+use super::ownership::{OtherWriter, Ownership};
 
 /// Without it, a grace period that covers the whole lifetime would renew a certificate in a loop.
 const MIN_AGE: time::Duration = time::Duration::MINUTE;
@@ -26,6 +27,24 @@ pub enum RenewalAction {
     Delete,
     /// A Secret of another type has this name; the CA leaves it unchanged.
     Unmanaged,
+    /// Another CA writes the Secret too; this one leaves it unchanged.
+    Contested(OtherWriter),
+}
+
+impl RenewalAction {
+    /// Restricts an action on an existing Secret to what its ownership allows.
+    #[must_use]
+    pub fn restricted(self, ownership: impl FnOnce() -> Ownership) -> Self {
+        // A Secret that is only due has the expected key and names, so every writer accepts its renewal.
+        if matches!(self, Self::Keep { .. } | Self::Unmanaged | Self::Issue(IssueReason::Due)) {
+            return self;
+        }
+        match ownership() {
+            Ownership::Own => self,
+            Ownership::Contested(other) if self != Self::Delete => Self::Contested(other),
+            Ownership::Contested(_) | Ownership::Assigned => Self::Keep { until: None },
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +113,7 @@ pub fn plan_current(
     if renewable && now >= due {
         return RenewalAction::Issue(IssueReason::Due);
     }
-    let roots = RootBundle::from_pem(roots).unwrap_or_default();
+    let roots = RootBundle::from_pem_lossy(roots);
     if roots.same_as(authority.roots()) {
         RenewalAction::Keep { until: renewable.then_some(due) }
     } else {

@@ -117,6 +117,9 @@ pub async fn rotate_key(context: &Context, args: RotateKeyArgs, output: Printer)
 async fn distribute(context: &Context, authority: &Authority) -> anyhow::Result<()> {
     let namespace = &context.root.storage_namespace;
     let done = distribution::distribute(&context.store, authority, namespace, &context.maps).await?;
+    for (name, other) in &done.contested {
+        tracing::warn!("cannot update ConfigMap {name}: {other}");
+    }
     match done.failed.into_iter().next() {
         Some((name, error)) => Err(anyhow::Error::new(error).context(format!("ConfigMap {name}"))),
         None => Ok(()),

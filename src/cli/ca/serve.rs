@@ -271,6 +271,7 @@ fn options(context: &Context, args: &CaServeArgs) -> anyhow::Result<ControllerOp
     };
     let accounts = (!args.server_only).then_some(accounts);
     let hosts = HostOptions {
+        storage_namespace: context.root.storage_namespace.clone(),
         key: args.workload_key_algorithm,
         lifetime,
         grace,

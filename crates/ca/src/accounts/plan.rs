@@ -9,10 +9,9 @@ use super::{ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECR
 use crate::authority::Authority;
 use crate::bundle::RootBundle;
 use crate::certificate::Certificate;
+use crate::ownership::ENVIRONMENT_LABEL;
 use crate::renewal::{self, IssueReason, RenewalAction};
 use crate::store::{Account, Namespace, RawSecret};
-
-const ENVIRONMENT_LABEL: &str = "ca.istio.io/env";
 
 /// Whether the CA creates Secrets for the accounts of a namespace.
 ///
@@ -73,7 +72,7 @@ fn belongs_to_another_ca(
     options: &AccountOptions,
 ) -> bool {
     let environment = namespace.and_then(|namespace| namespace.metadata.labels.get(ENVIRONMENT_LABEL));
-    let roots = RootBundle::from_pem(secret.bytes(ROOT_CERT)).unwrap_or_default();
+    let roots = RootBundle::from_pem_lossy(secret.bytes(ROOT_CERT));
     environment.is_some_and(|environment| *environment != options.storage_namespace)
         || !roots.iter().any(|root| authority.roots().contains(root))
 }

@@ -20,6 +20,7 @@ use crate::authority::{Authority, IssueError};
 use crate::csr::PublicKey;
 use crate::identity::{NameError, WorkloadNames};
 use crate::key::{KeyError, PrivateKey};
+use crate::ownership::{OtherWriter, Writer};
 use crate::renewal::{IssueReason, RenewalAction};
 use crate::store::{Account, Accounts, CaStore, RawSecret, StoreError};
 pub(crate) use write_shares::WriteShares;
@@ -42,6 +43,8 @@ pub enum SecretError {
         "Secret {0} exists but was not created by the CA, which leaves it unchanged; delete it if the CA should issue one"
     )]
     Unmanaged(ObjectName),
+    #[error(transparent)]
+    Contested(OtherWriter),
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -73,14 +76,14 @@ pub async fn reconcile_all<S: CaStore>(
     let secrets = by_name(store.secrets(SECRET_TYPE).await?, |secret| secret.name.clone());
     let names: BTreeSet<ObjectName> =
         accounts.keys().cloned().chain(secrets.keys().filter_map(account_name)).collect();
-    let shares = WriteShares::default();
+    let (shares, writer) = (WriteShares::default(), Writer::new(&options.storage_namespace, authority));
     let one = async |name: ObjectName| {
         let namespace = namespaces.get(&*name.namespace);
         let existing = secrets.get(&secret_name(&name));
         let account = accounts.get(&name);
         let action = match plan(&name, account, namespace, existing, authority, options, now) {
             RenewalAction::Delete if account.is_none() && !complete => RenewalAction::Keep { until: None },
-            action => action,
+            action => action.restricted(|| writer.ownership_of_secret(existing, ROOT_CERT, namespace)),
         };
         let apply = apply_action(store, &name, account, existing, &action, authority, options, now);
         let outcome = shares.apply(&name.namespace, &action, apply).await;
@@ -124,19 +127,19 @@ async fn apply_action<S: CaStore>(
     options: &AccountOptions,
     now: OffsetDateTime,
 ) -> Result<ReconcileOutcome, SecretError> {
+    let writer = Writer::new(&options.storage_namespace, authority);
     let done = match (action, existing) {
         (RenewalAction::Keep { .. } | RenewalAction::Delete, None)
         | (RenewalAction::Keep { .. }, Some(_)) => Ok(()),
         (RenewalAction::Delete, Some(existing)) => store.delete_secret(existing).await,
         (RenewalAction::Unmanaged, _) => return Err(SecretError::Unmanaged(secret_name(name))),
+        (RenewalAction::Contested(other), _) => return Err(SecretError::Contested(other.clone())),
         (RenewalAction::UpdateRoots, Some(existing)) => {
-            let mut secret = existing.clone();
-            secret.data.insert(ROOT_CERT.to_owned(), authority.roots().to_pem().into());
-            store.write_secret(&secret).await
+            store.write_secret(&writer.with_roots(existing.clone(), ROOT_CERT)).await
         }
         (RenewalAction::UpdateRoots | RenewalAction::Issue(_), _) => {
             let secret = issue(name, account, existing, authority, options, now)?;
-            store.write_secret(&secret).await
+            store.write_secret(&writer.with_roots(secret, ROOT_CERT)).await
         }
     };
     outcome(store, done, |other| other.kind == SECRET_TYPE).await
@@ -181,7 +184,6 @@ fn issue(
     secret.data.insert(CERT_CHAIN.to_owned(), authority.chain_pem(&issued.leaf).into());
     let key = key.to_pkcs1_pem().filter(|_| options.pkcs1).unwrap_or_else(|| key.to_pem());
     secret.data.insert(KEY.to_owned(), key.as_bytes().into());
-    secret.data.insert(ROOT_CERT.to_owned(), authority.roots().to_pem().into());
     // An owner reference without a UID would make the garbage collector delete the Secret.
     secret.owner = account.filter(|account| !account.uid.is_empty()).cloned();
     Ok(secret)
@@ -209,7 +211,10 @@ impl ReconcileSummary {
             (RenewalAction::Keep { until: Some(until) }, Ok(ReconcileOutcome::Done)) => {
                 self.next = Some(self.next.map_or(until, |next| next.min(until)));
             }
-            (RenewalAction::Keep { until: None } | RenewalAction::Unmanaged, Ok(ReconcileOutcome::Done)) => {}
+            (
+                RenewalAction::Keep { until: None } | RenewalAction::Unmanaged | RenewalAction::Contested(_),
+                Ok(ReconcileOutcome::Done),
+            ) => {}
         }
     }
 }

@@ -11,7 +11,13 @@ use crate::store::memory::MemoryStore;
 fn options() -> HostOptions {
     let grace = GracePeriod { ratio: 0.5, minimum: Duration::from_secs(60), jitter: 0.0 };
     let reserved = vec!["ca.example.com".to_owned()];
-    HostOptions { key: KeyAlgorithm::EcdsaP256, lifetime: 24 * HOUR, grace, reserved }
+    HostOptions {
+        storage_namespace: "istio-system".to_owned(),
+        key: KeyAlgorithm::EcdsaP256,
+        lifetime: 24 * HOUR,
+        grace,
+        reserved,
+    }
 }
 
 fn request(secret: &str, hosts: &[&str]) -> IngressHosts {

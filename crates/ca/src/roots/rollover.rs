@@ -22,6 +22,7 @@ use crate::certificate::Certificate;
 use crate::distribution::{self, RootConfigMaps};
 use crate::hosts;
 use crate::key::PrivateKey;
+use crate::ownership::is_of_another_mesh;
 use crate::profile;
 use crate::store::{CaStore, RawSecret, StoreError};
 
@@ -144,18 +145,21 @@ async fn missing<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<Readiness, StoreError> {
     let mut missing = Vec::new();
-    let secrets = match material.rollover {
+    let mut secrets = match material.rollover {
         RolloverState::Steady => return Ok(Readiness::default()),
         _ => [store.secrets(accounts::SECRET_TYPE).await?, store.issued_secrets().await?].concat(),
     };
+    secrets.retain(|it| {
+        !is_of_another_mesh(&it.labels, &roots_in(it), &options.storage_namespace, &material.roots)
+    });
     match &material.rollover {
         RolloverState::Steady => {}
         RolloverState::Trust { next, .. } => {
-            missing.extend(maps_without(store, options, maps, next).await?);
+            missing.extend(maps_without(store, options, maps, &material.roots, next).await?);
             missing.extend(
                 secrets
                     .iter()
-                    .filter(|secret| !trusts(secret, next))
+                    .filter(|secret| !roots_in(secret).contains(next))
                     .map(|secret| format!("Secret {} does not hold the next root yet", secret.name)),
             );
         }
@@ -183,25 +187,27 @@ async fn maps_without<S: CaStore>(
     store: &S,
     options: &RootOptions,
     maps: &RootConfigMaps,
+    roots: &RootBundle,
     next: &Certificate,
 ) -> Result<Vec<String>, StoreError> {
     let namespaces = store.namespaces().await?;
     let existing = distribution::read_maps(store, maps).await?;
     let wanted = distribution::root_map_names(&namespaces, &options.storage_namespace, maps);
-    let holds = |name: &portcullis_base::names::object::ObjectName| {
-        let bundle = existing.get(name).and_then(distribution::parse_bundle);
-        bundle.is_some_and(|bundle| bundle.contains(next))
+    let is_ready = |name: &portcullis_base::names::object::ObjectName| {
+        let Some(map) = existing.get(name) else { return false };
+        let bundle = distribution::parse_bundle(map).unwrap_or_default();
+        bundle.contains(next) || is_of_another_mesh(&map.labels, &bundle, &options.storage_namespace, roots)
     };
     Ok(wanted
         .into_iter()
-        .filter(|name| !holds(name))
+        .filter(|name| !is_ready(name))
         .map(|name| format!("ConfigMap {name} does not hold the next root yet"))
         .collect())
 }
 
-fn trusts(secret: &RawSecret, root: &Certificate) -> bool {
+fn roots_in(secret: &RawSecret) -> RootBundle {
     let key = if hosts::is_managed(secret) { hosts::ROOTS } else { accounts::ROOT_CERT };
-    RootBundle::from_pem(secret.bytes(key)).is_ok_and(|bundle| bundle.contains(root))
+    RootBundle::from_pem_lossy(secret.bytes(key))
 }
 
 /// Whether the certificate in a managed Secret verifies against this root alone.

@@ -21,7 +21,10 @@ impl WriteShares {
         action: &RenewalAction,
         apply: impl Future<Output = Result<ReconcileOutcome, SecretError>>,
     ) -> Result<ReconcileOutcome, SecretError> {
-        if matches!(action, RenewalAction::Keep { .. } | RenewalAction::Unmanaged) {
+        if matches!(
+            action,
+            RenewalAction::Keep { .. } | RenewalAction::Unmanaged | RenewalAction::Contested(_)
+        ) {
             return apply.await;
         }
         if self.counts().get(namespace).is_some_and(|written| *written >= WRITES_PER_NAMESPACE) {

@@ -43,7 +43,9 @@ impl Fixture {
             reconcile_all(&self.store, &root.authority, &AccountOptions::default(), now).await.unwrap();
         assert!(done.failed.is_empty(), "{done:?}");
         let (grace, key) = (GracePeriod::default(), KeyAlgorithm::default());
-        let hosts = HostOptions { key, lifetime: 24 * 90 * HOUR, grace, reserved: Vec::new() };
+        let storage_namespace = "istio-system".to_owned();
+        let hosts =
+            HostOptions { storage_namespace, key, lifetime: 24 * 90 * HOUR, grace, reserved: Vec::new() };
         let done = hosts::reconcile(&self.store, &root.authority, &hosts, now).await.unwrap().0;
         assert!(done.failed.is_empty(), "{done:?}");
     }
