@@ -156,6 +156,8 @@ struct Control {
     revocation: RevocationChecks,
     issuers: Issuers,
     ca: Option<WorkloadCa>,
+    /// Presented to backends with `backend-mtls`. `None` if the CA issues it.
+    configured_identity: Option<OwnIdentity>,
     /// `None` with the directory source.
     cluster: Option<Cluster>,
     webhook: Webhook,
@@ -208,6 +210,7 @@ impl Control {
             revocation: RevocationChecks::new(&settings, handover.successor_state.revocations().collect()),
             issuers: Issuers::default(),
             ca: WorkloadCa::new(&settings, sockets.ca, &identity, &pod),
+            configured_identity: (!settings.ca || settings.ca_gateway_account.is_none()).then_some(identity),
             cluster: None,
             webhook: Webhook::new(sockets.webhook),
             admin,

@@ -48,6 +48,10 @@ rules:
   - udproutes/status
   - backendtlspolicies/status
   verbs: [patch]
+# CA certificates that Gateways and BackendTLSPolicies refer to, where the cluster has the kind.
+- apiGroups: [certificates.k8s.io]
+  resources: [clustertrustbundles]
+  verbs: [list, watch]
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [list, watch]

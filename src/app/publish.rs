@@ -76,6 +76,11 @@ impl Control {
         }
         let _publication = self.admin.monitor.publishing.start();
         if self.workers.shared.load().revision != self.compiled.snapshot.revision {
+            if let Some(identity) = &self.configured_identity {
+                identity.follow(
+                    self.compiled.snapshot.hbone_client.as_deref().map(|client| client.credentials()),
+                );
+            }
             self.workers.shared.publish(Arc::new(self.compiled.snapshot.clone()));
         }
         self.record_published();

@@ -178,6 +178,28 @@ fn kubectl_selects_the_gateway_before_extra_containers() {
     assert!(position("controller") < position("sidecar"));
 }
 
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
+fn the_gateway_mounts_a_pod_certificate_unless_it_is_the_signer() {
+    let helm = helm();
+    for (mode, certificate, expected) in
+        [("Deployment", "", true), ("Gateway", "", false), ("Deployment", "a/b", false)]
+    {
+        let values = format!(
+            "{{mesh: {{enabled: true, certificate: '{certificate}'}}, \
+              ca: {{enabled: true, mode: {mode}, podCertificates: {{enabled: true}}}}}}"
+        );
+        let manifests = rendered(&helm, &values);
+        let parts = [
+            "credentialBundlePath: credentialbundle.pem",
+            "mountPath: /var/run/portcullis/mesh",
+            "HBONE_CERTIFICATE, value: \"/var/run/portcullis/mesh\"",
+            "MESH_TRUST_BUNDLE, value: \"/var/run/portcullis/mesh\"",
+        ];
+        assert_eq!(parts.map(|part| manifests.contains(part)), [expected; 4], "{values}");
+    }
+}
+
 /// `helm upgrade --reuse-values` renders the templates without the defaults that were added since the installation.
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]

@@ -318,8 +318,10 @@ fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
     let (helm, plane) = (helm(), plane());
     plane.namespace("only");
     let everywhere = ("{ enabled: false }", &[][..]);
-    let one_namespace =
-        ("{ enabled: true, namespace: only }", &["gatewayclasses", "ingressclasses", "namespaces"][..]);
+    let one_namespace = (
+        "{ enabled: true, namespace: only }",
+        &["clustertrustbundles", "gatewayclasses", "ingressclasses", "namespaces"][..],
+    );
     for (scope, unwatched) in [everywhere, one_namespace] {
         let ports @ [http, https, admin] = ports::free();
         let values = format!(
@@ -373,7 +375,7 @@ fn webhook_and_status_work_in_a_single_namespace() {
     plane.apply(&manifest);
     let deployment = dry_run(&plane, &manifest);
     let deployment = named(&deployment, "Deployment", "portcullis");
-    let unwatched = ["gatewayclasses", "ingressclasses", "namespaces"];
+    let unwatched = ["clustertrustbundles", "gatewayclasses", "ingressclasses", "namespaces"];
     let _gateway = run_as_shipped(&plane, deployment, [http, https, admin], &unwatched);
     let get = |arguments: &[&str]| plane.kubectl(&[&["get"], arguments].concat());
     eventually("the written status", || {

@@ -3,6 +3,7 @@
 mod hbone;
 mod headers;
 mod namespaces;
+mod pod_certificate;
 mod ready_policies;
 mod revocation;
 mod services;

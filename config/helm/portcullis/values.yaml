@@ -314,6 +314,10 @@ ca:
   customDnsNames: []
   # Node agents, which request certificates for the pods on their node.
   trustedNodeAccounts: [istio-system/ztunnel]
+  # Certificates that the kubelet requests for pods (Kubernetes 1.37).
+  podCertificates:
+    enabled: false
+    signerName: portcullis.dev/workload
   # The following values apply to the mode Deployment.
   replicaCount: 2
   # Namespaces to which Secrets, ConfigMaps and the permissions for them are limited. Default: all.
@@ -331,7 +335,8 @@ mesh:
   # Also that of the CA.
   trustDomain: cluster.local
   rootNamespace: istio-system
-  # Secret (namespace/name) with the identity of the gateway. Default: the one that the CA writes for its account.
+  # Secret (namespace/name) with the identity of the gateway. Default: its pod certificate with
+  # ca.podCertificates.enabled in the mode Deployment, otherwise the Secret that the CA writes for its account.
   certificate: ""
 
 rbac:

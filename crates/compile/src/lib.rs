@@ -47,6 +47,7 @@ mod unused_settings;
 mod waypoints;
 mod workloads;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{Blame, mark};
@@ -110,6 +111,8 @@ pub struct Compiled {
     closed_backends: closed_hosts::ClosedBackends,
     waypoints: waypoints::Waypoints,
     authentications: waypoints::Authentications,
+    /// The Services that policies name, whether they exist or not.
+    targeted_services: Arc<BTreeSet<ObjectName>>,
     assessments: waypoints::AllAssessments,
     policies: workloads::WorkloadTable,
     gateways: gateways::GatewayState,
@@ -155,6 +158,7 @@ impl Compiled {
             closed_backends: closed_hosts::ClosedBackends::default(),
             waypoints: waypoints::Waypoints::default(),
             authentications: waypoints::Authentications::default(),
+            targeted_services: Arc::default(),
             assessments: waypoints::AllAssessments::default(),
             policies,
             gateways: gateways::GatewayState::default(),

@@ -7,11 +7,11 @@ use portcullis_snapshot::Snapshot;
 use portcullis_store::{Changes, Store};
 
 use super::report::Subject;
-use super::{Compiled, mesh_services, workloads};
+use super::{Compiled, mesh_services, waypoints, workloads};
 
-/// Whether there are changes that only the HBONE port needs.
+/// Whether there are changes that only the mesh needs.
 pub(super) fn has_changes(changes: &Changes, settings: &Settings) -> bool {
-    settings.hbone_port.is_some() && !(changes.mesh_services.is_empty() && changes.namespaces.is_empty())
+    waypoints::has_mesh_port(settings) && !(changes.mesh_services.is_empty() && changes.namespaces.is_empty())
 }
 
 impl Compiled {

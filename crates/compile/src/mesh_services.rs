@@ -36,7 +36,8 @@ pub(super) fn compile(
         names.extend(store.services());
         addresses
             .extend(store.services().filter_map(|name| store.service(name)).flat_map(|it| &it.addresses));
-        let [http1, http2] = [BackendProtocol::Http1, BackendProtocol::H2c].map(|it| route(settings, it));
+        let settings = settings.for_waypoint();
+        let [http1, http2] = [BackendProtocol::Http1, BackendProtocol::H2c].map(|it| route(&settings, it));
         services.routes = Some(WaypointRoutes { http1, http2 });
     }
     for name in names {
@@ -93,10 +94,9 @@ fn protocol(port: &ServicePort) -> AppProtocol {
     }
 }
 
-/// A request may pause for as long as a tunnel, and its body has no limit. The tunnel determines the backend.
+/// The body of a request has no limit. The tunnel determines the backend.
 fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
     let defaults = Effects::default().over(&RouteDefaults::of_gateway_api(settings));
-    let idle = settings.hbone_idle_timeout;
     Arc::new(Route {
         host: HostPattern::Any,
         path: "/".into(),
@@ -105,7 +105,7 @@ fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
         action: RouteAction::Fail,
         fallback: None,
         rewrite: None,
-        policy: Arc::new(RoutePolicy { protocol, read_timeout: idle, send_timeout: idle, ..defaults }),
+        policy: Arc::new(RoutePolicy { protocol, ..defaults }),
         canary: None,
         conditional: None,
         created: None,

@@ -24,6 +24,7 @@ use portcullis_store::objects::{AuthorizationPolicy, Kind, ObjectName, PeerAuthe
 pub use authorization::Acceptance;
 pub use peer::Transport;
 use selections::Selections;
+pub(crate) use targeted::unenforced;
 pub use targeted::{Target, TargetedPolicy};
 
 /// Reason for an `Authorization` document whose name is used by a compiled policy.
@@ -113,9 +114,8 @@ impl Policies {
         if let Some(targets) = &policy.targets {
             let compiled = Arc::new(TargetedPolicy::new(mesh, policy));
             [&compiled.http, &compiled.tcp].into_iter().for_each(|it| self.targeted_graphs.add(it));
-            for target in
-                targets.iter().filter_map(|target| Target::of(&mesh.root_namespace, &name.namespace, target))
-            {
+            let key = (Kind::AuthorizationPolicy, name);
+            for target in Target::all_of(&mesh.root_namespace, key, targets, &mut self.diagnostics) {
                 self.targeted.entry(target).or_default().push(compiled.clone());
             }
             let object = ObjectRef::new(Kind::AuthorizationPolicy, name);
@@ -217,6 +217,11 @@ impl Policies {
     pub fn targeting(&self, targets: &[Target]) -> BTreeMap<&ObjectName, &TargetedPolicy> {
         let all = targets.iter().filter_map(|target| self.targeted.get(target)).flatten();
         all.map(|policy| (&policy.http.name, &**policy)).collect()
+    }
+
+    /// The targets of all policies.
+    pub fn targets(&self) -> impl Iterator<Item = &Target> {
+        self.targeted.keys()
     }
 
     /// Namespaces with policies of their own.

@@ -27,6 +27,8 @@ mod sizes;
 mod snippets;
 mod staples;
 mod ticket_keys;
+mod trust_bundles;
+mod waypoints;
 mod workloads;
 
 use std::sync::Arc;

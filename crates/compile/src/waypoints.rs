@@ -4,6 +4,7 @@
 
 mod status;
 mod tokens;
+mod unenforced;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,13 +19,14 @@ use portcullis_store::objects::{Gateway, GatewayClass, Kind, Metadata, ObjectNam
 use portcullis_store::{Changes, Store};
 
 use super::Compiled;
-use super::policies::{Policies, Target, TargetedPolicy};
+use super::policies::{Target, TargetedPolicy};
 use super::report::Subject;
 pub(super) use status::AllAssessments;
 pub(super) use tokens::Authentications;
 
 const USE_WAYPOINT: &str = "istio.io/use-waypoint";
 const USE_WAYPOINT_NAMESPACE: &str = "istio.io/use-waypoint-namespace";
+const INGRESS_USE_WAYPOINT: &str = "istio.io/ingress-use-waypoint";
 const WAYPOINT_FOR: &str = "istio.io/waypoint-for";
 
 /// Istio sends tunnels to this port of a waypoint, whatever its listeners say.
@@ -58,31 +60,34 @@ enum Binding<'a> {
 impl Compiled {
     /// `all` is set for the first snapshot and after a change of the settings.
     pub(super) fn compile_waypoints(&mut self, store: &Store, changes: &Changes, all: bool) {
-        let settings = &self.snapshot.settings;
+        let settings = &self.snapshot.settings.clone();
         let all = all || changes.gateways;
+        // Also those of the last snapshot, whose diagnostics may end.
+        let mut targeted = BTreeSet::new();
         if all {
             self.waypoints = Waypoints::new(store, settings);
         }
         if all || changes.policies {
             let mut found = self.waypoints.diagnose();
             self.authentications = Authentications::new(store, settings, &mut found);
-            found.extend(self.waypoints.unenforced(
-                store,
-                settings,
-                self.policies.policies(),
-                &self.authentications,
-            ));
+            found.extend(self.unenforced_at_gateways(store));
+            if has_mesh_port(settings) {
+                found.extend(self.unenforced_at_missing_gateways(store));
+                targeted = self.targeted_services();
+                let previous = std::mem::replace(&mut self.targeted_services, targeted.clone().into());
+                targeted.extend(previous.iter().cloned());
+            }
             self.report.set(Subject::Waypoints, found);
         }
         let has_moved =
             settings.waypoint_service.as_ref().is_some_and(|it| changes.mesh_services.contains(it));
         let assessments = (all || has_moved).then(|| self.waypoints.assessments(store, settings));
         self.assessments.update(&self.gateways.assessments, assessments);
-        if settings.hbone_port.is_none() {
+        if !has_mesh_port(settings) {
             return;
         }
         let all = all || changes.policies;
-        let mut services: BTreeSet<_> = changes.mesh_services.iter().collect();
+        let mut services: BTreeSet<_> = changes.mesh_services.iter().chain(&targeted).collect();
         if all || !changes.namespaces.is_empty() {
             services.extend(store.services().filter(|it| all || changes.namespaces.contains(&it.namespace)));
         }
@@ -94,7 +99,7 @@ impl Compiled {
         for service in services {
             let (waypoint, mut found) = match self.waypoints.binding(store, &self.snapshot.settings, service)
             {
-                Binding::None => (None, Vec::new()),
+                Binding::None => (None, self.unenforced_at_service(store, service)),
                 Binding::Other => (Some(Arc::new(Waypoint::Other)), Vec::new()),
                 Binding::NotAllowed(gateway) => {
                     (Some(Arc::new(Waypoint::Other)), vec![not_allowed(service, gateway)])
@@ -117,7 +122,16 @@ impl Compiled {
                     (Some(waypoint.clone()), found.chain(tokens.diagnose(service)).collect())
                 }
             };
-            found.extend(super::mesh_services::diagnose(store, service));
+            if self.snapshot.settings.hbone_port.is_some() {
+                found.extend(super::mesh_services::diagnose(store, service));
+            }
+            let closed = &mut self.snapshot.workloads.waypoint_only;
+            if waypoint.as_ref().is_some_and(|it| it.may_deny()) && ingress_uses_waypoint(store, service) {
+                closed.insert(service.clone(), ());
+                found.push(closed_to_routes(service));
+            } else if closed.get(service).is_some() {
+                closed.remove(service);
+            }
             self.report.set(Subject::MeshService(service.clone()), found);
             // Any write to the map makes the workers check all open exchanges again.
             let bound = &mut self.snapshot.workloads.waypoints;
@@ -150,38 +164,6 @@ impl Waypoints {
         self.0.iter().filter_map(diagnose).collect()
     }
 
-    /// Reports the policies that target a Gateway of this controller other than a waypoint.
-    fn unenforced(
-        &self,
-        store: &Store,
-        settings: &Settings,
-        policies: &Policies,
-        authentications: &Authentications,
-    ) -> Vec<Diagnostic> {
-        let classes = store.gateways().classes().filter(|it| it.controller == settings.gateway_controller);
-        let classes: BTreeSet<_> = classes.map(|class| &*class.metadata.name.name).collect();
-        let mut found = Vec::new();
-        for gateway in store.gateways().gateways() {
-            let (name, class) = (&gateway.metadata.name, gateway.class.as_str());
-            if !classes.contains(class) || self.0.contains_key(name) {
-                continue;
-            }
-            let targets = [Target::Gateway(name.clone()), Target::GatewayClass(class.into())];
-            let policies = policies.targeting(&targets).into_keys().map(|it| (Kind::AuthorizationPolicy, it));
-            let tokens = authentications.targeting(&targets).names();
-            let tokens = tokens.into_iter().map(|it| (Kind::RequestAuthentication, it));
-            found.extend(policies.chain(tokens).map(|(kind, policy)| {
-                let message = format!(
-                    "Gateway {name} is not a waypoint, so its routes are served without the policy. Set annotations \
-                     that do the same (docs/gateway-api.md)."
-                );
-                let object = ObjectRef::new(kind, policy);
-                Diagnostic::new(Severity::Warning, object, "spec.targetRefs", "UnenforcedPolicy", message)
-            }));
-        }
-        found
-    }
-
     fn binding(&self, store: &Store, settings: &Settings, name: &ObjectName) -> Binding<'_> {
         let Some(service) = store.service(name) else { return Binding::None };
         let namespace = store.namespace(&name.namespace).map(|namespace| &namespace.metadata);
@@ -208,6 +190,18 @@ impl Waypoints {
         };
         if is_allowed { Binding::Own(gateway) } else { Binding::NotAllowed(&gateway.metadata.name) }
     }
+}
+
+pub(super) fn has_mesh_port(settings: &Settings) -> bool {
+    settings.mesh_port.or(settings.hbone_port).is_some()
+}
+
+/// The label of the Service takes precedence over that of its namespace.
+fn ingress_uses_waypoint(store: &Store, service: &ObjectName) -> bool {
+    let namespace = store.namespace(&service.namespace).map(|it| &it.metadata);
+    let labelled = [store.service(service).map(|it| &it.metadata), namespace];
+    let value = labelled.into_iter().flatten().find_map(|it| it.labels.get(INGRESS_USE_WAYPOINT));
+    value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 fn classes<'a>(store: &'a Store, settings: &Settings) -> impl Iterator<Item = &'a GatewayClass> {
@@ -274,4 +268,13 @@ fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
     );
     let object = ObjectRef::new(Kind::Service, service);
     Diagnostic::new(Severity::Error, object, "metadata.labels", "WaypointNotAllowed", message)
+}
+
+fn closed_to_routes(service: &ObjectName) -> Diagnostic {
+    let message = format!(
+        "{INGRESS_USE_WAYPOINT} is not supported, so Ingresses and routes to this Service get 403 instead of \
+         bypassing its waypoint: restrict them with annotations, then set the label to false on the Service"
+    );
+    let object = ObjectRef::new(Kind::Service, service);
+    Diagnostic::new(Severity::Warning, object, "metadata.labels", "IngressBypassesWaypoint", message)
 }

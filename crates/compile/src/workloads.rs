@@ -162,8 +162,15 @@ pub(super) fn compile_service_address(store: &Store, workloads: &mut Workloads, 
 
 /// Workers authorize their open exchanges again only if this returns `true`.
 pub(super) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool {
-    let Workloads { by_address, by_namespace, elsewhere, services, waypoints, change_count: _ } =
-        &after.workloads;
+    let Workloads {
+        by_address,
+        by_namespace,
+        elsewhere,
+        services,
+        waypoints,
+        waypoint_only: _,
+        change_count: _,
+    } = &after.workloads;
     let identity = |snapshot: &Snapshot| snapshot.hbone.as_ref()?.identity.clone();
     let is_same = by_address.ptr_eq(&before.workloads.by_address)
         && by_namespace.ptr_eq(&before.workloads.by_namespace)

@@ -66,7 +66,7 @@ impl ClientConnection {
         interim: Option<&Interim>,
         accel: Option<Box<Accel>>,
     ) -> Response<RecordedBody> {
-        let settings = self.pipeline.settings();
+        let settings = self.settings();
         let (authority, invalid) = match receive::authority(self, &head, &settings) {
             Ok(authority) => (authority, None),
             Err(refusal) => (None, Some(refusal)),
@@ -216,7 +216,7 @@ impl Service for ClientConnection {
     }
 
     fn limits(&self) -> ClientLimits {
-        self.pipeline.settings().limits
+        self.settings().limits
     }
 
     fn panicked(&self) {

@@ -26,6 +26,7 @@ mod snippet;
 pub mod snippets;
 pub mod traces;
 pub mod value;
+mod waypoint;
 
 pub use field::{ChangeCounts, Class, SettingChange};
 pub use schema::Settings;

@@ -21,7 +21,8 @@ pub enum TrustLocation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyPairLocation {
     Secret(ObjectName),
-    /// Folder with `tls.crt` and `tls.key`, or with `cert-chain.pem` and `key.pem`.
+    /// File with key and chain, or folder with such a `credentialbundle.pem`, with `tls.crt` and `tls.key`, or with
+    /// `cert-chain.pem` and `key.pem`.
     Path(PathBuf),
 }
 

@@ -428,7 +428,7 @@ settings! {
     /// none.
     hbone_port: Option<u16> = None,
         Restart("listeners are opened before workers start"), None, "15008";
-    /// Certificate of the gateway for the HBONE port: a Secret (namespace/name) or a folder.
+    /// Certificate of the gateway in the mesh: a Secret (namespace/name), a folder, or a file with key and chain.
     hbone_certificate: Option<KeyPairLocation> = None,
         Dynamic, None, "ingress/portcullis-mesh";
     /// Controller name of the GatewayClasses whose Gateways are waypoints on the HBONE port.

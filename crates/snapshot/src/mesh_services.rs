@@ -76,6 +76,14 @@ impl Waypoint {
         if let Self::Own { routes, .. } = self { routes.as_ref() } else { None }
     }
 
+    /// The policies of another waypoint are unknown.
+    pub fn may_deny(&self) -> bool {
+        match self {
+            Self::Own { http, routes, .. } => http.any() || routes.is_some(),
+            Self::Other => true,
+        }
+    }
+
     /// Whether both make the same decisions.
     pub fn is_same(&self, other: &Self) -> bool {
         match (self, other) {

@@ -20,7 +20,9 @@ use std::iter::successors;
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
-pub use canonical::{PathError, assembled_path, canonical_path, configured_path, forwarded_path};
+pub use canonical::{
+    PathError, assembled_path, canonical_path, configured_path, forwarded_path, normalise_escapes,
+};
 pub use covering::covering_path;
 use patterns::PathPattern;
 use portcullis_base::regex::Trigrams;

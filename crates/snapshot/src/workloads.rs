@@ -43,6 +43,8 @@ pub struct Workloads {
     pub services: SharedMap<IpAddr, Arc<[Arc<str>]>>,
     /// By Service.
     pub waypoints: SharedMap<ObjectName, Arc<Waypoint>>,
+    /// Services that routes must not reach, because their labels require the waypoint for that traffic too.
+    pub waypoint_only: SharedMap<ObjectName, ()>,
     /// Increases with each change to the parts of the snapshot that authorization depends on.
     pub change_count: u64,
 }
@@ -51,6 +53,12 @@ impl Workloads {
     /// Whether there are neither pods nor policies. Usual without a mesh; all connections are allowed.
     pub fn is_empty(&self) -> bool {
         self.by_address.is_empty() && self.by_namespace.is_empty() && self.elsewhere.is_none()
+    }
+
+    /// Whether a route to `service` would bypass a waypoint that its labels require.
+    #[inline]
+    pub fn requires_waypoint(&self, service: &ObjectName) -> bool {
+        !self.waypoint_only.is_empty() && self.waypoint_only.get(service).is_some()
     }
 
     /// `namespace` is that of the Service, for addresses without a pod.

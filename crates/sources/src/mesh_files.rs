@@ -2,7 +2,7 @@
 //!
 //! There are at most two small folders, so they are read and compared once a second. This covers all ways in which
 //! files are replaced. A pair of which only one file is new does not match, and the last good one stays in use until
-//! the next check.
+//! the next check. A folder can be a projected volume with a pod certificate and a ClusterTrustBundle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,6 +27,10 @@ use super::{Batch, FileDiagnostics};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// In bytes.
 const MAX_FILE_SIZE: u64 = 1024 * 1024;
+/// The private key followed by its chain, as the kubelet writes a pod certificate.
+const CREDENTIAL_BUNDLE: &str = "credentialbundle.pem";
+/// The link through which the kubelet replaces all files of a volume at once.
+const VOLUME_LINK: &str = "..data";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshPaths(BTreeSet<PathBuf>);
@@ -128,8 +132,19 @@ struct Content {
 impl Content {
     fn read(path: &Path) -> io::Result<Self> {
         if !fs::metadata(path)?.is_dir() {
-            return Ok(Self { roots: read(path)?, ..Self::default() });
+            let file = read(path)?;
+            let has_key = |text: &Bytes| String::from_utf8_lossy(text).contains("PRIVATE KEY-----");
+            let bundle = file.clone().filter(has_key);
+            return Ok(Self { certificates: bundle.clone(), key: bundle, roots: file, revocations: None });
         }
+        // Files of two versions of a volume must not be combined, such as new roots with old revocation lists.
+        let version = || fs::read_link(path.join(VOLUME_LINK)).ok();
+        let before = version();
+        let content = Self::read_folder(path);
+        if version() == before { content } else { Self::read_folder(path) }
+    }
+
+    fn read_folder(path: &Path) -> io::Result<Self> {
         let first = |names: [&str; 2]| {
             let mut found = Ok(None);
             for name in names {
@@ -139,9 +154,13 @@ impl Content {
             }
             found
         };
+        let (certificates, key) = match read(&path.join(CREDENTIAL_BUNDLE))? {
+            Some(bundle) => (Some(bundle.clone()), Some(bundle)),
+            None => (first(["tls.crt", "cert-chain.pem"])?, first(["tls.key", "key.pem"])?),
+        };
         let content = Self {
-            certificates: first(["tls.crt", "cert-chain.pem"])?,
-            key: first(["tls.key", "key.pem"])?,
+            certificates,
+            key,
             roots: first(["root-cert.pem", "ca.crt"])?,
             revocations: first(["ca-crl.pem", "ca.crl"])?,
         };
@@ -251,5 +270,17 @@ mod tests {
         let batch = MeshFiles::default().scan(&paths(&file));
         assert!(secret(&batch).pair.is_none());
         assert!(secret(&batch).authorities.as_ref().unwrap().roots.contains("BEGIN CERTIFICATE"));
+    }
+
+    #[test]
+    fn a_credential_bundle_is_read_from_a_folder_or_as_a_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let pair = Authority::new("mesh").leaf(&["gateway.test"]).issue();
+        let file = folder.path().join(CREDENTIAL_BUNDLE);
+        fs::write(&file, format!("{}{}", pair.key_pem, pair.certificates_pem())).unwrap();
+        for path in [folder.path(), &file] {
+            let batch = MeshFiles::default().scan(&paths(path));
+            assert!(matches!(secret(&batch).pair, Some(Ok(_))), "{path:?}");
+        }
     }
 }

@@ -146,7 +146,9 @@ impl GatewayObjects {
         }
         changes.gateway_objects.extend(self.routes_using(&changed));
         for key in self.dependents(&changed, [Kind::BackendTlsPolicy]) {
-            if let (Kind::ConfigMap, Some(policy)) = (changed.0, self.tls_policies.get(&key.1)) {
+            if let (Kind::ConfigMap | Kind::ClusterTrustBundle, Some(policy)) =
+                (changed.0, self.tls_policies.get(&key.1))
+            {
                 self.touch_targets(policy, changes);
             }
             changes.gateway_objects.insert(key);

@@ -305,6 +305,10 @@ impl Store {
         self.plain().namespace.get(&ObjectName::new("", name))
     }
 
+    pub fn cluster_trust_bundle(&self, name: &ObjectName) -> Option<&Arc<objects::ClusterTrustBundle>> {
+        self.plain().cluster_trust_bundle.get(name)
+    }
+
     pub fn secret(&self, name: &ObjectName) -> Option<&Arc<Secret>> {
         self.secrets.get(name)
     }

@@ -5,6 +5,7 @@
 
 mod authorization_policy;
 pub mod backend_tls_policy;
+mod cluster_trust_bundle;
 mod config_map;
 mod declare;
 mod endpoint_slice;
@@ -43,6 +44,7 @@ pub use authorization_policy::{
     AuthorizationPolicy, Clause, ClauseValues, HttpValues, PolicyAction, PolicyRule, Term,
 };
 pub use backend_tls_policy::BackendTlsPolicy;
+pub use cluster_trust_bundle::ClusterTrustBundle;
 pub use config_map::ConfigMap;
 use declare::objects;
 pub use endpoint_slice::{EndpointPort, EndpointSlice, SliceEndpoint};

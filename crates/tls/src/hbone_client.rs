@@ -41,6 +41,11 @@ impl HboneClient {
         Self { trust, own, configs: ArcSwap::default() }
     }
 
+    /// The certificate of the gateway, and the roots for its peers.
+    pub fn credentials(&self) -> (&KeyPair, &Arc<MeshTrust>) {
+        (&self.own, &self.trust)
+    }
+
     fn config(&self, peer: &SpiffeId) -> Arc<ClientConfig> {
         if let Some(config) = self.configs.load().get(peer) {
             return config.clone();

@@ -1,6 +1,6 @@
 //! The gateway's own mesh identity: certificate, private key, and the roots and revocation lists for its peers.
 //!
-//! The CA sets and renews it. Each handshake uses the current identity, and open connections are not affected.
+//! The CA sets and renews it, or it follows `hbone-certificate`. Each handshake uses the current identity, and open connections are not affected.
 //! Handshakes fail until there is an identity.
 
 use std::fmt;
@@ -10,6 +10,7 @@ use arc_swap::ArcSwapOption;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use portcullis_base::text::SecretText;
+use portcullis_certs::keys::KeyPair;
 use rustls::client::ResolvesClientCert;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -30,9 +31,10 @@ pub struct OwnIdentity {
 
 struct Material {
     certified: Arc<CertifiedKey>,
-    /// Second copy of the private key, because `certified` does not return it.
-    key: Zeroizing<Vec<u8>>,
-    trust: MeshTrust,
+    /// Second copy of the private key, because `certified` does not return it. `None` if the next generation reads
+    /// the identity from its source.
+    key: Option<Zeroizing<Vec<u8>>>,
+    trust: Arc<MeshTrust>,
 }
 
 /// The identity in serialized form for the next generation. Existing fields never change their meaning.
@@ -80,12 +82,22 @@ impl OwnIdentity {
         Ok(())
     }
 
+    /// Uses a configured certificate and the roots for its peers, or no identity.
+    pub fn follow(&self, credentials: Option<(&KeyPair, &Arc<MeshTrust>)>) {
+        let material = credentials.map(|(own, trust)| Material {
+            certified: own.certified.clone(),
+            key: None,
+            trust: trust.clone(),
+        });
+        self.current.store(material.map(Arc::new));
+    }
+
     pub fn save_state(&self) -> Option<SavedIdentity> {
         let material = self.current.load_full()?;
         let bundle = material.trust.bundle();
         Some(SavedIdentity {
             chain: material.certified.cert.iter().map(|certificate| BASE64.encode(certificate)).collect(),
-            key: BASE64.encode(&*material.key).into(),
+            key: BASE64.encode(material.key.as_deref()?).into(),
             roots: bundle.roots.clone(),
             revocations: bundle.revocations.clone(),
             trust_domains: bundle.trust_domains.clone(),
@@ -120,7 +132,7 @@ impl Material {
     ) -> Result<Self, MaterialError> {
         let der = Zeroizing::new(key.secret_der().to_vec());
         let certified = Arc::new(CertifiedKey::from_der(chain, key, &portcullis_certs::crypto::provider())?);
-        Ok(Self { certified, key: der, trust: MeshTrust::new(bundle, now)? })
+        Ok(Self { certified, key: Some(der), trust: MeshTrust::new(bundle, now)?.into() })
     }
 
     /// `None` if any part is invalid.

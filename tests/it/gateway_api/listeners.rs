@@ -112,6 +112,31 @@ fn the_last_good_certificate_survives_an_invalid_secret_and_a_restart() {
 }
 
 #[test]
+fn a_cluster_trust_bundle_verifies_clients() {
+    let (web, authorities) = (backend("web"), ["first", "second"].map(Authority::new));
+    let [first, second] =
+        authorities.each_ref().map(|ca| ca.leaf(&[]).common_name("a").for_clients().issue());
+    let bundle = |ca: &Authority| {
+        format!(
+            "{{apiVersion: certificates.k8s.io/v1, kind: ClusterTrustBundle, metadata: {{name: 'a.example:b:c'}}, \
+             spec: {{signerName: a.example/b, trustBundle: {:?}}}}}\n",
+            ca.pem()
+        )
+    };
+    let reference =
+        "caCertificateRefs: [{group: certificates.k8s.io, kind: ClusterTrustBundle, name: 'a.example:b:c'}]";
+    let gateway = setup(&web)
+        .named("gateway.yaml", &validating("AllowValidOnly").replace(CA_REFS, reference))
+        .named("ca.yaml", &bundle(&authorities[0]))
+        .manifest(http_route("web", &format!("{{{TO_WEB}}}")))
+        .start();
+    let statuses = || [&first, &second].map(|pair| status(&mut connect(&gateway, pair)));
+    assert_eq!(statuses(), [Some(200), None]);
+    gateway.write("ca.yaml", &bundle(&authorities[1]));
+    eventually("the new bundle", || statuses() == [None, Some(200)]);
+}
+
+#[test]
 fn a_terminated_tls_route_is_encrypted_again_with_the_client_certificate() {
     let authority = Authority::new("backends");
     let web = Backend::describing_tls(&authority.leaf(&["web.example"]).issue(), Some(&authority));

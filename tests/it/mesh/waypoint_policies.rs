@@ -1,11 +1,12 @@
 //! AuthorizationPolicies for the requests at a waypoint.
 
-use portcullis::testing::backend::Backend;
+use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
 
 use super::services::{API, Services};
 use super::setup::{authorization, peer_authentication};
 use super::waypoint::{LABEL, SERVICE, WAYPOINT, deny_admin, targeted};
+use crate::manifests::Ingress;
 
 /// `request` is a method and a target, followed by headers after `|`.
 fn status(it: &Services, request: &str) -> u16 {
@@ -158,5 +159,51 @@ fn a_tunnel_without_a_client_certificate_has_no_identity() {
         it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &policy]);
         assert_eq!(it.client(None).get("api", "/").status, expected, "{policy}");
         assert_eq!(status(&it, "GET /"), 200, "{policy}");
+    }
+}
+
+#[test]
+fn settings_for_the_edge_do_not_apply_between_workloads() {
+    let body = "x".repeat(1000);
+    let head =
+        "HTTP/1.1 200 OK\r\nServer: app\r\nX-Version: 1\r\nContent-Type: text/plain\r\nContent-Length: 1000";
+    let backend = Backend::answering(format!("{head}\r\n\r\n{body}"), After::KeepAlive);
+    let settings = [
+        "whitelist-source-range: 127.0.0.2",
+        "block-user-agents: app",
+        "hide-headers: x-version",
+        "use-gzip: true",
+        "via: edge",
+        "use-forwarded-headers: true",
+        "proxy-real-ip-cidr: 127.0.0.0/8",
+        "location-snippet: 'proxy_set_header X-Edge 1; add_header X-Edge 1 always;'",
+    ];
+    let it = Services::before(backend.address(), &settings);
+    let tenant = targeted(SERVICE, "ALLOW", "when: [{key: 'request.headers[tenant_id]', values: [a]}]");
+    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &tenant]);
+    let response = it.client(Some(&it.web)).ask(
+        "GET / HTTP/1.1\r\nHost: api\r\nTenant_Id: a\r\nUser-Agent: app\r\nAccept-Encoding: gzip\r\n\
+         X-Forwarded-For: 192.0.2.1\r\nX_Real_Ip: 192.0.2.1\r\n\r\n",
+    );
+    assert_eq!((response.status, response.body.len()), (200, body.len()));
+    let names = ["server", "x-version", "via", "x-edge"];
+    assert_eq!(names.map(|name| response.field(name)), [Some("app"), Some("1"), None, None]);
+    let request = backend.only_request();
+    let names = ["tenant_id", "x-forwarded-for", "x_real_ip", "via", "x-edge"];
+    assert_eq!(names.map(|name| request.field(name)), [Some("a"), Some("127.0.0.1"), None, None, None]);
+    let refused = it.client(Some(&it.web)).get("api", "/%00");
+    assert_eq!((refused.status, refused.field("x-edge")), (400, None));
+}
+
+#[test]
+fn an_ingress_cannot_bypass_a_waypoint_that_is_required_for_it() {
+    let backend = Backend::echo();
+    let it = Services::before(backend.address(), &[]);
+    let ingress = Ingress::new("api", "api.example").path("Prefix", "/", "api").yaml();
+    for (value, expected) in [("true", 403), ("false", 200)] {
+        let labels = format!("{LABEL}, istio.io/ingress-use-waypoint: '{value}'");
+        it.apply(&[WAYPOINT, &it.api(&labels, "http"), &deny_admin(), &ingress]);
+        assert_eq!(it.mesh.plain().get("api.example", "/admin").status, expected);
+        assert_eq!(status(&it, "GET /"), 200);
     }
 }

@@ -24,6 +24,26 @@ app.kubernetes.io/component: ca
 {{- join "," $names -}}
 {{- end -}}
 
+{{- /*
+The folder with the pod certificate of the gateway, or nothing. A pod does not start before its certificate is signed,
+so pods that contain the signer cannot have one.
+*/ -}}
+{{- define "portcullis.meshIdentityPath" -}}
+{{- if and (.Values.mesh).enabled ((.Values.ca).podCertificates).enabled }}
+{{- if and (not .Values.mesh.certificate) (ne (include "portcullis.caMode" .) "Gateway") }}/var/run/portcullis/mesh{{ end }}
+{{- end -}}
+{{- end -}}
+
+{{- define "portcullis.meshIdentityVolume" -}}
+{{- $signer := quote .Values.ca.podCertificates.signerName -}}
+- name: mesh-identity
+  projected:
+    sources:
+    - podCertificate: { signerName: {{ $signer }}, keyType: ECDSAP256, credentialBundlePath: credentialbundle.pem }
+    - clusterTrustBundle: { signerName: {{ $signer }}, labelSelector: {}, path: root-cert.pem }
+    - configMap: { name: istio-ca-crl, optional: true }
+{{- end -}}
+
 {{- /* Settings of the gateway for the CA and the mesh. */ -}}
 {{- define "portcullis.meshSettings" -}}
 {{- if eq (include "portcullis.caMode" .) "Gateway" }}
@@ -38,11 +58,12 @@ ca-trusted-node-accounts: {{ join "," .Values.ca.trustedNodeAccounts | quote }}
 {{- end }}
 {{- if (.Values.mesh).enabled }}
 {{- $issued := printf "%s/istio.%s" .Release.Namespace (include "portcullis.serviceAccountName" .) }}
+{{- $volume := include "portcullis.meshIdentityPath" . }}
 mesh-port: 15443
 hbone-port: 15008
-hbone-certificate: {{ default $issued .Values.mesh.certificate | quote }}
+hbone-certificate: {{ coalesce .Values.mesh.certificate $volume $issued | quote }}
 waypoint-service: {{ .Release.Namespace }}/{{ include "portcullis.fullname" . }}-mesh
-mesh-trust-bundle: {{ .Release.Namespace }}/istio-ca-root-cert
+mesh-trust-bundle: {{ default (printf "%s/istio-ca-root-cert" .Release.Namespace) $volume }}
 mesh-trust-domain: {{ quote .Values.mesh.trustDomain }}
 mesh-root-namespace: {{ quote .Values.mesh.rootNamespace }}
 {{- end }}

@@ -195,6 +195,9 @@ spec:
         volumeMounts:
         - { name: state, mountPath: /var/lib/portcullis }
         - { name: request-buffers, mountPath: /var/cache/portcullis }
+        {{- with include "portcullis.meshIdentityPath" . }}
+        - { name: mesh-identity, mountPath: {{ . }}, readOnly: true }
+        {{- end }}
         {{- with $controller.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -209,6 +212,9 @@ spec:
       # The setting request-buffer-limit bounds its size.
       - name: request-buffers
         emptyDir: {}
+      {{- if include "portcullis.meshIdentityPath" . }}
+      {{- include "portcullis.meshIdentityVolume" . | nindent 6 }}
+      {{- end }}
       {{- with $controller.extraVolumes }}
       {{- toYaml . | nindent 6 }}
       {{- end }}

@@ -20,7 +20,7 @@ roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-ga
 subjects:
 - { kind: ServiceAccount, name: {{ include "portcullis.serviceAccountName" . }}, namespace: {{ .Release.Namespace }} }
 {{- end }}
-{{- /* The RoleBinding of a scoped installation does not cover GatewayClasses, which are cluster-scoped. */}}
+{{- /* The RoleBinding of a scoped installation does not cover GatewayClasses and ClusterTrustBundles, which are cluster-scoped. */}}
 {{- $hasApi := .Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1/GatewayClass" }}
 {{- if and .Values.rbac.create .Values.controller.scope.enabled (.Values.controller.gatewayClassResource).enabled $hasApi }}
 ---
@@ -32,6 +32,7 @@ metadata:
 rules:
 - { apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses], verbs: [list, watch] }
 - { apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses/status], verbs: [patch] }
+- { apiGroups: [certificates.k8s.io], resources: [clustertrustbundles], verbs: [list, watch] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 const CORE: &[&str] = &["v1"];
+const CERTIFICATES: &[&str] = &["certificates.k8s.io/v1"];
 const NETWORKING: &[&str] = &["networking.k8s.io/v1"];
 /// Both versions have the same fields.
 const ISTIO: &[&str] = &["security.istio.io/v1", "security.istio.io/v1beta1"];
@@ -41,6 +42,7 @@ macro_rules! with_kinds {
             Authorization: "Authorization", "", &[], Namespaced;
             AuthorizationPolicy: "AuthorizationPolicy", "authorizationpolicies", ISTIO, Namespaced;
             BackendTlsPolicy: "BackendTLSPolicy", "backendtlspolicies", GATEWAY, Namespaced;
+            ClusterTrustBundle: "ClusterTrustBundle", "clustertrustbundles", CERTIFICATES, Cluster, stored cluster_trust_bundle;
             ConfigMap: "ConfigMap", "configmaps", CORE, Namespaced;
             EndpointSlice: "EndpointSlice", "endpointslices", &["discovery.k8s.io/v1"], Namespaced;
             Gateway: "Gateway", "gateways", GATEWAY, Namespaced;

@@ -1,4 +1,5 @@
-//! References to certificates: Secrets of listeners and Gateways, and ConfigMaps with CA certificates.
+//! References to certificates: Secrets of listeners and Gateways, and ConfigMaps and ClusterTrustBundles with CA
+//! certificates.
 
 use std::sync::Arc;
 
@@ -140,31 +141,38 @@ pub(super) fn check_reference(
     Ok(())
 }
 
-/// Returns the CA certificates of all valid ConfigMaps, and the condition `ResolvedRefs`.
+/// Returns the CA certificates of all valid references, and the condition `ResolvedRefs`.
 pub(super) fn authorities(
     store: &Store,
     owner: &ObjectKey,
-    config_maps: &[Referent],
+    references: &[Referent],
     wrong_kind: &'static str,
 ) -> (Result<Arc<ClientAuthorities>, GatewayProblem>, ConditionResult) {
     let parse = |pem: &str| ClientCa::new(pem.as_bytes(), None).authorities().ok().cloned();
-    let read = |map: &Referent| {
-        check_reference(store, owner, map, Kind::ConfigMap, wrong_kind)?;
-        let pem = store.config_map(&map.name).and_then(|map| map.data.get(CA_KEY));
-        let message =
-            || format!("ConfigMap {} is missing or has no valid certificate in {CA_KEY}.", map.name);
+    let read = |to: &Referent| {
+        let (kind, name) = (to.authority_kind(), &to.name);
+        let (pem, field) = if kind == Kind::ConfigMap {
+            check_reference(store, owner, to, kind, wrong_kind)?;
+            (store.config_map(name).and_then(|map| map.data.get(CA_KEY)), CA_KEY)
+        } else if name.namespace.is_empty() {
+            (store.cluster_trust_bundle(name).map(|bundle| &bundle.certificates), "spec.trustBundle")
+        } else {
+            let message = format!("{kind} {} has no namespace: remove it from the reference.", name.name);
+            return Err(GatewayProblem::new(INVALID_CA, message));
+        };
+        let message = || format!("{kind} {name} is missing or has no valid certificate in {field}.");
         pem.filter(|pem| parse(pem).is_some()).ok_or_else(|| GatewayProblem::new(INVALID_CA, message()))
     };
     let (mut all, mut resolved) = (String::new(), Ok(()));
-    if config_maps.len() > MAX_BUNDLES {
+    if references.len() > MAX_BUNDLES {
         let problem = GatewayProblem::new(
             INVALID_CA,
             format!("caCertificateRefs has more than {MAX_BUNDLES} entries."),
         );
         return (Err(GatewayProblem::new("NoValidCACertificate", problem.message.clone())), Err(problem));
     }
-    for map in config_maps {
-        match read(map) {
+    for reference in references {
+        match read(reference) {
             Ok(pem) => all.extend([pem, "\n"]),
             Err(problem) => resolved = Err(problem),
         }

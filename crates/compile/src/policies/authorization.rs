@@ -104,11 +104,23 @@ pub(super) fn string_match(text: &str) -> StringMatch {
 
 impl Mesh {
     /// Expands a principal of the own trust domain to all aliases. Only complete principals
-    /// (`TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`) and prefixes such as `TRUST-DOMAIN/ns/NAMESPACE/*` are expanded.
+    /// (`TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`) and prefixes such as `TRUST-DOMAIN/ns/NAMESPACE/*` are expanded. In a
+    /// complete one, as in Istio, the trust domain can be a pattern for one of the names.
     fn principals(&self, principal: &str) -> Vec<String> {
-        match principal.split_once('/') {
-            Some((trust_domain, rest)) if rest.ends_with('*') || rest.split('/').count() == 4 => {
-                self.trust_domains(trust_domain).map(|name| format!("{name}/{rest}")).collect()
+        let Some((trust_domain, rest)) = principal.split_once('/') else { return vec![principal.into()] };
+        let is_complete = rest.split('/').count() == 4;
+        let with_rest = |name: &str| format!("{name}/{rest}");
+        let ours = || self.trust_domains(OWN_TRUST_DOMAIN);
+        match string_match(trust_domain) {
+            StringMatch::Exact(_) if is_complete || rest.ends_with('*') => {
+                self.trust_domains(trust_domain).map(with_rest).collect()
+            }
+            StringMatch::Prefix(start) if is_complete && ours().any(|name| name.starts_with(&*start)) => {
+                ours().map(with_rest).collect()
+            }
+            StringMatch::Suffix(end) if is_complete && ours().any(|name| name.ends_with(&*end)) => {
+                let others = ours().filter(|name| !name.ends_with(&*end));
+                std::iter::once(trust_domain).chain(others).map(with_rest).collect()
             }
             _ => vec![principal.into()],
         }

@@ -6,15 +6,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
-use portcullis_snapshot::paths::canonical_path;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+use portcullis_snapshot::paths::normalise_escapes;
 use portcullis_snapshot::policies::{
-    Action, Authorization, Condition, Group, Lines, Match, PathTemplate, RequestMatch, Rule, Scope,
-    StringMatch, Values, canonical_network,
+    Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, RequestMatch, Rule, Scope,
+    Values, canonical_network,
 };
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
     AuthorizationPolicy, Clause, ClauseValues, HttpValues, Kind, ObjectName, PolicyAction, PolicyRule, Term,
+    is_subdomain,
 };
 use portcullis_store::routes::gateway::GROUP;
 
@@ -36,19 +37,55 @@ pub struct TargetedPolicy {
     pub diagnostics: Vec<Diagnostic>,
 }
 
+/// Limit for the diagnostics about the targets of a policy, and about its paths.
+const MAX_REPORTED: usize = 16;
+
 impl Target {
-    /// `None` for other kinds, and for targets that a policy in `namespace` must not affect.
-    pub(crate) fn of(root_namespace: &str, namespace: &str, target: &Referent) -> Option<Self> {
+    /// The valid ones among the `targets` of a policy. Reports the others.
+    pub(crate) fn all_of(
+        root_namespace: &str,
+        (kind, policy): (Kind, &ObjectName),
+        targets: &[Referent],
+        found: &mut Vec<Diagnostic>,
+    ) -> Vec<Self> {
+        let parsed =
+            targets.iter().map(|target| (target, Self::of(root_namespace, &policy.namespace, target)));
+        let invalid = parsed.clone().filter_map(|(target, parsed)| Some((target, parsed.err()?)));
+        found.extend(invalid.take(MAX_REPORTED).map(|(target, why)| {
+            unenforced(
+                kind,
+                policy,
+                &format!("the target {} has no effect: {why}", quoted(&target.name.name)),
+            )
+        }));
+        parsed.filter_map(|(_, parsed)| parsed.ok()).collect()
+    }
+
+    fn of(root_namespace: &str, namespace: &str, target: &Referent) -> Result<Self, &'static str> {
         match (&*target.group, &*target.kind) {
-            _ if *target.name.namespace != *namespace => None,
-            ("" | "core", "Service") => Some(Self::Service(target.name.clone())),
-            (GROUP, "Gateway") => Some(Self::Gateway(target.name.clone())),
-            (GROUP, "GatewayClass") if namespace == root_namespace => {
-                Some(Self::GatewayClass(target.name.name.clone()))
+            _ if *target.name.namespace != *namespace => {
+                Err("move the policy to the namespace of the target")
             }
-            _ => None,
+            _ if !is_subdomain(&target.name.name) => Err("write the exact name of an object"),
+            ("" | "core", "Service") => Ok(Self::Service(target.name.clone())),
+            (GROUP, "Gateway") => Ok(Self::Gateway(target.name.clone())),
+            (GROUP, "GatewayClass") if namespace == root_namespace => {
+                Ok(Self::GatewayClass(target.name.name.clone()))
+            }
+            (GROUP, "GatewayClass") => {
+                Err("move a policy for a GatewayClass to the root namespace of the mesh")
+            }
+            (_, "Gateway" | "GatewayClass") => Err("set its group to gateway.networking.k8s.io"),
+            (_, "Service") => Err("the group of a Service is empty"),
+            _ => Err("this gateway enforces policies for the kinds Service, Gateway and GatewayClass"),
         }
     }
+}
+
+/// The warning about a policy that does not apply to a target.
+pub(crate) fn unenforced(kind: Kind, policy: &ObjectName, message: &str) -> Diagnostic {
+    let object = ObjectRef::new(kind, policy);
+    Diagnostic::new(Severity::Warning, object, "spec.targetRefs", "UnenforcedPolicy", message)
 }
 
 impl TargetedPolicy {
@@ -95,8 +132,11 @@ impl Compiler<'_> {
 
     /// `None` if the attribute cannot be evaluated.
     fn condition(&self, clause: &Clause) -> Option<Condition> {
-        let ClauseValues::Http(_, values) = &clause.values else { return condition(self.mesh, clause) };
-        let lines = if (self.action == Action::Deny) == clause.negated { Lines::All } else { Lines::Any };
+        let ClauseValues::Http(_, values) = &clause.values else {
+            return condition(self.mesh, clause).filter(|_| unsupported(clause).is_none());
+        };
+        let allows = (self.action == Action::Deny) == clause.negated;
+        let effect = if allows { MatchEffect::Allows } else { MatchEffect::Denies };
         let values = match values {
             HttpValues::RemoteIps(networks) => {
                 Values::SourceIps(networks.iter().copied().map(canonical_network).collect())
@@ -107,14 +147,14 @@ impl Compiler<'_> {
                 each(texts, |text| RequestMatch::Host(string_match(&text.to_ascii_lowercase())))
             }
             HttpValues::Methods(texts) => each(texts, |text| RequestMatch::Method(string_match(text))),
-            HttpValues::Paths(texts) => each(texts, path_match),
+            HttpValues::Paths(texts) => each(texts, |text| path_match(text, effect)),
             HttpValues::Header(name, texts) => each(texts, |text| RequestMatch::Header {
                 name: name.clone(),
                 value: string_match(text),
-                lines,
+                effect,
             }),
             HttpValues::TokenPrincipals(texts) => {
-                each(texts, |text| RequestMatch::TokenPrincipal(string_match(text)))
+                each(texts, |text| RequestMatch::TokenPrincipal(string_match(text), effect))
             }
             HttpValues::Claim(path, texts) => {
                 let path: Arc<[_]> = path.as_slice().into();
@@ -129,27 +169,44 @@ fn each(texts: &[String], compile: impl Fn(&str) -> RequestMatch) -> Values {
     Values::Request(texts.iter().map(|text| compile(text)).collect())
 }
 
-/// Requests are compared in canonical form, so a pattern such as `/caf%c3%a9*` must have it too.
-fn path_match(text: &str) -> RequestMatch {
-    if let Some(template) = PathTemplate::parse(text) {
-        return RequestMatch::PathTemplate(template);
+/// Requests are compared with normalized escapes, so a pattern such as `/caf%c3%a9*` must have them too. Its segments
+/// stay: without its empty one, `//*` would match every path.
+fn path_match(text: &str, effect: MatchEffect) -> RequestMatch {
+    match PathTemplate::parse(text) {
+        Some(template) => RequestMatch::PathTemplate(template, effect),
+        None => RequestMatch::Path(string_match(normalise_escapes(text).as_deref().unwrap_or(text)), effect),
     }
-    // `before` and `after` take the place of the wildcard.
-    let canonical = |before: &str, part: Box<str>, after: &str| {
-        let whole = format!("{before}{part}{after}");
-        let path = canonical_path(&whole).unwrap_or_default();
-        let inner = path.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
-        inner.filter(|inner| !inner.is_empty()).map_or(part, Box::from)
-    };
-    RequestMatch::Path(match string_match(text) {
-        StringMatch::Exact(path) => StringMatch::Exact(canonical("", path, "")),
-        StringMatch::Prefix(start) => StringMatch::Prefix(canonical("", start, "x")),
-        StringMatch::Suffix(end) => StringMatch::Suffix(canonical("/x", end, "")),
-        StringMatch::Presence => StringMatch::Presence,
-    })
 }
 
-fn clauses(rule: &PolicyRule) -> impl Iterator<Item = &Clause> {
+/// Why no request has a path that matches the pattern `text`.
+fn unmatchable(text: &str) -> Option<&'static str> {
+    let text = normalise_escapes(text).unwrap_or_else(|_| text.into());
+    if text.contains(['?', '#']) {
+        Some("paths are compared without their query")
+    } else if !text.starts_with(['/', '*']) || text.starts_with("//") {
+        Some("paths start with one slash")
+    } else if text.split('/').any(|segment| matches!(segment, "." | "..")) {
+        Some("paths are compared without dot segments")
+    } else {
+        None
+    }
+}
+
+/// The name of the attribute of `clause`, if no waypoint can evaluate it.
+fn unsupported(clause: &Clause) -> Option<&str> {
+    // Envoy takes every `*` in a namespace for a wildcard, but only one at the start or the end is compiled.
+    let is_glob = |text: &String| {
+        let literal = text.strip_prefix('*').or_else(|| text.strip_suffix('*'));
+        literal.unwrap_or(text).contains('*')
+    };
+    match &clause.values {
+        ClauseValues::Http(name, HttpValues::Unsupported) => Some(name),
+        ClauseValues::Namespaces(texts) if texts.iter().any(is_glob) => Some("namespaces"),
+        _ => None,
+    }
+}
+
+fn clauses(rule: &PolicyRule) -> impl Iterator<Item = &Clause> + Clone {
     rule.from.iter().chain(&rule.to).chain(&rule.when).flatten()
 }
 
@@ -171,15 +228,21 @@ fn diagnose(policy: &AuthorizationPolicy) -> Vec<Diagnostic> {
             )];
         }
     };
-    let unsupported = policy.rules.iter().flat_map(clauses).filter_map(|clause| match &clause.values {
-        ClauseValues::Http(name, HttpValues::Unsupported) => Some(name),
-        _ => None,
-    });
+    let all = policy.rules.iter().flat_map(clauses);
     let about = |name| {
         warning(
             "spec.rules",
             &format!("the waypoint cannot evaluate {name} or one of its values: {consequence}"),
         )
     };
-    unsupported.collect::<BTreeSet<_>>().into_iter().map(about).collect()
+    let paths = all.clone().flat_map(|clause| match &clause.values {
+        ClauseValues::Http(_, HttpValues::Paths(texts)) => texts.as_slice(),
+        _ => &[],
+    });
+    let about_path = |text: &String| {
+        let why = unmatchable(text)?;
+        Some(warning("spec.rules", &format!("the path {} matches no request: {why}", quoted(text))))
+    };
+    let attributes = all.filter_map(unsupported).collect::<BTreeSet<_>>().into_iter().map(about);
+    attributes.chain(paths.filter_map(about_path).take(MAX_REPORTED)).collect()
 }

@@ -7,6 +7,7 @@ mod groups;
 mod peer;
 mod properties;
 mod vectors;
+mod waypoint;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

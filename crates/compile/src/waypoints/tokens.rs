@@ -33,23 +33,16 @@ impl Authentications {
         found.extend(workloads::outdated(Kind::RequestAuthentication, objects.outdated()));
         for object in objects.active() {
             let (name, rules) = (&object.metadata.name, compile(object, store, settings, found));
-            for referent in &object.targets {
-                if let Some(target) = Target::of(&settings.mesh_root_namespace, &name.namespace, referent) {
-                    by_target.entry(target).or_default().push((name.clone(), rules.clone()));
-                } else {
-                    let message = "a target has no effect: it must be a Service or a Gateway of this namespace, with \
-                                   its group, or in the root namespace a GatewayClass";
-                    found.push(about(
-                        name,
-                        Severity::Warning,
-                        "spec.targetRefs",
-                        "UnenforcedPolicy",
-                        message,
-                    ));
-                }
+            let key = (Kind::RequestAuthentication, name);
+            for target in Target::all_of(&settings.mesh_root_namespace, key, &object.targets, found) {
+                by_target.entry(target).or_default().push((name.clone(), rules.clone()));
             }
         }
         Self(by_target.into())
+    }
+
+    pub(super) fn targets(&self) -> impl Iterator<Item = &Target> {
+        self.0.keys()
     }
 
     pub(super) fn targeting(&self, targets: &[Target]) -> Applicable<'_> {

@@ -290,6 +290,19 @@ impl ExchangeGuard {
         }
     }
 
+    /// Denies an exchange with a Service that requires its waypoint, unless it has passed that.
+    #[inline]
+    pub fn check_waypoint(&self, snapshot: &Snapshot, service: &ObjectName) -> Result<(), Denial> {
+        let is_in_tunnel =
+            || self.registry.0.exchanges.borrow().get(self.key).is_some_and(|it| it.service.is_some());
+        if !snapshot.workloads.requires_waypoint(service) || is_in_tunnel() {
+            return Ok(());
+        }
+        let reason = Reason::WaypointRequired;
+        self.registry.count(PolicyDecision { policy: None, reason });
+        Err(Denial { policy: None, reason })
+    }
+
     /// Must be called for each endpoint that is tried, before anything is sent to it.
     pub fn authorize(
         &self,

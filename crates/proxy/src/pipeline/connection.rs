@@ -19,6 +19,7 @@ use portcullis_tls::mesh::MeshClient;
 use super::receive::client_address::ClientAddress;
 use super::receive::target::port;
 use super::respond::alt_svc::AltSvc;
+use super::settings::RequestSettings;
 use super::shared::Pipeline;
 use crate::exchange::guards::{Peer, ServiceTunnel};
 use crate::exchange::headers::client_fields::ClientFields;
@@ -103,6 +104,12 @@ impl ClientConnection {
     /// Marks the connection as secure if a load balancer terminated TLS.
     pub fn set_secure(&mut self, secure: bool) {
         self.info.https |= secure;
+    }
+
+    /// The current settings for the requests of this connection.
+    #[inline]
+    pub fn settings(&self) -> Rc<RequestSettings> {
+        if self.tunnel.is_some() { self.pipeline.waypoint_settings() } else { self.pipeline.settings() }
     }
 
     /// Host from the TLS handshake.

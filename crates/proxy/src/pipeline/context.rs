@@ -168,6 +168,7 @@ impl<'a> RequestContext<'a> {
         let is_answered_by_host = scripted.is_some_and(|it| it.is_answered_by_host || it.is_barred);
         let rules = match forwarding.or(matched).filter(|_| !is_answered_by_host) {
             Some(route) => route.policy.headers.clone(),
+            None if self.connection.tunnel.is_some() => None,
             None => self.connection.pipeline.worker.with_snapshot(|it| it.hosts.default_headers.clone()),
         };
         let route = forwarding.or(matched).map(|route| &**route);

@@ -36,6 +36,8 @@ pub struct Pipeline {
     /// The worker has a socket for HTTP/3.
     pub serves_http3: Cell<bool>,
     settings: RefCell<Rc<RequestSettings>>,
+    /// Derived from `settings` on first use.
+    waypoint_settings: RefCell<Option<Rc<RequestSettings>>>,
 }
 
 impl Pipeline {
@@ -63,12 +65,20 @@ impl Pipeline {
             spool,
             serves_http3: Cell::default(),
             settings,
+            waypoint_settings: RefCell::default(),
         })
     }
 
     pub fn settings(&self) -> Rc<RequestSettings> {
         self.refresh();
         self.settings.borrow().clone()
+    }
+
+    /// The settings for requests in a tunnel to a Service.
+    pub fn waypoint_settings(&self) -> Rc<RequestSettings> {
+        let of_edge = self.settings();
+        let derive = || Rc::new(RequestSettings::new(&of_edge.settings.for_waypoint().into()));
+        self.waypoint_settings.borrow_mut().get_or_insert_with(derive).clone()
     }
 
     /// Switches to the current snapshot, which releases the previous one.
@@ -78,6 +88,7 @@ impl Pipeline {
                 self.upstream.set_limits(PoolLimits::new(&snapshot.settings));
                 self.worker.journal.apply(&snapshot.settings);
                 *self.settings.borrow_mut() = Rc::new(RequestSettings::new(&snapshot.settings));
+                self.waypoint_settings.take();
             }
         });
     }

@@ -29,6 +29,7 @@ pub fn admit(
         FailureReason::Denied(denial.reason)
     };
     worker.with_snapshot(|snapshot| {
+        guard.check_waypoint(snapshot, &cluster.key.service).map_err(denied)?;
         guard.authorize(snapshot, address, &cluster.key.service.namespace).map_err(denied)?;
         guard
             .hold(|| worker.budgets.admit(&cluster.key, snapshot.settings.max_connections))

@@ -47,7 +47,7 @@ impl Services for Worker {
         let cluster =
             cluster.ok_or_else(|| TunnelRefusal::unavailable("the port of the Service no longer exists"))?;
         let admit = |endpoint: &Endpoint| admit(&self.state, guard, &cluster, false, endpoint);
-        let settings = self.pipeline.settings();
+        let settings = self.pipeline.waypoint_settings();
         let timeout = settings.settings.proxy_connect_timeout;
         let opened =
             self.pipeline.upstream.open_stream(&cluster, None, timeout, settings.retries, &admit).await;

@@ -115,8 +115,9 @@ fn is_plainly_canonical(raw: &str) -> bool {
     true
 }
 
-/// Decodes escapes of unreserved characters, converts others to upper case and escapes invalid characters.
-fn normalise_escapes(raw: &str) -> Result<String, PathError> {
+/// Decodes escapes of unreserved characters, converts others to upper case and escapes invalid characters. Unlike
+/// [`canonical_path`] it keeps all segments, so it also applies to a part of a path.
+pub fn normalise_escapes(raw: &str) -> Result<String, PathError> {
     let mut out = String::with_capacity(raw.len());
     let mut bytes = raw.bytes();
     while let Some(byte) = bytes.next() {

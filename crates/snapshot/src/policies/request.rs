@@ -9,7 +9,7 @@ use portcullis_base::work;
 use portcullis_tokens::claims::Claims;
 
 use super::StringMatch;
-use crate::paths::canonical_path;
+use crate::paths::{canonical_path, forwarded_path, normalise_escapes};
 
 /// A request as its backend gets it.
 #[derive(Debug)]
@@ -17,11 +17,35 @@ pub struct RequestAttributes {
     pub method: Method,
     /// In lower case.
     pub authority: String,
-    /// Canonical, without the query.
-    pub path: String,
+    pub path: RequestPath,
     pub headers: HeaderMap,
     /// Of the token that a RequestAuthentication has verified.
     pub claims: Option<Arc<Claims>>,
+}
+
+/// The path of a request without its query, with normalized escapes and without dot segments.
+#[derive(Debug)]
+pub struct RequestPath {
+    forwarded: String,
+    /// Set if `forwarded` has empty segments, which some backends remove.
+    merged: Option<String>,
+}
+
+impl RequestPath {
+    /// An invalid path is empty. Such requests are rejected before policies apply.
+    pub fn new(raw: &str) -> Self {
+        let canonical = canonical_path(raw).unwrap_or_default().into_owned();
+        let forwarded = Some(forwarded_path(raw, &canonical)).filter(|path| path.contains("//"));
+        match forwarded.and_then(|path| normalise_escapes(path).ok()) {
+            Some(forwarded) => Self { forwarded, merged: Some(canonical) },
+            None => Self { forwarded: canonical, merged: None },
+        }
+    }
+
+    fn matches(&self, effect: MatchEffect, pattern: impl Fn(&str) -> bool) -> bool {
+        pattern(&self.forwarded)
+            || effect == MatchEffect::Denies && self.merged.as_deref().is_some_and(pattern)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,38 +53,39 @@ pub enum RequestMatch {
     /// In lower case; compared with and without the port.
     Host(StringMatch),
     Method(StringMatch),
-    Path(StringMatch),
-    PathTemplate(PathTemplate),
+    Path(StringMatch, MatchEffect),
+    PathTemplate(PathTemplate, MatchEffect),
     Header {
         name: HeaderName,
         value: StringMatch,
-        lines: Lines,
+        effect: MatchEffect,
     },
     /// `ISSUER/SUBJECT` of the token.
-    TokenPrincipal(StringMatch),
+    TokenPrincipal(StringMatch, MatchEffect),
     /// The string at this path in the claims, or one in the list there.
     Claim(Arc<[Box<str>]>, StringMatch),
 }
 
-/// Backends differ in which line of a repeated header they read, so the choice must never help the client.
+/// What a match does to the request. If an attribute can be read in several ways, the choice must never help the
+/// client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lines {
-    /// One line, or all lines joined by commas: where a match denies.
-    Any,
-    /// Every line: where a match allows.
-    All,
+pub enum MatchEffect {
+    /// Any reading counts: one line of a header or all joined by commas, a path with or without its empty segments.
+    Denies,
+    /// Every line of a header must match, and a path as it is forwarded.
+    Allows,
 }
 
 impl RequestMatch {
     pub(super) fn matches(&self, request: &RequestAttributes) -> bool {
         let cost = match self {
             Self::Host(_) => 5 * request.authority.len(),
-            Self::Method(_) | Self::Path(_) => 0,
-            Self::PathTemplate(template) => 30 * template.0.len() + request.path.len() / 8,
+            Self::Method(_) | Self::Path(..) => 0,
+            Self::PathTemplate(template, _) => 30 * template.0.len() + request.path.forwarded.len() / 8,
             Self::Header { name, .. } => {
                 name.as_str().len() + 30 * request.headers.get_all(name).iter().count()
             }
-            Self::TokenPrincipal(_) => 300,
+            Self::TokenPrincipal(..) => 300,
             Self::Claim(path, _) => 100 * path.len(),
         };
         work::spend(60 + cost) && self.holds(request)
@@ -73,25 +98,29 @@ impl RequestMatch {
                     || canonical_host(&request.authority).is_ok_and(|name| host.matches(&*name))
             }
             Self::Method(method) => method.matches(request.method.as_str()),
-            Self::Path(path) => path.matches(&request.path),
-            Self::PathTemplate(template) => template.matches(&request.path),
-            Self::Header { name, value: StringMatch::Presence, .. } => request.headers.contains_key(name),
-            Self::Header { name, value, lines } => {
+            Self::Path(pattern, effect) => request.path.matches(*effect, |path| pattern.matches(path)),
+            Self::PathTemplate(template, effect) => {
+                request.path.matches(*effect, |path| template.matches(path))
+            }
+            Self::Header { name, value, effect } => {
                 let texts = || request.headers.get_all(name).iter().map(HeaderValue::as_bytes);
                 let matches_joined = || {
                     work::spend(texts().map(|text| text.len() / 4).sum())
                         && value.matches(texts().collect::<Vec<_>>().join(&b','))
                 };
-                match (texts().count(), lines) {
+                match (texts().count(), effect) {
                     (0, _) => false,
-                    (1, _) | (_, Lines::All) => texts().all(|text| value.matches(text)),
-                    (_, Lines::Any) => texts().any(|text| value.matches(text)) || matches_joined(),
+                    (1, _) | (_, MatchEffect::Allows) => texts().all(|text| value.matches(text)),
+                    (_, MatchEffect::Denies) => texts().any(|text| value.matches(text)) || matches_joined(),
                 }
             }
-            Self::TokenPrincipal(principal) => {
+            Self::TokenPrincipal(principal, effect) => {
                 let parts = request.claims.as_ref().and_then(|it| it.text("iss").zip(it.text("sub")));
                 parts.is_some_and(|(issuer, subject)| {
-                    work::spend(subject.len() / 4) && principal.matches([issuer, subject].join("/"))
+                    work::spend(subject.len() / 4)
+                        && principal.matches([issuer, subject].join("/"))
+                        && (*effect == MatchEffect::Denies
+                            || !subject.is_empty() && !is_below(principal, issuer))
                 })
             }
             Self::Claim(path, value) => {
@@ -102,15 +131,21 @@ impl RequestMatch {
     }
 }
 
+/// Whether `principal` is for the subjects of an issuer whose URL `issuer` continues, as another tenant of a provider
+/// does.
+fn is_below(principal: &StringMatch, issuer: &str) -> bool {
+    matches!(principal, StringMatch::Prefix(start) if start.contains('/') && start.len() < issuer.len())
+}
+
 impl fmt::Display for RequestMatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Host(host) => write!(f, "host {host}"),
             Self::Method(method) => write!(f, "method {method}"),
-            Self::Path(path) => write!(f, "path {path}"),
-            Self::PathTemplate(template) => write!(f, "path /{}", template.0.join("/")),
+            Self::Path(path, _) => write!(f, "path {path}"),
+            Self::PathTemplate(template, _) => write!(f, "path /{}", template.0.join("/")),
             Self::Header { name, value, .. } => write!(f, "header {name}: {value}"),
-            Self::TokenPrincipal(principal) => write!(f, "request principal {principal}"),
+            Self::TokenPrincipal(principal, _) => write!(f, "request principal {principal}"),
             Self::Claim(path, value) => write!(f, "claim {}: {value}", path.join(".")),
         }
     }
@@ -132,7 +167,7 @@ impl PathTemplate {
                 (last_operator.replace(segment) != Some(ANY_SEGMENTS)).then(|| segment.into())
             }
             _ if segment.contains(['{', '}', '*']) => None,
-            _ => canonical_path(&format!("/{segment}")).ok()?.strip_prefix('/').map(Box::from),
+            _ => normalise_escapes(segment).ok().map(Box::from),
         };
         let segments = text.strip_prefix('/')?.split('/').map(segment).collect::<Option<_>>()?;
         last_operator.map(|_| Self(segments))

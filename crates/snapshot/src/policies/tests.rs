@@ -96,7 +96,7 @@ fn a_request_that_takes_too_much_work_is_denied() {
     let matches = (0..20_000).map(|it| RequestMatch::Header {
         name: name.clone(),
         value: value(it),
-        lines: Lines::Any,
+        effect: MatchEffect::Denies,
     });
     let condition = Condition { negated: false, values: Values::Request(matches.collect()) };
     let rule = Rule { matches: [Match { conditions: [condition].into() }].into() };
@@ -111,7 +111,7 @@ fn a_request_that_takes_too_much_work_is_denied() {
         let request = RequestAttributes {
             method: http::Method::GET,
             authority: "a".into(),
-            path: "/".into(),
+            path: RequestPath::new("/"),
             headers,
             claims: None,
         };

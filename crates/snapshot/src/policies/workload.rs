@@ -254,6 +254,8 @@ pub enum Reason {
     NodeProxy,
     /// The Service requires a waypoint that this gateway does not serve for it.
     OtherWaypoint,
+    /// The Service requires its waypoint for routes too, and the gateway cannot send them through it.
+    WaypointRequired,
 }
 
 impl Reason {
@@ -271,6 +273,7 @@ impl Reason {
             Self::Undecidable => "undecidable",
             Self::NodeProxy => "node_proxy",
             Self::OtherWaypoint => "other_waypoint",
+            Self::WaypointRequired => "waypoint_required",
         }
     }
 }
@@ -289,6 +292,7 @@ impl Reason {
             Self::Undecidable => "access denied: the policies for the backend cannot be determined",
             Self::NodeProxy => "access denied: the port of the backend belongs to a proxy of the mesh",
             Self::OtherWaypoint => "access denied: this gateway is not the waypoint of the Service",
+            Self::WaypointRequired => "access denied: the Service accepts requests only through its waypoint",
         }
     }
 }
@@ -310,6 +314,9 @@ impl fmt::Display for Reason {
             }
             Self::NodeProxy => "the port belongs to the proxy of the workload, which accepts only tunnels",
             Self::OtherWaypoint => "this gateway is not the waypoint of the Service",
+            Self::WaypointRequired => {
+                "istio.io/ingress-use-waypoint requires the waypoint, which routes do not pass"
+            }
         })
     }
 }

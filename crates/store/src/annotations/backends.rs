@@ -81,8 +81,8 @@ pub const ROWS: &[Annotation] = annotations! {
     "proxy-http-version": VERSION => |stated, version| stated.route.backend.version = Some(version),
         Ignored, "the setting `proxy-http-version`", "1.0";
     /// Mutual TLS with workloads of the mesh (`HTTP` becomes `HTTPS`, and `GRPC` becomes `GRPCS`): the gateway
-    /// presents its own certificate (setting `ca-gateway-account`) and accepts only certificates of the workload CA
-    /// from its trust domain. Without that setting, requests fail.
+    /// presents its own certificate (setting `ca-gateway-account`, or else `hbone-certificate`) and accepts only
+    /// certificates of the mesh from its trust domain. Without these settings, requests fail.
     "backend-mtls": SWITCH => |stated, on| stated.route.backend.mtls = on,
         Ignored, "`false`", "true";
     /// Sends requests to the cluster IP of the Service instead of its endpoints, for a mesh or network that balances

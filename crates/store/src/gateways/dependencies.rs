@@ -58,7 +58,7 @@ impl Dependent for Gateway {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
         let client = self.client_certificate.iter().map(|secret| (Kind::Secret, secret.name.clone()));
         let authorities = self.frontend.all().flat_map(|validation| &validation.authorities);
-        let authorities = authorities.map(|map| (Kind::ConfigMap, map.name.clone()));
+        let authorities = authorities.map(|it| (it.authority_kind(), it.name.clone()));
         with_grants(&self.metadata.name, targets_of(&self.listeners).chain(client).chain(authorities))
     }
 }
@@ -74,7 +74,7 @@ impl Dependent for ListenerSet {
 impl Dependent for BackendTlsPolicy {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
         let services = self.services().map(|target| (Kind::Service, target.object.name.clone()));
-        services.chain(self.authorities.iter().map(|map| (Kind::ConfigMap, map.name.clone()))).collect()
+        services.chain(self.authorities.iter().map(|it| (it.authority_kind(), it.name.clone()))).collect()
     }
 }
 

@@ -205,8 +205,10 @@ pub(super) fn decode_targets(
         let message = "only one of selector, targetRef and targetRefs is allowed";
         diagnostics.error(spec, "ConflictingTargets", message);
     }
-    let decode =
-        |item: &Field<'_>, diagnostics: &mut Diagnostics| decode_referent(item, "", namespace, diagnostics);
+    let decode = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
+        item.only(&["group", "kind", "name", "namespace"], diagnostics);
+        decode_referent(item, "", namespace, diagnostics)
+    };
     match one {
         Some(one) => Some(decode(&one, diagnostics).into_iter().collect()),
         None => several.filter(|_| has_several).map(|list| list.list(diagnostics, decode)),

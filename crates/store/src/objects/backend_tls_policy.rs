@@ -1,7 +1,7 @@
 use portcullis_tls::client::ExpectedName;
 
 use super::gateway_fields::{BACKEND_TLS_POLICY, check_object};
-use super::reference_grant::{Referent, decode_referent};
+use super::reference_grant::{Referent, decode_authority, decode_referent};
 use super::{Diagnostics, Field, Kind, Metadata};
 
 /// `gateway.networking.k8s.io/v1 BackendTLSPolicy`: how backends with TLS are verified.
@@ -52,9 +52,7 @@ impl BackendTlsPolicy {
         });
         let validation = spec.member("validation");
         let authorities = validation.get("caCertificateRefs").map_or_else(Vec::new, |list| {
-            list.list(diagnostics, |item, diagnostics| {
-                decode_referent(item, "ConfigMap", &namespace, diagnostics)
-            })
+            list.list(diagnostics, |item, diagnostics| decode_authority(item, &namespace, diagnostics))
         });
         let names = validation.get("subjectAltNames").map_or_else(Vec::new, |list| {
             list.list(diagnostics, |item, diagnostics| {

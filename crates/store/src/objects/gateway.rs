@@ -9,7 +9,7 @@ use super::gateway_fields::{self as fields, check, check_object};
 use super::gateway_route::auth_filter;
 use super::label_selector::LabelSelector;
 use super::metadata::decode_map;
-use super::reference_grant::{Referent, decode_referent};
+use super::reference_grant::{Referent, decode_authority, decode_referent};
 use super::{Diagnostics, Element, Field, Metadata};
 use crate::routes::gateway::{AuthFilterRef, GROUP};
 
@@ -300,9 +300,7 @@ impl FrontendTls {
         let validation = |tls: Field<'_>, diagnostics: &mut Diagnostics| {
             let validation = tls.get("validation")?;
             let authorities = validation.get("caCertificateRefs").map_or_else(Vec::new, |list| {
-                list.list(diagnostics, |item, diagnostics| {
-                    decode_referent(item, "ConfigMap", namespace, diagnostics)
-                })
+                list.list(diagnostics, |item, diagnostics| decode_authority(item, namespace, diagnostics))
             });
             let is_optional = validation.element().text_at(["mode"]) == Some("AllowInsecureFallback");
             Some(ClientValidation { authorities, is_optional })

@@ -63,7 +63,9 @@ fn decode_name(
         return None;
     };
     let name = field.text(diagnostics)?;
-    if !is_subdomain(name) {
+    let is_name =
+        if kind == Kind::ClusterTrustBundle { super::cluster_trust_bundle::is_name } else { is_subdomain };
+    if !is_name(name) {
         let message =
             format!("the name {} of the {kind} is not a lower-case RFC 1123 subdomain", quoted(name));
         diagnostics.error(&field, "InvalidName", message);

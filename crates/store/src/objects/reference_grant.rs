@@ -41,6 +41,27 @@ impl Referent {
     pub fn is(&self, kind: Kind) -> bool {
         self.group.is_empty() && *self.kind == *kind.as_str()
     }
+
+    /// For an entry of `caCertificateRefs`: the kind under which its object is stored.
+    pub fn authority_kind(&self) -> Kind {
+        match (&*self.group, &*self.kind) {
+            ("certificates.k8s.io", "ClusterTrustBundle") => Kind::ClusterTrustBundle,
+            _ => Kind::ConfigMap,
+        }
+    }
+}
+
+/// Decodes an entry of `caCertificateRefs`. `namespace` is the default for ConfigMaps.
+pub(super) fn decode_authority(
+    item: &Field<'_>,
+    namespace: &str,
+    diagnostics: &mut Diagnostics,
+) -> Option<Referent> {
+    let mut referent = decode_referent(item, "ConfigMap", namespace, diagnostics)?;
+    if referent.authority_kind().is_cluster_scoped() && item.get("namespace").is_none() {
+        referent.name.namespace = "".into();
+    }
+    Some(referent)
 }
 
 /// Decodes a reference. `kind` and `namespace` are the defaults.

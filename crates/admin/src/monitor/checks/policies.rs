@@ -65,6 +65,9 @@ pub fn denial<'a>(
     client: Option<IpAddr>,
 ) -> Option<Decision<'a>> {
     let (workloads, namespace) = (&snapshot.workloads, &cluster.key.service.namespace);
+    if workloads.requires_waypoint(&cluster.key.service) {
+        return Some(Decision { allowed: false, policy: None, reason: Reason::WaypointRequired });
+    }
     if workloads.is_empty() {
         return None;
     }

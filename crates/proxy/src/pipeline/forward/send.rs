@@ -8,8 +8,7 @@ use std::task::Poll;
 use http::header::HOST;
 use http::{Request, Response};
 use portcullis_snapshot::clusters::Endpoint;
-use portcullis_snapshot::paths::canonical_path;
-use portcullis_snapshot::policies::RequestAttributes;
+use portcullis_snapshot::policies::{RequestAttributes, RequestPath};
 
 use crate::client::body::RequestBody;
 use crate::exchange::guards::{ExchangeGuard, ServiceTunnel};
@@ -73,8 +72,7 @@ fn prepare_guard(
     let attributes = RequestAttributes {
         method: request.method().clone(),
         authority: headers.get(HOST).map_or("", authority_text).to_ascii_lowercase(),
-        // An earlier stage rejected invalid paths.
-        path: canonical_path(request.uri().path()).unwrap_or_default().into_owned(),
+        path: RequestPath::new(request.uri().path()),
         headers,
         claims: request.extensions().get().cloned(),
     };

@@ -1,0 +1,84 @@
+//! Policies and labels that ask more of a waypoint than it does.
+
+use serde_json::{Value, json};
+
+use super::gateway_owners::{document, with};
+use super::workloads::decode;
+use super::*;
+
+fn world() -> World {
+    let settings = Settings { hbone_port: Some(15008), ..Settings::default() };
+    let class =
+        document(Kind::GatewayClass, "", 0, json!({ "controllerName": settings.waypoint_controller }));
+    World::with(settings, [decode(&class)])
+}
+
+fn waypoint() -> Object {
+    let listeners = json!([{ "name": "mesh", "port": 15008, "protocol": "HBONE" }]);
+    decode(&document(Kind::Gateway, "a", 0, json!({ "gatewayClassName": "web", "listeners": listeners })))
+}
+
+fn service(labels: Value) -> Object {
+    let service = document(Kind::Service, "a", 0, json!({ "ports": [{ "port": 80 }] }));
+    decode(&with(service, "metadata/labels", labels))
+}
+
+fn policy(kind: Kind, group: &str, target: Kind) -> Object {
+    let targets = json!([{ "group": group, "kind": target.as_str(), "name": "web" }]);
+    decode(&document(kind, "a", 0, json!({ "targetRefs": targets })))
+}
+
+fn messages(world: &World, reason: &str) -> String {
+    world.compiled.report.all().filter(|it| it.reason == reason).map(|it| it.message.as_str()).collect()
+}
+
+#[test]
+fn a_target_without_a_waypoint_is_reported_while_that_lasts() {
+    let unenforced = |world: &World| messages(world, "UnenforcedPolicy");
+    for kind in [Kind::AuthorizationPolicy, Kind::RequestAuthentication] {
+        let mut world = world();
+        world.apply([policy(kind, "gateway.networking.k8s.io", Kind::Gateway)]);
+        assert!(unenforced(&world).contains("Gateway a/web does not exist"));
+        world.apply([waypoint()]);
+        assert_eq!(unenforced(&world), "");
+
+        world.apply([policy(kind, "", Kind::Service)]);
+        assert!(unenforced(&world).contains("Service a/web does not exist"));
+        world.apply([service(json!({}))]);
+        assert!(unenforced(&world).contains("Service a/web has no waypoint"));
+        world.apply([service(json!({ "istio.io/use-waypoint": "web" }))]);
+        assert_eq!(unenforced(&world), "");
+        world.delete(Kind::Service, "a", "web");
+        assert!(unenforced(&world).contains("does not exist"));
+        world.delete(kind, "a", "web");
+        assert_eq!(unenforced(&world), "");
+    }
+}
+
+#[test]
+fn ingress_use_waypoint_closes_a_service_whose_waypoint_could_deny() {
+    const INGRESS: &str = "istio.io/ingress-use-waypoint";
+    let mut world = world();
+    world.apply([waypoint()]);
+    for (waypoint, has_policy, of_namespace, of_service, expected) in [
+        ("web", true, None, Some("true"), true),
+        ("web", true, None, None, false),
+        ("web", true, Some("true"), None, true),
+        ("web", true, Some("true"), Some("false"), false),
+        ("envoy", false, None, Some("true"), true),
+        ("web", false, None, Some("true"), false),
+        ("none", true, None, Some("true"), false),
+    ] {
+        let labels = |value: Option<&str>| value.map_or(json!({}), |value| json!({ INGRESS: value }));
+        let metadata = json!({ "name": "a", "labels": labels(of_namespace) });
+        let namespace = decode(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }));
+        let mut of_service = labels(of_service);
+        of_service["istio.io/use-waypoint"] = waypoint.into();
+        world.delete(Kind::AuthorizationPolicy, "a", "web");
+        world.apply(has_policy.then(|| policy(Kind::AuthorizationPolicy, "", Kind::Service)));
+        world.apply([namespace, service(of_service.clone())]);
+        let is_closed = world.compiled.snapshot.workloads.requires_waypoint(&ObjectName::new("a", "web"));
+        let is_reported = !messages(&world, "IngressBypassesWaypoint").is_empty();
+        assert_eq!((is_closed, is_reported), (expected, expected), "{of_namespace:?} {of_service}");
+    }
+}

@@ -1,0 +1,26 @@
+use super::{Diagnostics, Field, Metadata, is_subdomain};
+
+/// `certificates.k8s.io/v1 ClusterTrustBundle`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterTrustBundle {
+    pub metadata: Metadata,
+    /// CA certificates in PEM. Empty if the field is invalid, so that an earlier version is no longer trusted.
+    pub certificates: String,
+}
+
+impl ClusterTrustBundle {
+    pub(super) fn decode(
+        metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let spec = object.member("spec");
+        let certificates = spec.member("trustBundle").some_text(diagnostics).unwrap_or_default().to_owned();
+        Some(Self { metadata, certificates })
+    }
+}
+
+/// The name of a bundle of the signer `example.com/a` starts with `example.com:a:`.
+pub(super) fn is_name(name: &str) -> bool {
+    name.split(':').all(is_subdomain)
+}
