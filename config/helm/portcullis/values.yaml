@@ -339,7 +339,8 @@ mesh:
   # Also that of the CA.
   trustDomain: cluster.local
   rootNamespace: istio-system
-  # Secret (namespace/name) with the identity of the gateway. Default: the one that the CA writes for its account.
+  # Secret (namespace/name) with the identity of the gateway. Default: its pod certificate with
+  # ca.podCertificates.enabled in the mode Deployment, otherwise the Secret that the CA writes for its account.
   certificate: ""
 
 rbac:

@@ -31,6 +31,7 @@ mod leadership;
 pub mod listener;
 pub mod metrics;
 pub mod own_certificate;
+pub mod ownership;
 pub mod plugged_in;
 pub mod pod_certificates;
 mod profile;

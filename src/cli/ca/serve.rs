@@ -297,6 +297,7 @@ fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Acco
 
 fn controller_options(context: &Context, args: &CaServeArgs, accounts: AccountOptions) -> ControllerOptions {
     let hosts = HostOptions {
+        storage_namespace: context.root.storage_namespace.clone(),
         key: args.workload_key_algorithm,
         lifetime: accounts.lifetime,
         grace: accounts.grace,
