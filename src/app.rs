@@ -19,6 +19,7 @@ mod ports;
 mod publish;
 mod replaced;
 mod revocation;
+mod shared_limits;
 mod sockets;
 mod source_state;
 mod standby;
@@ -46,6 +47,7 @@ use portcullis_base::pod::PodIdentity;
 use portcullis_compile::Compiled;
 use portcullis_kube::Api;
 use portcullis_net::drain::Closing;
+use portcullis_proxy::limit_sharing::LimitSharing;
 use portcullis_settings::Settings;
 use portcullis_settings::load::{Inputs, Loaded};
 use portcullis_settings::reload::Reloader;
@@ -155,6 +157,7 @@ struct Control {
     stapler: Stapler,
     revocation: RevocationChecks,
     issuers: Issuers,
+    limit_sharing: LimitSharing,
     ca: Option<WorkloadCa>,
     /// `None` with the directory source.
     cluster: Option<Cluster>,
@@ -207,6 +210,7 @@ impl Control {
             stapler: Stapler::new(&settings),
             revocation: RevocationChecks::new(&settings, handover.successor_state.revocations().collect()),
             issuers: Issuers::default(),
+            limit_sharing: LimitSharing::default(),
             ca: WorkloadCa::new(&settings, sockets.ca, &identity, &pod),
             cluster: None,
             webhook: Webhook::new(sockets.webhook),
@@ -248,6 +252,7 @@ impl Control {
         let mut traffic_state_due = Instant::now() + traffic_state::INTERVAL;
         let mut ca_problem = self.ca.as_ref().map(WorkloadCa::problem);
         let mut untrusted_peers = self.workers.untrusted_peers.subscribe();
+        let mut limit_server = self.limit_sharing.status.health.subscribe();
         self.publish_view();
 
         let closing = loop {
@@ -298,6 +303,7 @@ impl Control {
                 () = outbox_changed(self.cluster.as_mut()) => self.publish_view(),
                 () = changed(ca_problem.as_mut()) => self.publish_view(),
                 () = changed(Some(&mut untrusted_peers)) => self.publish_view(),
+                () = changed(Some(&mut limit_server)) => self.publish_view(),
                 () = changed(issued.as_mut()) => self.apply_issued(),
                 () = tokio::task::yield_now(), if self.issuers.has_unissued() => self.compile(),
                 () = sleep_until(recheck) => self.recheck(),
@@ -319,7 +325,7 @@ impl Control {
             }
         };
         self.drain(closing).await;
-        spans.flush().await;
+        tokio::join!(spans.flush(), std::mem::take(&mut self.limit_sharing).finish());
         Ok(())
     }
 
@@ -328,6 +334,7 @@ impl Control {
         if let Some(traffic_state) = traffic_state {
             self.restore_traffic_state(traffic_state);
         }
+        self.share_limits();
         let _publication = self.admin.monitor.publishing.start();
         self.workers.start(std::mem::take(&mut self.http3.sockets))?;
         self.issuers.start();

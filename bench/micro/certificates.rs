@@ -130,6 +130,7 @@ fn secret(number: usize, pair: &Arc<KeyPair>) -> Object {
         pair: Some(Ok(pair.clone())),
         fields: Default::default(),
         ticket_keys: None,
+        account: None,
         authorities: None,
         users: Default::default(),
         client_ca: None,

@@ -128,6 +128,7 @@ fn snapshot(ca: &Ca, leaf: &Issued, stapled: bool) -> Snapshot {
         users: Default::default(),
         client_ca: None,
         ticket_keys: None,
+        account: None,
     })));
     store.apply(Event::Apply(Object::Ingress(Ingress {
         metadata: metadata(),

@@ -71,6 +71,9 @@ impl Control {
             self.compile_changes();
         }
         self.share_ticket_keys();
+        if self.handover.serving {
+            self.share_limits();
+        }
         if let Some(addresses) = &self.workers.api_server {
             api_addresses::update(addresses, &self.store);
         }

@@ -38,6 +38,7 @@ impl Control {
         others.extend(self.ca.as_ref().and_then(|ca| ca.problem().borrow().clone()));
         others.extend(self.issuers.diagnostics().into_iter().map(|it| self.diagnostics.locate(it)));
         others.extend(self.sources.diagnostics());
+        others.extend(self.limit_server_outage());
         others.extend(self.ports.diagnostics(&self.settings));
         others.extend(self.udp_ports.diagnostics(&self.settings));
         others.extend_from_slice(&self.http3.diagnostics);
@@ -55,6 +56,7 @@ impl Control {
             let inventory = self.admin.inventory.clone();
             let configuration = Configuration {
                 providers: Some(self.workers.providers.clone()),
+                limit_sharing: Some(self.limit_sharing.status.clone()),
                 ..Configuration::new(snapshot, report, inventory, diagnostics.clone())
             };
             self.admin.monitor.configure(configuration, std::mem::take(&mut self.admin.affected));

@@ -80,7 +80,6 @@ fn unsupported_features_close_the_route_and_name_an_alternative() {
     for (annotation, alternative) in [
         (("backend-protocol", "FCGI"), "put a web server"),
         (("modsecurity-snippet", "SecRuleEngine On"), "web application firewall"),
-        (("global-rate-limit", "100"), "limit-rps"),
     ] {
         let gateway = Gateway::in_front_of(backend.address(), &[annotation], &[]);
         assert_eq!(gateway.client().get("a.example", "/").status, 503);

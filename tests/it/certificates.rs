@@ -541,7 +541,7 @@ fn irrelevant_changes_create_no_snapshot() {
 }
 
 #[test]
-fn unsupported_protections_close_the_route() {
+fn invalid_protections_close_the_route() {
     let annotated = ingress("a", "a.test", &[]).replace(
         "metadata: {name: a,",
         "metadata: {annotations: {nginx.ingress.kubernetes.io/global-rate-limit: \"true\"}, name: a,",

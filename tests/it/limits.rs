@@ -1,5 +1,9 @@
 //! Rate and connection limits: `limit-rps`, `limit-rpm`, `limit-connections`.
 
+mod keys;
+mod redis;
+mod replicas;
+
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};

@@ -16,7 +16,8 @@ const WITHOUT_CASE: &[&str] = &[
     "service-upstream",
     "session-cookie-",
     "upstream-hash-by",
-    // So are these redirects.
+    // So are this limit and these redirects.
+    "global-rate-limit",
     "from-to-www-redirect",
     "preserve-trailing-slash",
     "ssl-redirect",
@@ -29,6 +30,8 @@ const WITHOUT_CASE: &[&str] = &[
     "backend-mtls",
     "issue-certificate",
     "jwt-",
+    "limit-key",
+    "limit-shared",
     "prefer-gateway-api",
     "proxy-protocol",
 ];

@@ -31,6 +31,7 @@ pub const NPM: System = System::Debian("npm", "npm");
 pub const OPENSSL: System = System::Debian("openssl", "openssl");
 pub const PODMAN: System = System::Debian("podman", "podman");
 pub const PYTHON: System = System::Debian("python3", "python3 python3-venv");
+pub const REDIS: System = System::Debian("redis-server", "redis-server");
 pub const ROOT: System = System::Root;
 pub const SHELLCHECK: System = System::Debian("shellcheck", "shellcheck");
 pub const VALGRIND: System = System::Debian("valgrind", "valgrind");

@@ -1,6 +1,7 @@
 //! `/api/v1/explain`: the steps that a request for a URL would take. [`dry_run`] decides them with the code of the
 //! workers; this module only describes the result.
 
+mod limits;
 pub mod question;
 mod steps;
 

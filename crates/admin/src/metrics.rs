@@ -18,6 +18,7 @@ use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::{Binding, Certificate, CertificateMap};
 use portcullis_certs::revocation::Verdict;
+use portcullis_proxy::limit_sharing::{Health, SharingStatus};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::RouteAction;
 use portcullis_store::objects::Kind;
@@ -51,6 +52,11 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
     if let Some(logs) = &state.access_logs {
         out.family(&family::ACCESS_LOG_DROPPED).add(&[], logs.dropped());
     }
+    if let Some(status) =
+        state.monitor.configuration().limit_sharing.as_ref().filter(|_| settings.rate_limit_server.is_some())
+    {
+        shared_limits(&mut out, status);
+    }
     policies(&mut out, &snapshot, state);
     certificates(&mut out, &snapshot, now);
     configuration(&mut out, &snapshot, &view);
@@ -66,6 +72,17 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
         let _ = prometheus_client::encoding::prometheus_text::encode(&mut text, registry);
     }
     text
+}
+
+fn shared_limits(out: &mut Exposition, status: &SharingStatus) {
+    let is_up = *status.health.borrow() == Health::Up;
+    out.family(&family::LIMIT_SERVER_UP).add(&[], u8::from(is_up));
+    let mut family = out.family(&family::SHARED_LIMIT_REQUESTS);
+    for (result, counter) in
+        [("shared", &status.shared), ("failed", &status.failed), ("overflow", &status.overflow)]
+    {
+        family.add(&[result], counter.get());
+    }
 }
 
 fn policies(out: &mut Exposition, snapshot: &Snapshot, state: &AdminState) {

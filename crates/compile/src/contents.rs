@@ -9,6 +9,7 @@ use portcullis_settings::Settings;
 use portcullis_settings::snippets::header_rules::ResponseRule;
 use portcullis_settings::snippets::places::Place;
 use portcullis_snapshot::external_auth::ExternalAuth;
+use portcullis_snapshot::limits::{Credential, LimitKey, LimitKind};
 use portcullis_snapshot::mirror::{Mirror, Mirrors};
 use portcullis_snapshot::providers::KeySource;
 use portcullis_snapshot::route_policy::RoutePolicy;
@@ -34,6 +35,8 @@ const CONTENTS: &[Content] = &[
     users,
     login,
     oidc_login,
+    rate_limits,
+    shared_limits,
     backend_certificates,
     response_fields,
     mirror,
@@ -108,7 +111,8 @@ fn token(effects: &Effects, store: &Store, settings: &Settings, policy: &mut Rou
         };
         Problem::closing(annotation, error.reason(), &error)
     })?;
-    policy.token = Some(Arc::new(TokenAuth { provider, audiences, source, required, fields }));
+    let keeps_claims = effects.limits.as_ref().is_some_and(|limits| limits.reads_claims());
+    policy.token = Some(Arc::new(TokenAuth { provider, audiences, source, required, fields, keeps_claims }));
     Ok(())
 }
 
@@ -160,6 +164,45 @@ fn oidc_login(effects: &Effects, store: &Store, settings: &Settings, policy: &mu
     let login = oidc::resolve(stated, store, settings);
     policy.oidc = Some(login.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
     Ok(())
+}
+
+fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) -> Outcome {
+    // An invalid value is reported already, and must not be reported as missing too.
+    if effects.lacks_rate_window && effects.refusal != Some("global-rate-limit-window") {
+        let problem = "global-rate-limit requires global-rate-limit-window, such as 1m";
+        return Err(Problem::closing("global-rate-limit", "InvalidAnnotation", &problem));
+    }
+    for limit in effects.limits.iter().flat_map(|limits| limits.rates()) {
+        let LimitKey::Credential(credential) = limit.key else { continue };
+        let (is_verified, rule) = match credential {
+            Credential::Claim(_) => (effects.token.is_some(), "jwt-issuer"),
+            Credential::Login => (effects.oidc.is_some(), "oidc-issuer"),
+            Credential::ApiKey => (effects.api_key.is_some(), "api-key-secret"),
+            Credential::User => (effects.password.is_some(), "auth-secret"),
+        };
+        if !is_verified {
+            let annotation =
+                if limit.kind == LimitKind::Global { "global-rate-limit-key" } else { "limit-key" };
+            let problem = format!("{annotation} counts for each {}, which requires {rule}", limit.key);
+            return Err(Problem::closing(annotation, "InvalidAnnotation", &problem));
+        }
+    }
+    Ok(())
+}
+
+fn shared_limits(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+    let Some(limits) = &effects.limits else { return Ok(()) };
+    let annotation = if limits.global.is_some() { "global-rate-limit" } else { "limit-shared" };
+    let (annotation, message) = if limits.has_shared_rate() && settings.rate_limit_server.is_none() {
+        let remedy = "name a Valkey or Redis server in the setting rate-limit-server";
+        (annotation, format!("Each replica counts alone, although {annotation} is set: {remedy}."))
+    } else if limits.is_shared && limits.per_second.or(limits.per_minute).is_none() {
+        let message = "limit-shared has no effect without limit-rps or limit-rpm. Each replica counts limit-connections alone.";
+        ("limit-shared", message.into())
+    } else {
+        return Ok(());
+    };
+    Err(Problem { severity: Severity::Warning, ..Problem::new(annotation, "LimitNotShared", message) })
 }
 
 fn backend_certificates(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {

@@ -23,6 +23,7 @@ mod host_wide;
 mod hosts;
 mod inherited_certificates;
 pub mod issuance;
+mod limit_server;
 mod mesh;
 mod mesh_services;
 mod oidc;
@@ -57,6 +58,7 @@ use portcullis_certs::map::Certificate;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::limit_server::ConfiguredServer;
 use portcullis_snapshot::reserved_fields::ReservedFields;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::RouteSet;
@@ -96,6 +98,7 @@ pub struct Compiled {
     pub revocation_demand: Demand,
     /// Session ticket keys shared between replicas.
     pub ticket_keys: Option<SharedKeys>,
+    pub limit_server: ConfiguredServer,
     /// Certificates of the previous generation, until the first compile.
     inherited_certificates: InheritedCertificates,
     /// Hosts for which only guests have certificates.
@@ -144,6 +147,7 @@ impl Compiled {
             staple_demand: Demand::default(),
             revocation_demand: Demand::default(),
             ticket_keys: None,
+            limit_server: ConfiguredServer::None,
             inherited_certificates: InheritedCertificates::default(),
             open_to_guests: imbl::OrdSet::new(),
             leaves: Leaves::default(),
@@ -266,6 +270,9 @@ pub fn compile(
     }
     if scope.ticket_keys {
         next.compile_ticket_keys(store);
+    }
+    if scope.limit_server {
+        next.compile_limit_server(store);
     }
     next.compile_mesh(store, changes, &previous.snapshot);
     next.inherited_certificates.clear();

@@ -29,6 +29,8 @@ pub enum Subject {
     Trust,
     /// Session ticket keys that all replicas share.
     TicketKeys,
+    /// The Secret of the server for shared rate limits.
+    LimitServer,
     /// Routes of a host.
     Host(HostPattern),
     /// Certificates of a host.

@@ -27,6 +27,7 @@ pub(super) struct Scope {
     pub policies: bool,
     pub trust: bool,
     pub ticket_keys: bool,
+    pub limit_server: bool,
     /// Everything about the Gateway API.
     pub gateways: bool,
     /// TCP and UDP services.
@@ -87,6 +88,7 @@ impl Scope {
                 || due.contains(&Subject::DefaultCertificate)
                 || changed(&settings.default_ssl_certificate),
             ticket_keys: previous.snapshot.revision == 0 || changed(&settings.ssl_session_ticket_secret),
+            limit_server: previous.snapshot.revision == 0 || changed(&settings.rate_limit_server_secret),
             gateways: false,
             streams: changes.streams || previous.snapshot.revision == 0,
         }
@@ -107,6 +109,7 @@ impl Scope {
                 || previous.policies.differs(settings),
             trust: true,
             ticket_keys: true,
+            limit_server: true,
             gateways: true,
             streams: true,
         };
@@ -140,6 +143,7 @@ impl Scope {
                 | Subject::Staple(_)
                 | Subject::Trust
                 | Subject::TicketKeys
+                | Subject::LimitServer
                 | Subject::Subrequests(_)
                 | Subject::GatewayHost(_) => {}
             }

@@ -18,6 +18,7 @@ mod mutations;
 mod objects;
 mod owners;
 mod properties;
+mod rate_limits;
 mod ready_policies;
 mod redirects;
 mod restrictions;

@@ -17,6 +17,7 @@ const UNUSED: &[&str] = &[
     "exclude-socket-metrics",
     "forward",
     "generate-request-id",
+    "global-rate-limit-status-code",
     "gzip-",
     "hide-headers",
     "hsts",

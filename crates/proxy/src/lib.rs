@@ -1,7 +1,7 @@
 //! Data plane: handles requests and connections after the TLS handshake.
 //!
-//! Everything here runs on a single worker thread. `docs/architecture.md` lists the features that synchronize with
-//! other threads. Each module may use those listed below it:
+//! Everything here except `limit_sharing` runs on a single worker thread. `docs/architecture.md` lists the features
+//! that synchronize with other threads. Each module may use those listed below it:
 //!
 //! ```text
 //! worker      accepts, starts and drains connections
@@ -22,6 +22,7 @@ pub mod health_checks;
 pub mod http2;
 pub mod http3;
 mod layer4;
+pub mod limit_sharing;
 mod pipeline;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -44,6 +44,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<BrokenRule> {
         ("ssl-session-timeout", s.ssl_session_timeout),
         ("tls-handshake-timeout", s.tls_handshake_timeout),
         ("ocsp-timeout", s.ocsp_timeout),
+        ("rate-limit-server-timeout", s.rate_limit_server_timeout),
         ("client-header-timeout", s.client_header_timeout),
         ("client-body-timeout", s.client_body_timeout),
         ("proxy-protocol-header-timeout", s.proxy_protocol_header_timeout),
@@ -91,6 +92,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<BrokenRule> {
     for (key, code) in [
         ("limit-req-status-code", s.limit_req_status_code),
         ("limit-conn-status-code", s.limit_conn_status_code),
+        ("global-rate-limit-status-code", s.global_rate_limit_status_code),
     ] {
         rule(key, matches!(code, 400..=599), "must be from 400 to 599");
     }

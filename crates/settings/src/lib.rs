@@ -22,6 +22,7 @@ pub mod reload;
 mod replacements;
 pub mod schema;
 mod serialized;
+pub mod server_url;
 mod snippet;
 pub mod snippets;
 pub mod traces;

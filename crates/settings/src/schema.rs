@@ -21,6 +21,7 @@ use super::gateway_addresses::{GatewayAddresses, PortMapping};
 use super::log_line::LogLineFormat;
 use super::map_pattern::MapPattern;
 use super::places::{KeyPairLocation, TrustLocation};
+use super::server_url::ServerUrl;
 use super::snippet::SettingSnippet;
 use super::traces::{Ratio, SpanName};
 use super::value::Value;
@@ -742,6 +743,20 @@ settings! {
     /// Status code for requests above `limit-connections`, from 400 to 599.
     limit_conn_status_code: u16 = 503,
         Dynamic, None, "429";
+    /// Status code for requests above `global-rate-limit`, from 400 to 599.
+    global_rate_limit_status_code: u16 = 429,
+        Dynamic, None, "503";
+    /// Valkey or Redis server through which replicas [share rate limits](rate-limits.md), as
+    /// `redis://HOST[:PORT][/DATABASE]`, or `rediss://` for TLS. Default: each replica counts alone.
+    rate_limit_server: Option<ServerUrl> = None,
+        Dynamic, None, "rediss://valkey.ingress.svc:6379/0";
+    /// Secret (namespace/name) for `rate-limit-server`, with any of `password`, `username`, `ca.crt`, and a client
+    /// certificate in `tls.crt` and `tls.key`.
+    rate_limit_server_secret: Option<ObjectName> = None,
+        Dynamic, None, "ingress/valkey";
+    /// Time after which `rate-limit-server` is reported as unavailable if it does not respond. No request waits for it.
+    rate_limit_server_timeout: Duration = seconds(2),
+        Dynamic, Time, "5s";
     /// Maximum rate of each response in KiB per second, unless an Ingress sets the annotation. 0 means no limit.
     limit_rate: u32 = 0,
         Dynamic, Count("KiB per second"), "500";

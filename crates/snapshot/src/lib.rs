@@ -29,6 +29,7 @@ pub mod gateways;
 mod handshake;
 pub mod host_tree;
 pub mod hosts;
+pub mod limit_server;
 pub mod limits;
 pub mod mesh_services;
 pub mod mirror;

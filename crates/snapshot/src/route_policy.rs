@@ -132,7 +132,7 @@ options! {
         auth_filters: Option<Arc<[AuthService<Self>]>> = None,
         /// What the `RequestHeaderModifier`s after those filters do. `headers` has them too.
         late_edits: Vec<FieldEdit> = Vec::new(),
-        /// Rate and concurrency limits per client address.
+        /// Rate and concurrency limits per client.
         limits: Option<Arc<Limits>> = None,
         /// Bandwidth limit for responses.
         download_rate: Option<DownloadRate> = None,

@@ -18,6 +18,8 @@ pub struct TokenAuth {
     pub required: ClaimRules,
     /// Request fields for the backend, with the claim that each gets.
     pub fields: Box<[(HeaderName, ClaimName)]>,
+    /// A rate limit of the route counts by a claim.
+    pub keeps_claims: bool,
 }
 
 /// Where a request has its token.

@@ -182,7 +182,18 @@ impl Content {
         let (kind, origin) = ("kubernetes.io/tls".into(), SecretOrigin::Object);
         let fields = PairFields::default();
         let (ticket_keys, client_ca, users) = (None, None, None);
-        Secret { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users }
+        Secret {
+            metadata,
+            kind,
+            origin,
+            pair,
+            fields,
+            ticket_keys,
+            authorities,
+            client_ca,
+            users,
+            account: None,
+        }
     }
 }
 

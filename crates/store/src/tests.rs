@@ -42,6 +42,7 @@ fn secret(name: &str) -> Object {
         pair: None,
         fields: Default::default(),
         ticket_keys: None,
+        account: None,
         authorities: None,
         users: Default::default(),
         client_ca: None,

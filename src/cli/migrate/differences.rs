@@ -241,6 +241,14 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         request: conditions::rate_without_buffering,
     },
     Difference {
+        reason: "GlobalRateLimit",
+        subject: "global-rate-limit",
+        message: "global-rate-limit applies: a client may send that many requests at once, and regains them evenly over \
+                  the window. ingress-nginx ignores it since 1.12. Before, it required memcached and counted in a \
+                  sliding window, which allows fewer requests after a pause.",
+        request: conditions::global_rate_limit,
+    },
+    Difference {
         reason: "SnippetWasForbidden",
         subject: "a snippet that ingress-nginx forbids",
         message: "The snippet applies. This version of ingress-nginx runs none without allow-snippet-annotations: \

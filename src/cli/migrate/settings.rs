@@ -29,9 +29,9 @@ const DROPPED: [(&str, &[&str]); 11] = [
 
 /// Starts of keys that affect no response of a route, or whose effect the routes show themselves.
 const BESIDE_ROUTES: &str = "access-log allow-cross-namespace annotation- bind-address disable-ipv6 enable-modsecurity \
-                             enable-opentelemetry enable-owasp enable-syslog error-log http-access-log log- \
-                             main-snippet max-worker modsecurity- opentelemetry-operation ssl- stream- use-geoip \
-                             use-http3 worker-";
+                             enable-opentelemetry enable-owasp enable-syslog error-log global-rate-limit- \
+                             http-access-log log- main-snippet max-worker modsecurity- opentelemetry-operation \
+                             ssl- stream- use-geoip use-http3 worker-";
 
 /// Parts of directives that change requests or responses from the `http` block.
 const ACTIVE_DIRECTIVES: [&str; 8] =

@@ -328,3 +328,20 @@ fn rejected_requests_are_named() {
         assert!(rows.any(|row| row.contains(words) && row.contains(&status.to_string())), "{words}");
     }
 }
+
+#[test]
+fn a_global_rate_limit_is_shared_only_with_a_server() {
+    let limit = [("global-rate-limit", "100"), ("global-rate-limit-window", "1m")];
+    let manifests = service("web", &["192.0.2.1:80".parse().unwrap()])
+        + &ingress("whole", "/a", &limit)
+        + &ingress("half", "/b", &limit[..1])
+        + &ingress("other", "/c", &[]);
+    for (config, expected) in [
+        (json!({"global-rate-limit-memcached-host": "cache"}), "differs LimitNotShared GlobalRateLimit"),
+        (json!({"rate-limit-server": "redis://valkey"}), "differs GlobalRateLimit"),
+    ] {
+        let (_, report) = report(&manifests, json!({"config": config}));
+        let verdicts = ["whole", "half", "other"].map(|name| verdict(&report, name));
+        assert_eq!(verdicts, [expected, "refused InvalidAnnotation", "unchanged"], "{config}");
+    }
+}

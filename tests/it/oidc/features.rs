@@ -128,3 +128,17 @@ fn routes_of_a_gateway_have_a_login_also_behind_a_narrower_host() {
         assert_eq!((request.field("x-auth-request-user"), request.field("cookie")), (user, None));
     }
 }
+
+#[test]
+fn a_rate_limit_counts_all_sessions_of_a_user() {
+    let site = Site::new();
+    let mut route = site.protected("shop", "/", "sub");
+    route.annotate("global-rate-limit", "1").annotate("global-rate-limit-window", "24h");
+    route.annotate("global-rate-limit-key", "identity:login");
+    let (_gateway, mut browser) = site.serve(&[&route]);
+    for (user, status) in [("ann", 200), ("ann", 429), ("ben", 200)] {
+        browser.cookies.clear();
+        browser.log_in(&site.provider, "/", &json!({"sub": user}));
+        assert_eq!(browser.open("/").status, status, "{user}");
+    }
+}

@@ -19,6 +19,7 @@ use portcullis_tls::accept::HandshakeError;
 use portcullis_tokens::token::Audiences;
 use serde::Serialize;
 
+use super::limits;
 use super::question::Question;
 use crate::monitor::checks::Checks;
 use crate::monitor::checks::certificates::TlsState;
@@ -236,6 +237,7 @@ impl<'a> Steps<'a> {
     ) -> Option<StatusCode> {
         let request = &self.question.request;
         let challenge = route.and_then(|route| self.access(route, forwarding.authenticates));
+        shares.iter().take(1).for_each(|served| self.rate_limits(served));
         let outage =
             shares.first().filter(|_| forwarding.authenticates).and_then(|it| self.checks.provider(it));
         // A token needs the provider and a session does not. With `satisfy: any`, other credentials can suffice.
@@ -327,6 +329,15 @@ impl<'a> Steps<'a> {
             let is_replaced = needs_password && policy.either_suffices;
             (lacks_token == Some(true) && !is_replaced).then_some("The request has no token.")
         }
+    }
+
+    fn rate_limits(&mut self, served: &ServedRoute) {
+        let Some(stated) = &served.route.policy.limits else { return };
+        let outage = self.checks.limit_server(served);
+        let has_server =
+            self.survey.configuration.snapshot.settings.rate_limit_server.is_some() && outage.is_none();
+        limits::describe(stated, has_server).for_each(|text| self.add(Stage::Access, State::Works, text));
+        self.add_problem(Stage::Access, outage);
     }
 
     fn filters_of_rule(&mut self, route: Option<&Route>) -> Option<StatusCode> {

@@ -2,6 +2,7 @@
 
 mod backends;
 pub mod certificates;
+mod limits;
 pub mod policies;
 mod providers;
 mod traffic;
@@ -38,6 +39,7 @@ impl<'a> Checks<'a> {
         let mut previous = None;
         for shares in host.routes.chunk_by(|a, b| Arc::ptr_eq(&a.rule, &b.rule)) {
             problems.extend(shares.first().and_then(|served| self.provider(served)));
+            problems.extend(shares.first().and_then(|served| self.limit_server(served)));
             // The paths of an object often have the same backend, and so the same problem.
             if let [ServedRoute { route, share: Share::Main, .. }] = shares {
                 let causes =

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef};
 use portcullis_compile::report::Report;
 use portcullis_proxy::exchange::providers::Providers;
+use portcullis_proxy::limit_sharing::SharingStatus;
 use portcullis_snapshot::Snapshot;
 
 use super::inventory::Inventory;
@@ -19,8 +20,9 @@ pub struct Configuration {
     pub diagnostics: DiagnosticSet,
     /// `false` until the generation serves traffic.
     pub is_served: bool,
-    /// Unlike the rest, their state changes.
+    /// Unlike the rest, the state of these two changes.
     pub providers: Option<Arc<Providers>>,
+    pub limit_sharing: Option<Arc<SharingStatus>>,
 }
 
 impl Configuration {
@@ -30,7 +32,15 @@ impl Configuration {
         inventory: Inventory,
         diagnostics: DiagnosticSet,
     ) -> Self {
-        Self { snapshot, report, inventory, diagnostics, is_served: true, providers: None }
+        Self {
+            snapshot,
+            report,
+            inventory,
+            diagnostics,
+            is_served: true,
+            providers: None,
+            limit_sharing: None,
+        }
     }
 
     pub fn at_startup(snapshot: Arc<Snapshot>) -> Self {

@@ -127,6 +127,7 @@ impl World {
             pair,
             fields: Default::default(),
             ticket_keys: None,
+            account: None,
             authorities: None,
             users: Default::default(),
             client_ca: None,

@@ -282,6 +282,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("Secret.ticket_keys", "not part of the snapshot; tested with replicas that share ticket keys"),
     ("Secret.authorities", "only used if a setting names the Secret; tested with the mesh roots"),
     ("Secret.users", "only used if an annotation names the Secret; tested with routes"),
+    ("Secret.account", "not part of the snapshot; tested with replicas that share rate limits"),
     ("Secret.client_ca", "only used if an annotation names the Secret; tested with client certificates"),
     ("Secret.origin", "set by the source, not by the manifest"),
     ("ServicePort.app_protocol", "an annotation sets the backend protocol"),
@@ -316,7 +317,7 @@ fn fields() -> BTreeSet<&'static str> {
         TlsHost { index, host }
         IngressRule { index, host, paths }
         IngressPath { index, path, kind, backend }
-        Secret { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users }
+        Secret { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users, account }
         Service { metadata, kind, addresses, external, ports }
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }

@@ -161,14 +161,14 @@ fn acme_challenges_are_never_redirected() {
 }
 
 #[test]
-fn unsupported_restrictions_reject_requests_of_their_ingress_only() {
-    const FIREWALL: &str = "nginx.ingress.kubernetes.io/global-rate-limit";
+fn invalid_restrictions_reject_requests_of_their_ingress_only() {
+    const LIMIT: &str = "nginx.ingress.kubernetes.io/global-rate-limit";
     let open = ingress("open").path("a.test", "/open", "web");
-    let closed = ingress("closed").annotation(FIREWALL, "true").path("a.test", "/", "web");
+    let closed = ingress("closed").annotation(LIMIT, "true").path("a.test", "/", "web");
     let mut world = World::new([open.clone().object(), closed.object()]);
     assert_eq!(world.serves("a.test", "/x"), "503 global-rate-limit");
     assert_eq!(world.serves("a.test", "/open"), "a/web:80");
-    assert!(world.reasons().contains(&("UnsupportedAnnotation", "closed".into())));
+    assert!(world.reasons().contains(&("InvalidAnnotation", "closed".into())));
 
     world.apply([ingress("closed").path("a.test", "/", "web").object()]);
     assert_eq!(world.serves("a.test", "/x"), "a/web:80");
@@ -183,7 +183,7 @@ fn unsupported_restrictions_reject_requests_of_their_ingress_only() {
     world.apply([challenge("solver").object()]);
     assert_eq!(world.serves("a.test", "/.well-known/acme-challenge/x"), "a/web:80");
     assert_eq!(world.serves("a.test", "/.well-known/acme-challenge/y"), "503 server-snippet");
-    world.apply([challenge("solver").annotation(FIREWALL, "true").object()]);
+    world.apply([challenge("solver").annotation(LIMIT, "true").object()]);
     assert_eq!(world.serves("a.test", "/.well-known/acme-challenge/x"), "503 global-rate-limit");
 }
 
@@ -228,6 +228,7 @@ fn basic_authentication_uses_the_secret_of_the_ingress() {
             pair,
             fields,
             ticket_keys,
+            account: None,
             authorities,
             client_ca,
             users,

@@ -42,6 +42,7 @@ fn of_origin(origin: SecretOrigin, metadata: Metadata, pair: &Arc<KeyPair>) -> O
         pair: Some(Ok(pair.clone())),
         fields: Default::default(),
         ticket_keys: None,
+        account: None,
         authorities: None,
         users: Default::default(),
         client_ca: None,

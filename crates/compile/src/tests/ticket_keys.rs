@@ -21,6 +21,7 @@ fn secret(ticket_keys: Option<SharedKeys>) -> Object {
         pair: None,
         fields: Default::default(),
         ticket_keys,
+        account: None,
         authorities: None,
         users: Default::default(),
         client_ca: None,

@@ -1,9 +1,12 @@
-//! Rate and connection limits per client address and Ingress. All workers share one table, because the kernel
-//! distributes the connections of a client over the workers.
+//! Rate and connection limits per client and Ingress. All workers share one table, because the kernel distributes the
+//! connections of a client over the workers.
 //!
 //! The rate limit is the generic cell rate algorithm (GCRA). The table has a fixed size and is set-associative: a new
-//! client replaces the one in its set that is closest to being idle. Each set has its own lock. Requests to routes
-//! without limits do not use the table.
+//! client replaces another one in its set. Each set has its own lock. Requests to routes without limits do not use the
+//! table. It also decides on limits that replicas share: `limit_sharing` only moves its times forward.
+
+pub mod pending;
+mod set;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -12,15 +15,19 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
+use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::subscriber::network_of;
-use portcullis_snapshot::limits::{Limits, Rate};
+use portcullis_settings::Settings;
+use portcullis_snapshot::limits::{LimitKind, Limits, RateLimit};
 use portcullis_telemetry::reasons::Reason;
 use serde::{Deserialize, Serialize};
 
-/// With [`WAYS`], room for about 500,000 clients in 9 MiB. Allocated on first use.
+use self::pending::{Digest, Pending};
+use self::set::{Owner, Set};
+
+/// Room for about 500,000 clients in 10 MiB. Allocated on first use.
 const SETS: usize = 1 << 16;
-const WAYS: usize = 8;
 const SHARDS: usize = 256;
 /// Maximum number of clients that are handed over to the next process.
 const MAX_SAVED_CLIENTS: usize = 10_000;
@@ -35,6 +42,7 @@ pub struct Limiter {
     rates: Box<[RateShard]>,
     /// In-flight requests per client.
     running: OnceLock<Box<[Shard]>>,
+    pub pending: Pending,
 }
 
 /// Clients above their rate, for the next process.
@@ -56,24 +64,8 @@ type Shard = Mutex<HashMap<u64, u32>>;
 pub enum ExceededLimit {
     Requests,
     Connections,
-}
-
-#[derive(Clone, Copy, Hash)]
-enum LimitKind {
-    PerSecond,
-    PerMinute,
-    Connections,
-}
-
-#[derive(Default)]
-struct Set([Client; WAYS]);
-
-#[derive(Clone, Copy, Default)]
-struct Client {
-    key: u64,
-    /// Theoretical arrival time of the next request, in nanoseconds since the start. In the past if the client is
-    /// idle.
-    arrival: u64,
+    /// With the time until the next request is allowed.
+    Global(Duration),
 }
 
 /// Counts an in-flight request until dropped.
@@ -99,6 +91,7 @@ impl Limiter {
             keys: ahash::RandomState::with_seeds(first, second, third, fourth),
             rates: (0..SHARDS).map(|_| OnceLock::new()).collect(),
             running: OnceLock::new(),
+            pending: Pending::default(),
         }
     }
 
@@ -107,10 +100,9 @@ impl Limiter {
         let limiter = Self::with_seeds(known.seeds);
         for (key, ahead) in &known.clients {
             let ahead = nanoseconds(Duration::from_millis(*ahead).saturating_sub(age));
-            if let Some(set) = limiter.set_for(*key)
-                && let Some(client) = locked(set).client(*key)
-            {
-                client.arrival = ahead;
+            if let Some(set) = limiter.set_for(*key) {
+                // The next request of the client sets the owner.
+                locked(set).advance(*key, Owner::default(), ahead, 0);
             }
         }
         limiter
@@ -119,21 +111,19 @@ impl Limiter {
     /// Returns the state for the next process, so that a restart does not reset the limits.
     pub fn save_state(&self, now: Instant) -> Option<SavedLimits> {
         let now = self.since_start(now);
-        let ahead = |client: &Client| {
-            let ahead = Duration::from_nanos(client.arrival.saturating_sub(now));
-            (ahead >= MIN_SAVED_DELAY)
-                .then(|| (client.key, u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX)))
-        };
         let mut clients = Vec::new();
         for set in self.rates.iter().filter_map(OnceLock::get).flatten() {
-            clients.extend(locked(set).0.iter().filter_map(ahead));
+            clients.extend(locked(set).clients(now).filter(|(.., ahead)| *ahead >= MIN_SAVED_DELAY));
         }
-        clients.sort_unstable_by_key(|(_, ahead)| std::cmp::Reverse(*ahead));
-        clients.truncate(MAX_SAVED_CLIENTS);
+        clients.sort_unstable_by_key(|(.., ahead)| std::cmp::Reverse(*ahead));
+        let clients: Vec<_> = in_turns(clients, |(_, owner, _)| *owner)
+            .take(MAX_SAVED_CLIENTS)
+            .map(|(key, _, ahead)| (key, u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX)))
+            .collect();
         (!clients.is_empty()).then_some(SavedLimits { seeds: self.seeds, clients })
     }
 
-    /// Counts a request from `client` to `ingress`, or returns the exceeded limit.
+    /// Counts a connection that has nothing but the address of its `client`, or returns the exceeded limit.
     pub fn admit(
         self: &Arc<Self>,
         limits: &Limits,
@@ -141,33 +131,69 @@ impl Limiter {
         client: IpAddr,
         now: Instant,
     ) -> Result<Option<Slot>, ExceededLimit> {
-        if limits.exempt.contains(client) {
-            return Ok(None);
-        }
-        let client = network_of(client);
-        let key = |kind: LimitKind| self.keys.hash_one((ingress, client, kind));
-        let slot = match limits.connections {
-            Some(most) => {
-                Some(self.enter(key(LimitKind::Connections), most.get()).ok_or(ExceededLimit::Connections)?)
-            }
-            None => None,
-        };
-        let now = self.since_start(now);
-        for (rate, kind) in
-            [(limits.per_second, LimitKind::PerSecond), (limits.per_minute, LimitKind::PerMinute)]
-        {
-            if let Some(rate) = rate
-                && !self.charge(key(kind), rate, now)
-            {
-                return Err(ExceededLimit::Requests);
-            }
-        }
+        let slot = self.open(limits, ingress, client)?;
+        limits.rates().try_for_each(|limit| self.charge(limit, ingress, client, &[], now))?;
         Ok(slot)
     }
 
-    fn charge(&self, key: u64, rate: Rate, now: u64) -> bool {
+    /// Returns a slot if concurrent requests are limited.
+    pub fn open(
+        self: &Arc<Self>,
+        limits: &Limits,
+        ingress: &ObjectName,
+        client: IpAddr,
+    ) -> Result<Option<Slot>, ExceededLimit> {
+        let Some(most) = limits.connections.filter(|_| !limits.exempt.contains(client)) else {
+            return Ok(None);
+        };
+        let key = self.keys.hash_one((ingress, network_of(client), LimitKind::Connections));
+        self.enter(key, most.get()).map(Some).ok_or(ExceededLimit::Connections)
+    }
+
+    /// Counts a request for which the key of `limit` has this `value`. If that is empty, it counts for the address.
+    pub fn charge(
+        &self,
+        limit: RateLimit<'_>,
+        ingress: &ObjectName,
+        client: IpAddr,
+        value: &[u8],
+        now: Instant,
+    ) -> Result<(), ExceededLimit> {
+        if limit.exempt.contains(client) {
+            return Ok(());
+        }
+        let client = network_of(client);
+        let digest =
+            (limit.is_shared || !value.is_empty()).then(|| Digest::new(limit, ingress, client, value));
+        let key = match digest {
+            Some(digest) => self.keys.hash_one(digest),
+            None => self.keys.hash_one((ingress, client, limit.kind)),
+        };
         // `None` is impossible, because the table is not empty.
-        self.set_for(key).is_none_or(|set| locked(set).charge(key, rate, now))
+        let Some(mut set) = self.set_for(key).map(locked) else { return Ok(()) };
+        match set.charge(key, self.owner(&ingress.namespace), limit.rate, self.since_start(now)) {
+            Err(wait) if limit.kind == LimitKind::Global => return Err(ExceededLimit::Global(wait)),
+            Err(_) => return Err(ExceededLimit::Requests),
+            Ok(()) => {}
+        }
+        if let Some(digest) = digest.filter(|_| limit.is_shared) {
+            // Under the lock of the set, so that `merge` sees the request in both places or in neither.
+            self.pending.add(&ingress.namespace, digest, limit.rate, now);
+        }
+        Ok(())
+    }
+
+    /// Applies what all replicas have counted: without the requests that are still pending here, the client is idle
+    /// after `ahead`.
+    pub fn merge(&self, namespace: &str, digest: Digest, ahead: Duration, now: Instant) {
+        let (key, now) = (self.keys.hash_one(digest), self.since_start(now));
+        let Some(mut set) = self.set_for(key).map(locked) else { return };
+        let ahead = ahead.saturating_add(self.pending.cost(namespace, digest));
+        set.advance(key, self.owner(namespace), now.saturating_add(nanoseconds(ahead)), now);
+    }
+
+    fn owner(&self, namespace: &str) -> Owner {
+        self.keys.hash_one(namespace) as Owner
     }
 
     fn set_for(&self, key: u64) -> Option<&Mutex<Set>> {
@@ -194,31 +220,6 @@ impl Limiter {
     }
 }
 
-impl Set {
-    /// Returns `false` if the request exceeds the burst.
-    fn charge(&mut self, key: u64, rate: Rate, now: u64) -> bool {
-        let Some(client) = self.client(key) else { return true };
-        let start = client.arrival.max(now);
-        if start - now > rate.burst {
-            return false;
-        }
-        client.arrival = start.saturating_add(rate.interval);
-        true
-    }
-
-    /// Returns the entry of a client. A new client replaces the one that is closest to idle.
-    fn client(&mut self, key: u64) -> Option<&mut Client> {
-        match self.0.iter().position(|client| client.key == key) {
-            Some(at) => self.0.get_mut(at),
-            None => {
-                let client = self.0.iter_mut().min_by_key(|client| client.arrival)?;
-                *client = Client { key, arrival: 0 };
-                Some(client)
-            }
-        }
-    }
-}
-
 impl Drop for Slot {
     fn drop(&mut self) {
         let Some(running) = self.limiter.running(self.key) else { return };
@@ -235,13 +236,18 @@ impl Drop for Slot {
 impl ExceededLimit {
     pub fn reason(self) -> Reason {
         match self {
-            Self::Requests => Reason::RateLimited,
+            Self::Requests | Self::Global(_) => Reason::RateLimited,
             Self::Connections => Reason::ConnectionsLimited,
         }
     }
 
-    /// Settings allow only valid codes.
-    pub fn status(code: u16) -> StatusCode {
+    pub fn status(self, settings: &Settings) -> StatusCode {
+        let code = match self {
+            Self::Requests => settings.limit_req_status_code,
+            Self::Connections => settings.limit_conn_status_code,
+            Self::Global(_) => settings.global_rate_limit_status_code,
+        };
+        // Settings allow only valid codes.
         StatusCode::from_u16(code).unwrap_or(StatusCode::SERVICE_UNAVAILABLE)
     }
 }
@@ -262,7 +268,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_snapshot::limits::StatedLimits;
+    use portcullis_snapshot::limits::{StatedGlobalLimit, StatedLimits};
 
     use super::*;
 
@@ -372,15 +378,53 @@ mod tests {
         assert_eq!(fixture.limiter.running.get().map(|shards| left(shards)), Some(0));
     }
 
+    fn global(requests: u32, seconds: u64) -> Arc<Limits> {
+        let window = Some(Duration::from_secs(seconds));
+        let global = StatedGlobalLimit { requests, window, ..StatedGlobalLimit::default() };
+        Limits::new(&StatedLimits { global, ..StatedLimits::default() }).unwrap()
+    }
+
     #[test]
-    fn new_clients_do_not_evict_the_most_active_one() {
-        let mut set = Set::default();
-        let rate = Rate { interval: 1_000, burst: 10_000 };
-        let greedy = |set: &mut Set| (0..100).filter(|_| set.charge(1, rate, 0)).count();
-        assert_eq!(greedy(&mut set), 11);
-        for stranger in 2..10_000 {
-            assert!(set.charge(stranger, rate, 0));
+    fn a_global_limit_allows_its_requests_at_once_and_forgets_an_earlier_rate() {
+        let fixture = Fixture::new();
+        let (limits, ingress) = (global(4, 60), ObjectName::new("shop", "a"));
+        assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 10), 4);
+        let refusal =
+            fixture.limiter.admit(&limits, &ingress, "192.0.2.1".parse().unwrap(), fixture.now).err();
+        assert_eq!(refusal, Some(ExceededLimit::Global(Duration::from_secs(15))));
+        assert_eq!(fixture.admitted(&global(5, 1), "a", "192.0.2.1", 10), 5);
+    }
+
+    #[test]
+    fn the_excess_of_all_replicas_is_paid_back_with_the_requests_since_the_batch() {
+        let (mut fixture, limits) = (Fixture::new(), global(10, 10));
+        fixture.limiter.pending.set_enabled(true);
+        assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 1), 1);
+        let batch = fixture.limiter.pending.take();
+        let (digest, _) = batch.namespaces["shop"][0];
+        assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 2), 2);
+        // Three replicas have each allowed a burst. A lower time, as from a restarted server, changes nothing.
+        for ahead in [30, 0] {
+            fixture.limiter.merge("shop", digest, Duration::from_secs(ahead), fixture.now);
         }
-        assert_eq!(greedy(&mut set), 0);
+        fixture.now += Duration::from_secs(22);
+        assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 10), 0);
+        fixture.now += Duration::from_secs(1);
+        assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 10), 1);
+    }
+
+    #[test]
+    fn a_namespace_with_many_clients_leaves_room_in_the_saved_state() {
+        let (limiter, now) = (Arc::new(Limiter::with_seeds([1, 2, 3, 4])), Instant::now());
+        let (daily, greedy) = (global(1, 86_400), ObjectName::new("greedy", "a"));
+        for client in (0..).take(MAX_SAVED_CLIENTS + 100).map(std::net::Ipv4Addr::from_bits) {
+            assert!(limiter.admit(&daily, &greedy, client.into(), now).is_ok());
+        }
+        let mut fixture = Fixture { limiter, now };
+        assert_eq!(fixture.admitted(&global(1, 3600), "a", "192.0.2.1", 2), 1);
+        let saved = fixture.limiter.save_state(now).unwrap();
+        assert_eq!(saved.clients.len(), MAX_SAVED_CLIENTS);
+        fixture.limiter = Arc::new(Limiter::restore_state(&saved, Duration::ZERO));
+        assert_eq!(fixture.admitted(&global(1, 3600), "a", "192.0.2.1", 2), 0);
     }
 }

@@ -16,7 +16,6 @@ use portcullis_telemetry::reasons::{Cause, Reason};
 
 use super::{Client, RelayTarget, relay};
 use crate::client::stream::ClientStream;
-use crate::exchange::limiter::ExceededLimit;
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
 
@@ -72,13 +71,7 @@ pub fn admit<'a>(
     }
     if let Some(limits) = &route.policy.limits {
         let slot = pipeline.limiter.admit(limits, &route.ingress, source, record.started());
-        record.slot = slot.map_err(|exceeded| {
-            let code = match exceeded {
-                ExceededLimit::Requests => settings.settings.limit_req_status_code,
-                ExceededLimit::Connections => settings.settings.limit_conn_status_code,
-            };
-            (ExceededLimit::status(code), exceeded.reason())
-        })?;
+        record.slot = slot.map_err(|exceeded| (exceeded.status(&settings.settings), exceeded.reason()))?;
     }
     let route = match &route.action {
         RouteAction::Split(split) => split.choose().map_or(route, Arc::as_ref),

@@ -186,6 +186,10 @@ impl Accel {
         }
     }
 
+    pub fn is_counted_by(&self, owner: &ObjectName) -> bool {
+        self.admission.as_ref().is_some_and(|(counted_by, _)| counted_by == owner)
+    }
+
     /// The slot of the request, if the limits of `owner` have already counted it.
     pub fn take_admission(&mut self, owner: &ObjectName) -> Option<Option<Slot>> {
         self.admission.take_if(|(counted_by, _)| counted_by == owner).map(|(_, slot)| slot)

@@ -30,6 +30,7 @@ use portcullis_snapshot::hosts::RoutePolicy;
 
 use self::addresses::Listing;
 pub use self::external::check_login_route;
+use self::limits::Accepted;
 use self::oidc::cache::OpenSession;
 use self::outcome::{Identity, RuleOutcome, Tally};
 pub use self::token::has_token;
@@ -80,11 +81,18 @@ async fn identify(
         context.record.withhold_fields(|name| tokens.reads_or_writes(name));
     }
     let key = policy.api_keys.as_ref().map(|auth| api_key::exchange(request, auth, context));
+    let mut accepted =
+        Accepted { api_key: matches!(key, Some(RuleOutcome::Allow(_))), ..Accepted::default() };
+    let is_limited = policy.limits.is_some()
+        && !context.accel.as_ref().is_some_and(|accel| accel.is_counted_by(&matched.route.ingress));
     let mut admitted = if screen(request, matched, context)? {
-        authenticate(request, matched, key, context).await?
+        authenticate(request, matched, key, &mut accepted, context).await?
     } else {
-        Admitted(optional_claims(request, policy).await, None)
+        Admitted(optional_claims(request, policy, &mut accepted).await, None)
     };
+    if is_limited {
+        limits::admit_credentials(request, &matched.route, &accepted, admitted.session(), context)?;
+    }
     if let Some(services) = &policy.auth_filters {
         let Matched { route, certificate, .. } = matched;
         auth_filter::check_rule(request, route, certificate.as_deref(), services, &mut admitted.0, context)
@@ -95,10 +103,14 @@ async fn identify(
 }
 
 /// For a client that `satisfy: any` admits by its address: the claims of its token, if that is valid.
-async fn optional_claims(request: &ClientRequest<'_>, policy: &RoutePolicy) -> Identity {
-    if let Some(auth) = policy.token.as_ref().filter(|auth| !auth.fields.is_empty())
+async fn optional_claims(
+    request: &ClientRequest<'_>,
+    policy: &RoutePolicy,
+    accepted: &mut Accepted,
+) -> Identity {
+    if let Some(auth) = policy.token.as_ref().filter(|auth| !auth.fields.is_empty() || auth.keeps_claims)
         // Boxed, to keep the future of other requests small.
-        && let RuleOutcome::Allow(identity) = Box::pin(token::check(request, auth, None)).await
+        && let RuleOutcome::Allow(identity) = Box::pin(token::check(request, auth, None, &mut accepted.claims)).await
     {
         return identity;
     }
@@ -109,10 +121,10 @@ async fn optional_claims(request: &ClientRequest<'_>, policy: &RoutePolicy) -> I
 #[inline]
 pub fn screen(
     request: &ClientRequest<'_>,
-    Matched { route, .. }: &Matched,
+    matched: &Matched,
     context: &mut RequestContext<'_>,
 ) -> Result<bool, Box<Refusal>> {
-    let policy = &route.policy;
+    let (route, policy) = (&matched.route, &matched.route.policy);
     let has_login = policy.authenticates();
     let either_suffices = has_login && policy.either_suffices;
     let authenticates = match addresses::check(request, route, context.scripted.as_deref()) {
@@ -124,7 +136,7 @@ pub fn screen(
     if policy.limits.is_some() {
         context.record.slot = match context.accel.as_mut().and_then(|it| it.take_admission(&route.ingress)) {
             Some(slot) => slot,
-            None => limits::admit(request, route, context.record.started())?,
+            None => limits::admit(request, matched, context)?,
         };
     }
     closed::check_route(route)?;
@@ -138,6 +150,7 @@ async fn authenticate(
     request: &ClientRequest<'_>,
     matched: &Matched,
     of_api_key: Option<RuleOutcome>,
+    accepted: &mut Accepted,
     context: &mut RequestContext<'_>,
 ) -> Result<Admitted, Box<Refusal>> {
     let policy = &matched.route.policy;
@@ -147,10 +160,12 @@ async fn authenticate(
     }
     of_api_key.map_or(Ok(()), |outcome| tally.add(outcome))?;
     if let Some(auth) = policy.token.as_ref().filter(|_| tally.is_open()) {
-        tally.add(token::check(request, auth, context.grpc.as_ref()).await)?;
+        tally.add(token::check(request, auth, context.grpc.as_ref(), &mut accepted.claims).await)?;
     }
     if let Some(auth) = policy.auth.as_ref().filter(|_| tally.is_open()) {
-        tally.add(password::check(request, auth, &matched.route.ingress.namespace).await)?;
+        let outcome = password::check(request, auth, &matched.route.ingress.namespace).await;
+        accepted.password = matches!(outcome, RuleOutcome::Allow(_));
+        tally.add(outcome)?;
     }
     if let Some(auth) = policy.external_auth.as_ref().filter(|_| tally.is_open()) {
         tally.add(external::check(request, matched, auth, context).await)?;

@@ -86,6 +86,10 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("forwarded-host-header", Unsupported("X-Forwarded-Host", NOT_YET)),
     ("geoip*", NotNeeded("it requires `use-geoip2`")),
     ("global-allowed-response-headers", NotNeeded("`custom-headers` needs no allowlist")),
+    (
+        "global-rate-limit-memcached-*",
+        Unsupported("", "name a Valkey or Redis server in `rate-limit-server`"),
+    ),
     ("grpc-buffer-size-kb", NotNeeded(NGINX)),
     ("gzip-disable", NotNeeded("it only affects obsolete browsers")),
     ("http-access-log-path", NotNeeded(STDOUT)),

@@ -104,6 +104,8 @@ impl Place {
             | "auth-signin"
             | "auth-tls-error-page"
             | "auth-url"
+            | "global-rate-limit-key"
+            | "limit-key"
             | "mirror-host"
             | "mirror-target"
             | "permanent-redirect"

@@ -182,6 +182,7 @@ pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     add(Kind::ConfigMap, settings.proxy_set_headers.as_ref());
     add(Kind::Secret, settings.default_ssl_certificate.as_ref());
     add(Kind::Secret, settings.ssl_session_ticket_secret.as_ref());
+    add(Kind::Secret, settings.rate_limit_server_secret.as_ref());
     if let Some(KeyPairLocation::Secret(name)) = &settings.hbone_certificate {
         add(Kind::Secret, Some(name));
     }

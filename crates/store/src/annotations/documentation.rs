@@ -48,7 +48,7 @@ pub fn documentation() -> String {
 
 type List = (fn(&Treatment) -> bool, &'static str);
 
-const LISTS: [List; 6] = [
+const LISTS: [List; 5] = [
     (
         |treatment| matches!(treatment, Treatment::NoEffect),
         "No effect, because they configure nginx internals. Not reported:",
@@ -60,12 +60,6 @@ const LISTS: [List; 6] = [
     (
         |treatment| matches!(treatment, Treatment::Unsupported | Treatment::Detection),
         "Not supported. Reported as the warning `UnsupportedAnnotation`:",
-    ),
-    (
-        |treatment| matches!(treatment, Treatment::Protection { .. }),
-        "Not supported, and may restrict access: requests to the Ingress get **503**, because they would otherwise be\n\
-        served without this protection. Reported as the error `UnsupportedAnnotation`. Values that turn the feature off\n\
-        (empty, `off`, `false` or `0`) have no effect:",
     ),
     (
         |treatment| matches!(treatment, Treatment::Code),

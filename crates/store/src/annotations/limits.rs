@@ -1,18 +1,54 @@
 //! Rate limits.
 
-use super::readers::{NETWORKS, NETWORKS_EXAMPLE, whole};
-use super::row::{Annotation, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations};
+use std::time::Duration;
+
+use portcullis_settings::field::Unit;
+use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_settings::value::Scalar;
+use portcullis_snapshot::limits::{Credential, LimitKey};
+use portcullis_tokens::claims::ClaimName;
+
+use super::readers::{NETWORKS, NETWORKS_EXAMPLE, SWITCH, whole};
+use super::row::{Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations};
 
 const LIMIT: Reader<u32> =
     Reader { expects: "a number, or `0` for no limit", read: |value| whole(value.text) };
 
 const FACTOR: Reader<u32> = Reader { expects: "a number", read: |value| whole(value.text) };
 
+const WINDOW: Reader<Duration> = Reader {
+    expects: "a duration of at least one second, such as `10s`, `1m` or `24h`",
+    read: |value| Duration::read(value.text, Unit::Time).filter(|it| it.as_secs() > 0).ok_or(Invalid::Value),
+};
+
+const KEY: Reader<LimitKey> = Reader {
+    expects: "text with variables such as `$remote_addr` or `$http_NAME`, or one of `identity:claim:NAME`, \
+              `identity:login`, `identity:api-key`, `identity:user` and `identity:certificate`",
+    read: |value| match value.text.split_once(':') {
+        Some((start, name)) if start.eq_ignore_ascii_case("identity") => identity(name).ok_or(Invalid::Value),
+        _ if ["$remote_addr", "${remote_addr}", "$binary_remote_addr"].contains(&value.text) => {
+            Ok(LimitKey::Address)
+        }
+        _ if value.text.is_empty() => Err(Invalid::Value),
+        _ => Ok(LimitKey::Text(RequestText::parse_with_own(value.text, value.variables)?, value.text.into())),
+    },
+};
+
+fn identity(name: &str) -> Option<LimitKey> {
+    Some(LimitKey::Credential(match name {
+        "certificate" => return Some(LimitKey::Certificate),
+        "login" => Credential::Login,
+        "api-key" => Credential::ApiKey,
+        "user" => Credential::User,
+        _ => Credential::Claim(ClaimName::parse(name.strip_prefix("claim:")?)?),
+    }))
+}
+
 pub const ROWS: &[Annotation] = annotations! {
     /// Maximum requests per second of one client to all routes of the Ingress, plus a burst
     /// (`limit-burst-multiplier`). Further requests get **503** (setting `limit-req-status-code`). See
     /// `whitelist-source-range` for the client address; IPv6 addresses share a limit per /64. Each replica of the
-    /// gateway counts separately.
+    /// gateway counts separately, unless `limit-shared` is set.
     "limit-rps": LIMIT => |stated, number| stated.limits.per_second = number,
         Closes, "no limit", "10";
     /// Maximum requests per minute, like `limit-rps`. If both are set, both apply.
@@ -25,6 +61,12 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Burst size for `limit-rps` and `limit-rpm`, as a multiple of the limit.
     "limit-burst-multiplier": FACTOR => |stated, factor| stated.limits.burst_multiplier = factor,
         Ignored, "`5`", "1";
+    /// The [key](rate-limits.md#keys) by which `limit-rps` and `limit-rpm` distinguish clients.
+    "limit-key": KEY => |stated, key| stated.limits.key = key,
+        Closes, "the client address", "identity:api-key";
+    /// All replicas [count together](rate-limits.md#replicas) for `limit-rps` and `limit-rpm`.
+    "limit-shared": SWITCH => |stated, on| stated.limits.is_shared = on,
+        Closes, "`false`", "true";
     /// Maximum rate of each response, in KiB per second.
     "limit-rate": LIMIT => |stated, rate| stated.route.downloads.rate = Some(rate),
         Ignored, "the setting `limit-rate`", "500";
@@ -36,5 +78,19 @@ pub const ROWS: &[Annotation] = annotations! {
         Ignored, "none", NETWORKS_EXAMPLE;
     /// Same as `limit-whitelist`, but takes precedence.
     "limit-allowlist": NETWORKS => |stated, networks| stated.limits.exempt = networks,
+        Ignored, "none", NETWORKS_EXAMPLE;
+    /// Requests of one client in `global-rate-limit-window`, which all replicas
+    /// [count together](rate-limits.md#replicas). They may arrive at once. Further requests get **429** (setting
+    /// `global-rate-limit-status-code`) with `Retry-After`.
+    "global-rate-limit": LIMIT => |stated, number| stated.limits.global.requests = number,
+        Closes, "no limit", "100";
+    /// Time in which a client regains all requests of `global-rate-limit`, which requires it.
+    "global-rate-limit-window": WINDOW => |stated, window| stated.limits.global.window = Some(window),
+        Closes, "none", "1m";
+    /// The [key](rate-limits.md#keys) by which `global-rate-limit` distinguishes clients.
+    "global-rate-limit-key": KEY => |stated, key| stated.limits.global.key = key,
+        Closes, "the client address", "$http_x_tenant";
+    /// Client addresses that are exempt from `global-rate-limit`.
+    "global-rate-limit-ignored-cidrs": NETWORKS => |stated, networks| stated.limits.global.exempt = networks,
         Ignored, "none", NETWORKS_EXAMPLE;
 };

@@ -13,7 +13,7 @@ pub const REASON: &str = "MisplacedAnnotation";
 const MAX_REPORTED: usize = 20;
 
 /// The annotations that turn on a restriction. The others only adjust one.
-const RESTRICTIONS: [&str; 17] = [
+const RESTRICTIONS: [&str; 18] = [
     "allowlist-source-range",
     "api-key-secret",
     "auth-secret",
@@ -24,6 +24,7 @@ const RESTRICTIONS: [&str; 17] = [
     "auth-url",
     "configuration-snippet",
     "denylist-source-range",
+    "global-rate-limit",
     "jwt-issuer",
     "limit-connections",
     "limit-rpm",

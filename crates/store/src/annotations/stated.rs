@@ -53,6 +53,7 @@ impl Stated {
             password: self.auth.finish(),
             login: self.login.finish(),
             limits: Limits::new(&self.limits),
+            lacks_rate_window: self.limits.global.requests > 0 && self.limits.global.window.is_none(),
             cors: self.cors.finish(),
             hash_by: self.sessions.hashing(),
             affinity: self.sessions.finish(),

@@ -11,9 +11,6 @@ pub enum Treatment {
     Removed,
     /// Not supported.
     Unsupported,
-    /// Not supported, and may restrict access: the routes of the Ingress respond with 503, unless the value is empty
-    /// or `off`.
-    Protection { off: &'static str, instead: &'static str },
     /// Turns on ModSecurity or its core rules, which only detect by default.
     Detection,
     /// ModSecurity rules, which are never executed. If they can deny requests, the routes respond with 503.
@@ -38,7 +35,6 @@ impl Treatment {
             {
                 None
             }
-            Self::Protection { .. } if !self.closes_routes(value) => None,
             Self::Detection | Self::Code if !self.closes_routes(value) => Some((
                 Severity::Warning,
                 "UnsupportedAnnotation",
@@ -52,14 +48,6 @@ impl Treatment {
                 Severity::Warning,
                 "UnsupportedAnnotation",
                 format!("{name} is not supported and has no effect."),
-            )),
-            Self::Protection { instead, .. } => Some((
-                Severity::Error,
-                "UnsupportedAnnotation",
-                format!(
-                    "{name} is not supported. Requests get 503, because they would otherwise be served without this \
-                    protection: {instead}."
-                ),
             )),
             Self::Code => Some((
                 Severity::Error,
@@ -79,19 +67,12 @@ impl Treatment {
 
     /// Whether the routes of the Ingress must be closed.
     pub(super) fn closes_routes(self, value: &str) -> bool {
-        match self {
-            Self::Protection { off, .. } => !value.is_empty() && !value.eq_ignore_ascii_case(off),
-            Self::Code => !modsecurity::only_detects(value),
-            Self::NoEffect | Self::Removed | Self::Unsupported | Self::Detection | Self::UnrelatedCode => {
-                false
-            }
-        }
+        self == Self::Code && !modsecurity::only_detects(value)
     }
 }
 
 const FIREWALL: &str =
     "use a web application firewall in front of the gateway, or as the service of auth-url";
-const RATE_LIMIT: &str = "use limit-rps or limit-rpm, which each replica counts separately";
 
 /// Sorted by name.
 pub const WITHOUT_EFFECT: &[(&str, Treatment)] = &[
@@ -108,10 +89,6 @@ pub const WITHOUT_EFFECT: &[(&str, Treatment)] = &[
     ("enable-rewrite-log", Treatment::Unsupported),
     ("fastcgi-index", Treatment::Unsupported),
     ("fastcgi-params-configmap", Treatment::Unsupported),
-    ("global-rate-limit", Treatment::Protection { off: "0", instead: RATE_LIMIT }),
-    ("global-rate-limit-ignored-cidrs", Treatment::Unsupported),
-    ("global-rate-limit-key", Treatment::Unsupported),
-    ("global-rate-limit-window", Treatment::Unsupported),
     ("grpc-backend", Treatment::Removed),
     ("http2-push-preload", Treatment::Unsupported),
     ("modsecurity-snippet", Treatment::Code),

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_certs::keys::{KeyPair, KeyPairError, KeyPairWarning, Part};
 use portcullis_snapshot::api_keys::ApiKeys;
+use portcullis_snapshot::limit_server::Account;
 use portcullis_snapshot::oidc::Credentials;
 use portcullis_snapshot::passwords::Users;
 use portcullis_tls::client_auth::ClientCa;
@@ -46,6 +47,8 @@ pub struct Secret {
     pub client_ca: Option<Arc<ClientCa>>,
     /// Users for passwords (`auth-secret`) and API keys.
     pub users: Option<Arc<UserLists>>,
+    /// From `username` and `password`, for `rate-limit-server-secret`.
+    pub account: Option<Arc<Account>>,
 }
 
 /// Users in both formats of `auth-secret-type`, and as the holders of API keys.
@@ -160,9 +163,19 @@ impl Secret {
         } else {
             None
         };
-        let origin = SecretOrigin::Object;
-        let secret =
-            Self { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users };
+        let (origin, account) = (SecretOrigin::Object, decode_account(object, diagnostics));
+        let secret = Self {
+            metadata,
+            kind,
+            origin,
+            pair,
+            fields,
+            ticket_keys,
+            authorities,
+            client_ca,
+            users,
+            account,
+        };
         diagnostics.extend(secret.diagnostics());
         Some(secret)
     }
@@ -177,7 +190,18 @@ impl Secret {
         let kind = "kubernetes.io/tls".into();
         let (origin, fields) = (SecretOrigin::PemPair, PairFields::default());
         let (ticket_keys, authorities, client_ca, users) = (None, None, None, None);
-        Self { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users }
+        Self {
+            metadata,
+            kind,
+            origin,
+            pair,
+            fields,
+            ticket_keys,
+            authorities,
+            client_ca,
+            users,
+            account: None,
+        }
     }
 
     /// Problems of the certificate and key.
@@ -262,6 +286,16 @@ fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists 
     let api_keys = ApiKeys::new(values.iter().map(|(name, key)| (name.as_str(), key.as_slice())));
     let oidc_client = oidc::decode(|key| decode_value(object, key, diagnostics));
     UserLists { oidc_client, file, map: Some(Arc::new(users)), api_keys: api_keys.into() }
+}
+
+/// A value that was written with `echo` ends with a line break, which is not part of it.
+fn decode_account(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Arc<Account>> {
+    let mut line = |key| {
+        let mut value = decode_value(object, key, diagnostics)?;
+        while value.pop_if(|byte| matches!(*byte, b'\r' | b'\n')).is_some() {}
+        (!value.is_empty()).then_some(value)
+    };
+    Some(Arc::new(Account { password: line("password")?, username: line("username") }))
 }
 
 pub(super) fn decode_type(object: &Field<'_>, diagnostics: &mut Diagnostics) -> String {

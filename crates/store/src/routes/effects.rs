@@ -63,6 +63,8 @@ pub struct Effects {
     pub global_login: Option<bool>,
     pub oidc: Option<Box<StatedOidc>>,
     pub limits: Option<Arc<Limits>>,
+    /// `global-rate-limit` is set without `global-rate-limit-window`.
+    pub lacks_rate_window: bool,
     pub downloads: DownloadEffects,
     /// `configuration-snippet`.
     pub snippet: Option<Arc<Snippet>>,

@@ -169,6 +169,10 @@ pub fn error_without_page(case: &Case<'_>) -> Option<String> {
     case.find(|it| it.route.policy.error_pages.as_ref().is_some_and(|it| it.default_backend.is_none()))
 }
 
+pub fn global_rate_limit(case: &Case<'_>) -> Option<String> {
+    case.find(|it| it.route.policy.limits.as_ref().is_some_and(|limits| limits.global.is_some()))
+}
+
 pub fn rules_for_passthrough(case: &Case<'_>) -> Option<String> {
     let is_affected = |it: &Served<'_>| {
         it.host.passthrough.as_ref().is_some_and(|passthrough| {

@@ -275,6 +275,8 @@ metadata:
   name: downloads
   annotations:
     nginx.ingress.kubernetes.io/limit-rate: "100"
+    nginx.ingress.kubernetes.io/global-rate-limit: "100"
+    nginx.ingress.kubernetes.io/global-rate-limit-window: 1m
     nginx.ingress.kubernetes.io/custom-headers: default/fields
     portcullis.dev/proxy-body-size: "0"
 spec:

@@ -37,6 +37,10 @@ impl CertificateFields {
         }
     }
 
+    pub fn verified_subject(&self) -> Option<&[u8]> {
+        self.subject.as_ref().filter(|_| self.verify == "SUCCESS").map(HeaderValue::as_bytes)
+    }
+
     pub fn to_map(&self) -> HeaderMap {
         let mut headers = HeaderMap::new();
         self.insert_into(&mut headers);

@@ -40,6 +40,10 @@ pub fn check(request: &ClientRequest<'_>, auth: &PasswordAuth, realm: &str) -> R
     Err(challenge.unwrap_or_else(|_| auth.challenge.clone()))
 }
 
+pub fn user(headers: &HeaderMap) -> Option<Vec<u8>> {
+    Some(DigestCredentials::of(headers)?.get("username").into())
+}
+
 fn is_same_target(signed: &str, request: &ClientRequest<'_>) -> bool {
     let (path, query) = signed.split_once('?').unwrap_or((signed, ""));
     let requested = request.uri().query().unwrap_or_default();

@@ -1,34 +1,128 @@
-//! Limits of a route: rate and concurrent requests per client address, and the size of the body.
+//! Limits of a route: rate and concurrent requests per client, and the size of the body. Subrequests do not count.
 
-use std::time::Instant;
+use std::rc::Rc;
 
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, RETRY_AFTER};
 use http_body::Body;
+use portcullis_net::subscriber::network_of;
+use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::limits::{Credential, LimitKey, Limits, RateLimit};
 use portcullis_telemetry::reasons::Reason;
+use portcullis_tokens::claims::Claims;
 
+use super::oidc::cache::OpenSession;
+use super::password;
 use crate::exchange::limiter::{ExceededLimit, Slot};
 use crate::exchange::record::Record;
+use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
+use crate::pipeline::route::Matched;
+use crate::pipeline::{responses, scripted};
 
-/// Counts the request, unless it is a subrequest. Returns a slot if concurrent requests are limited.
-#[inline]
-pub fn admit(request: &ClientRequest<'_>, route: &Route, now: Instant) -> Result<Option<Slot>, Box<Refusal>> {
-    let visitor = request.visitor();
-    let limits = route.policy.limits.as_ref().filter(|_| visitor.connection.subrequest.is_none());
-    let Some(limits) = limits else { return Ok(None) };
-    let limiter = &visitor.connection.pipeline.limiter;
-    limiter.admit(limits, &route.ingress, visitor.address.client, now).map_err(|exceeded| {
-        let settings = &visitor.settings.settings;
-        let (code, message) = match exceeded {
-            ExceededLimit::Requests => (settings.limit_req_status_code, "rate limit exceeded"),
-            ExceededLimit::Connections => {
-                (settings.limit_conn_status_code, "too many concurrent requests from your address")
+/// The credentials that rules have accepted. With `satisfy: any`, a request can have others that none has checked.
+#[derive(Default)]
+pub struct Accepted {
+    pub api_key: bool,
+    pub password: bool,
+    /// Only if a limit reads them.
+    pub claims: Option<Rc<Claims>>,
+}
+
+/// Counts the request for all limits that need no credentials. Returns a slot if concurrent requests are limited.
+#[inline(never)]
+pub fn admit(
+    request: &ClientRequest<'_>,
+    Matched { route, certificate, .. }: &Matched,
+    context: &RequestContext<'_>,
+) -> Result<Option<Slot>, Box<Refusal>> {
+    let Some(limits) = limits_of(request, route) else { return Ok(None) };
+    let client = request.visitor().address.client;
+    let slot = context.connection.pipeline.limiter.open(limits, &route.ingress, client);
+    let slot = slot.map_err(|exceeded| refusal(exceeded, context))?;
+    for limit in limits.rates() {
+        let text;
+        let value: &[u8] = match limit.key {
+            LimitKey::Address => &[],
+            LimitKey::Text(key, _) => {
+                let values = scripted::values(context.scripted.as_deref(), request, Some(route));
+                text = key.fill_bytes(&RequestValues { client: network_of(client), ..values });
+                Refusal::check_work()?;
+                &text
+            }
+            LimitKey::Certificate => {
+                certificate.as_ref().and_then(|it| it.verified_subject()).unwrap_or_default()
+            }
+            LimitKey::Credential(_) => continue,
+        };
+        charge(request, route, limit, value, context)?;
+    }
+    Ok(slot)
+}
+
+/// Counts an authenticated request for the limits that [`admit`] leaves out.
+pub fn admit_credentials(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    accepted: &Accepted,
+    session: Option<&OpenSession>,
+    context: &RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    let policy = &route.policy;
+    for limit in limits_of(request, route).into_iter().flat_map(Limits::rates) {
+        let LimitKey::Credential(credential) = limit.key else { continue };
+        let value: Option<Vec<u8>> = match credential {
+            Credential::Claim(name) => {
+                accepted.claims.as_ref().and_then(|it| Some(it.field_value(name)?.as_bytes().into()))
+            }
+            Credential::Login => session.map(|it| it.subject().into()),
+            Credential::ApiKey => {
+                let auth = policy.api_keys.as_ref().filter(|_| accepted.api_key);
+                auth.and_then(|auth| Some(request.headers().get(&auth.name_field)?.as_bytes().into()))
+            }
+            Credential::User => {
+                let auth = policy.auth.as_ref().filter(|_| accepted.password);
+                auth.and_then(|auth| password::user(request.headers(), auth))
             }
         };
-        Refusal::with_status(ExceededLimit::status(code), exceeded.reason(), message)
-    })
+        charge(request, route, limit, &value.unwrap_or_default(), context)?;
+    }
+    Ok(())
+}
+
+fn limits_of<'a>(request: &ClientRequest<'_>, route: &'a Route) -> Option<&'a Limits> {
+    route.policy.limits.as_deref().filter(|_| request.visitor().connection.subrequest.is_none())
+}
+
+fn charge(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    limit: RateLimit<'_>,
+    value: &[u8],
+    context: &RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    let (limiter, client) = (&context.connection.pipeline.limiter, request.visitor().address.client);
+    limiter
+        .charge(limit, &route.ingress, client, value, context.record.started())
+        .map_err(|exceeded| refusal(exceeded, context))
+}
+
+fn refusal(exceeded: ExceededLimit, context: &RequestContext<'_>) -> Box<Refusal> {
+    const RATE: &str = "rate limit exceeded";
+    let (status, reason) = (exceeded.status(&context.settings.settings), exceeded.reason());
+    match exceeded {
+        ExceededLimit::Requests => Refusal::with_status(status, reason, RATE),
+        ExceededLimit::Connections => {
+            Refusal::with_status(status, reason, "too many concurrent requests from your address")
+        }
+        ExceededLimit::Global(wait) => {
+            let mut response = responses::failure(status, RATE, context.grpc.as_ref());
+            let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+            response.headers_mut().insert(RETRY_AFTER, seconds.into());
+            Refusal::ready(response, reason)
+        }
+    }
 }
 
 /// Rejects a Content-Length above the limit. `prepare` limits bodies without one.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use http::HeaderMap;
 use portcullis_snapshot::passwords::PasswordAuth;
 use portcullis_telemetry::reasons::Reason;
 
@@ -10,6 +11,11 @@ use super::outcome::{Challenge, Identity, RuleOutcome};
 use super::password_checks::{Credentials, PasswordCheck};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
+
+/// The name that [`check`] verifies.
+pub fn user(headers: &HeaderMap, auth: &PasswordAuth) -> Option<Vec<u8>> {
+    if auth.digest_realm.is_some() { digest::user(headers) } else { Some(Credentials::of(headers)?.name) }
+}
 
 pub async fn check(request: &ClientRequest<'_>, auth: &PasswordAuth, namespace: &Arc<str>) -> RuleOutcome {
     let challenge = |line| RuleOutcome::Challenge(Challenge { lines: vec![line], ..Challenge::default() });

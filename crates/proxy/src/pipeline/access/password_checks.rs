@@ -40,7 +40,7 @@ pub enum PasswordCheck {
 }
 
 pub struct Credentials {
-    name: Vec<u8>,
+    pub name: Vec<u8>,
     password: Zeroizing<Vec<u8>>,
 }
 

@@ -9,9 +9,11 @@ use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
 use portcullis_snapshot::tokens::{TokenAuth, TokenSource};
 use portcullis_telemetry::reasons::Reason;
+use portcullis_tokens::claims::Claims;
 use portcullis_tokens::token::TokenError;
 
 use super::outcome::{Challenge, Identity, RuleOutcome};
+use super::token_cache::RouteToken;
 use crate::exchange::headers::is_spelling_of;
 use crate::pipeline::providers::{self, VerifyError};
 use crate::pipeline::receive::request::ClientRequest;
@@ -19,11 +21,12 @@ use crate::pipeline::refusal::Refusal;
 use crate::pipeline::shared::Pipeline;
 use crate::pipeline::{cookies, responses};
 
-/// `grpc` is the same as in [`responses::failure`].
+/// `grpc` is the same as in [`responses::failure`]. Sets `claims` if it allows the token, and `auth` keeps them.
 pub async fn check(
     request: &ClientRequest<'_>,
     auth: &Arc<TokenAuth>,
     grpc: Option<&HeaderValue>,
+    claims: &mut Option<Rc<Claims>>,
 ) -> RuleOutcome {
     let token = match find(request.headers(), &auth.source) {
         Ok(Some(token)) => token,
@@ -32,10 +35,15 @@ pub async fn check(
     };
     let pipeline = &request.visitor().connection.pipeline;
     match pipeline.tokens.of_routes.get(auth, token, clock::now()) {
-        Some(fields) => RuleOutcome::Allow(Identity(fields)),
+        Some(known) => allow(known, claims),
         // Boxed, to keep the future of the common case small.
-        None => Box::pin(verify(pipeline, auth, token, grpc)).await,
+        None => Box::pin(verify(pipeline, auth, token, grpc, claims)).await,
     }
+}
+
+fn allow(token: RouteToken, claims: &mut Option<Rc<Claims>>) -> RuleOutcome {
+    *claims = token.claims;
+    RuleOutcome::Allow(Identity(token.fields))
 }
 
 async fn verify(
@@ -43,6 +51,7 @@ async fn verify(
     auth: &Arc<TokenAuth>,
     token: &[u8],
     grpc: Option<&HeaderValue>,
+    claims: &mut Option<Rc<Claims>>,
 ) -> RuleOutcome {
     let Ok(text) = str::from_utf8(token) else { return failure(TokenError::Malformed.into()) };
     let verified = match providers::verify(pipeline, &auth.provider, text, &auth.audiences).await {
@@ -62,9 +71,15 @@ async fn verify(
         .iter()
         .filter_map(|(name, claim)| Some((name.clone(), verified.claims.field_value(claim)?)));
     let fields: Vec<_> = fields.collect();
-    let size = fields.iter().map(|field| size_of_val(field) + field.1.len()).sum();
-    pipeline.tokens.of_routes.put(auth, token, &verified, (fields.clone(), size), clock::now());
-    RuleOutcome::Allow(Identity(fields))
+    let kept = auth.keeps_claims.then(|| Rc::new(verified.claims.clone()));
+    let size = fields
+        .iter()
+        .map(|field| size_of_val(field) + field.1.len())
+        .chain(kept.iter().map(|it| it.size()))
+        .sum();
+    let result = RouteToken { fields, claims: kept };
+    pipeline.tokens.of_routes.put(auth, token, &verified, (result.clone(), size), clock::now());
+    allow(result, claims)
 }
 
 pub(super) fn failure(error: VerifyError) -> RuleOutcome {

@@ -20,9 +20,17 @@ const ENTRY_BYTES: usize = 256;
 
 #[derive(Default)]
 pub struct TokenCaches {
-    /// The fields for the backend, of tokens that a route admits.
-    pub of_routes: TokenCache<TokenAuth, Vec<(HeaderName, HeaderValue)>>,
+    pub of_routes: TokenCache<TokenAuth, RouteToken>,
     pub of_waypoints: TokenCache<MeshTokens, Rc<MeshToken>>,
+}
+
+/// A token that a route admits.
+#[derive(Clone)]
+pub struct RouteToken {
+    /// For the backend.
+    pub fields: Vec<(HeaderName, HeaderValue)>,
+    /// Only if the route keeps them.
+    pub claims: Option<Rc<Claims>>,
 }
 
 /// A token that a rule of a waypoint has verified.

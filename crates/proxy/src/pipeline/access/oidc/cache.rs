@@ -33,6 +33,11 @@ pub struct OpenSession {
 }
 
 impl OpenSession {
+    /// The claim `sub`.
+    pub fn subject(&self) -> &str {
+        &self.session.user[0]
+    }
+
     /// The fields of a connection, and those about the user. Further requests of that connection reuse the result.
     pub fn added_to(&self, about_client: &Rc<ClientFields>) -> Rc<ClientFields> {
         let last = self.fields.take().filter(|[given, _]| Rc::ptr_eq(given, about_client));

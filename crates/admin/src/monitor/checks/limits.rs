@@ -1,0 +1,26 @@
+//! Rate limits that replicas cannot share.
+
+use portcullis_proxy::limit_sharing::Health;
+
+use super::Checks;
+use crate::monitor::hosts::ServedRoute;
+use crate::monitor::problem::{Problem, Repair, State};
+
+impl Checks<'_> {
+    pub fn limit_server(&self, served: &ServedRoute) -> Option<Problem> {
+        served.route.policy.limits.as_ref().filter(|limits| limits.has_shared_rate())?;
+        let health = self.configuration.limit_sharing.as_ref()?.health.borrow().clone();
+        let Health::Down { message, since } = health else { return None };
+        let text = "Check that the server runs and the gateway can reach it, or correct rate-limit-server and its \
+                    Secret. For details";
+        Some(Problem {
+            state: State::Degraded,
+            reason: "LimitServerUnavailable",
+            symptom: "Limit not shared",
+            object: None,
+            message,
+            repair: Repair { text: text.into(), code: "portcullis problems".into() },
+            since,
+        })
+    }
+}

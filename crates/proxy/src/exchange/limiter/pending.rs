@@ -1,0 +1,179 @@
+//! Requests that shared limits have allowed, and that the server has not counted yet.
+
+use std::mem;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use ahash::AHashMap;
+use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::limits::{Rate, RateLimit};
+
+const SHARDS: usize = 16;
+/// These three count the clients in one shard.
+const MAX_PER_NAMESPACE: usize = 256;
+const MAX_CLIENTS: usize = 2048;
+/// A namespace has room for these even if others have reached [`MAX_CLIENTS`].
+const RESERVED_PER_NAMESPACE: usize = 16;
+
+/// Identifies a client of one limit on all replicas. The value of a key can be long or secret, so it is not kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Digest(pub [u8; 16]);
+
+#[derive(Clone, Copy)]
+pub struct Usage {
+    pub requests: u64,
+    /// How far they advance the arrival time.
+    pub cost: Duration,
+    pub first: Instant,
+}
+
+#[derive(Default)]
+pub struct Pending {
+    /// Set while a task takes batches.
+    is_enabled: AtomicBool,
+    shards: [Mutex<Shard>; SHARDS],
+}
+
+#[derive(Default)]
+struct Shard {
+    namespaces: AHashMap<Arc<str>, AHashMap<Digest, Usage>>,
+    clients: usize,
+    overflow: u64,
+}
+
+#[derive(Default)]
+pub struct Batch {
+    pub namespaces: AHashMap<Arc<str>, Vec<(Digest, Usage)>>,
+    /// Requests of clients for which there was no room.
+    pub overflow: u64,
+}
+
+impl Digest {
+    /// Replicas of different releases must get the same result. The rate is part of it, because the arrival time of a
+    /// slow rate would block clients long after the rate was raised.
+    pub fn new(limit: RateLimit<'_>, ingress: &ObjectName, client: IpAddr, value: &[u8]) -> Self {
+        let address = match client {
+            _ if !value.is_empty() => [0; 16],
+            IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
+            IpAddr::V6(address) => address.octets(),
+        };
+        let (namespace, name, rate) = (ingress.namespace.as_bytes(), ingress.name.as_bytes(), limit.rate);
+        let numbers =
+            [limit.kind as u64, rate.interval, rate.burst, namespace.len() as u64, name.len() as u64];
+        let mut context = Context::new(&SHA256);
+        for part in [numbers.map(u64::to_be_bytes).as_flattened(), &address, namespace, name, value] {
+            context.update(part);
+        }
+        Self(context.finish().as_ref().first_chunk().copied().unwrap_or_default())
+    }
+}
+
+impl Pending {
+    pub fn set_enabled(&self, is_enabled: bool) {
+        self.is_enabled.store(is_enabled, Ordering::Relaxed);
+    }
+
+    pub(super) fn add(&self, namespace: &Arc<str>, digest: Digest, rate: Rate, now: Instant) {
+        if !self.is_enabled.load(Ordering::Relaxed) {
+            return;
+        }
+        let (shard, cost) = (&mut *self.shard(digest), Duration::from_nanos(rate.interval));
+        let clients = match shard.namespaces.get_mut(namespace) {
+            Some(clients) => clients,
+            None => shard.namespaces.entry(namespace.clone()).or_default(),
+        };
+        let room = if shard.clients < MAX_CLIENTS { MAX_PER_NAMESPACE } else { RESERVED_PER_NAMESPACE };
+        if let Some(usage) = clients.get_mut(&digest) {
+            (usage.requests, usage.cost) = (usage.requests + 1, usage.cost.saturating_add(cost));
+        } else if clients.len() < room {
+            clients.insert(digest, Usage { requests: 1, cost, first: now });
+            shard.clients += 1;
+        } else {
+            shard.overflow += 1;
+        }
+    }
+
+    pub(super) fn cost(&self, namespace: &str, digest: Digest) -> Duration {
+        let shard = self.shard(digest);
+        let usage = shard.namespaces.get(namespace).and_then(|clients| clients.get(&digest));
+        usage.map_or(Duration::ZERO, |usage| usage.cost)
+    }
+
+    pub fn take(&self) -> Batch {
+        let mut batch = Batch::default();
+        for shard in &self.shards {
+            let shard = mem::take(&mut *shard.lock().unwrap_or_else(PoisonError::into_inner));
+            batch.overflow += shard.overflow;
+            for (namespace, clients) in shard.namespaces {
+                batch.namespaces.entry(namespace).or_default().extend(clients);
+            }
+        }
+        batch
+    }
+
+    fn shard(&self, Digest([first, ..]): Digest) -> MutexGuard<'_, Shard> {
+        self.shards[usize::from(first) % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Batch {
+    pub fn requests(&self) -> u64 {
+        self.namespaces.values().flatten().map(|(_, usage)| usage.requests).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use portcullis_snapshot::limits::{Limits, StatedLimits};
+
+    use super::*;
+
+    fn digest(namespace: &str, name: &str, client: &str, value: &str) -> Digest {
+        let limits = Limits::new(&StatedLimits { per_second: 1, ..StatedLimits::default() }).unwrap();
+        let limit = limits.rates().next().unwrap();
+        Digest::new(limit, &ObjectName::new(namespace, name), client.parse().unwrap(), value.as_bytes())
+    }
+
+    #[test]
+    fn no_value_leads_to_the_count_of_another_object_or_of_an_address() {
+        let all = [
+            digest("a", "bc", "::", "d"),
+            digest("ab", "c", "::", "d"),
+            digest("a", "b", "::", "cd"),
+            digest("a", "b", "::", ""),
+            digest("a", "b", "192.0.2.1", ""),
+            digest("a", "b", "192.0.2.1", "192.0.2.1"),
+        ];
+        assert_eq!(HashSet::from(all).len(), all.len());
+        assert_eq!(digest("a", "bc", "192.0.2.1", "d"), all[0]);
+        // Another result splits the counts during a rolling update.
+        assert_eq!(u128::from_be_bytes(all[0].0), 0xaedf_aa87_59e1_9cb1_cb36_3541_d4ef_107c);
+    }
+
+    #[test]
+    fn a_batch_has_room_for_busy_namespaces_and_for_others_during_a_flood() {
+        let (pending, now) = (Pending::default(), Instant::now());
+        let add = |namespace: &str, clients: u128| {
+            let (namespace, rate) = (Arc::<str>::from(namespace), Rate { interval: 1, burst: 0 });
+            (0..clients).for_each(|client| pending.add(&namespace, Digest(client.to_le_bytes()), rate, now));
+        };
+        add("without-server", 1);
+        pending.set_enabled(true);
+        // 30,000 different clients in a second.
+        add("shop", 3000);
+        let batch = pending.take();
+        assert_eq!((batch.requests(), batch.overflow), (3000, 0));
+
+        (0..10).for_each(|number| add(&number.to_string(), 5000));
+        add("shop", 200);
+        let batch = pending.take();
+        let clients = |namespace: &str| batch.namespaces[namespace].len();
+        assert_eq!(["0", "7", "8", "shop"].map(clients), [4096, 4096, 256, 200]);
+        assert_eq!(batch.requests() + batch.overflow, 50_200);
+    }
+}

@@ -1,0 +1,97 @@
+//! The clients that compete for one part of the table. Times are in nanoseconds since the start of the limiter.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use portcullis_snapshot::limits::Rate;
+
+const WAYS: usize = 8;
+
+/// A keyed hash of a namespace.
+pub type Owner = u16;
+
+#[derive(Default)]
+pub struct Set {
+    keys: [u64; WAYS],
+    /// Theoretical arrival time of the next request. In the past if the client is idle.
+    arrivals: [u64; WAYS],
+    owners: [Owner; WAYS],
+}
+
+impl Set {
+    /// If the request exceeds the burst, returns the time until one is allowed.
+    pub fn charge(&mut self, key: u64, owner: Owner, rate: Rate, now: u64) -> Result<(), Duration> {
+        let arrival = self.arrival(key, owner, now);
+        let start = now.max(*arrival);
+        if start - now > rate.burst {
+            return Err(Duration::from_nanos(start - now - rate.burst));
+        }
+        *arrival = start.saturating_add(rate.interval);
+        Ok(())
+    }
+
+    /// Never moves the arrival time back.
+    pub fn advance(&mut self, key: u64, owner: Owner, to: u64, now: u64) {
+        if to > now {
+            let arrival = self.arrival(key, owner, now);
+            *arrival = to.max(*arrival);
+        }
+    }
+
+    /// Each with the time until it is idle.
+    pub fn clients(&self, now: u64) -> impl Iterator<Item = (u64, Owner, Duration)> {
+        (0..WAYS).map(move |at| {
+            (self.keys[at], self.owners[at], Duration::from_nanos(self.arrivals[at].saturating_sub(now)))
+        })
+    }
+
+    fn arrival(&mut self, key: u64, owner: Owner, now: u64) -> &mut u64 {
+        let at = self.keys.iter().position(|known| *known == key).unwrap_or_else(|| {
+            let at = self.replaceable(owner, now);
+            (self.keys[at], self.arrivals[at]) = (key, 0);
+            at
+        });
+        self.owners[at] = owner;
+        &mut self.arrivals[at]
+    }
+
+    /// An idle client, or else the one that is closest to idle in the namespace with the most. A flood of new keys thus
+    /// replaces clients of its own namespace, however long its rate keeps them.
+    fn replaceable(&self, newcomer: Owner, now: u64) -> usize {
+        let held = |owner| self.owners.iter().chain([&newcomer]).filter(|other| **other == owner).count();
+        let idle = self.arrivals.iter().position(|arrival| *arrival <= now);
+        idle.or_else(|| (0..WAYS).min_by_key(|at| (Reverse(held(self.owners[*at])), self.arrivals[*at])))
+            .unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RATE: Rate = Rate { interval: 1_000, burst: 10_000 };
+
+    fn admitted(set: &mut Set, key: u64) -> usize {
+        (0..100).filter(|_| set.charge(key, 1, RATE, 0).is_ok()).count()
+    }
+
+    #[test]
+    fn new_clients_do_not_evict_the_most_active_one() {
+        let mut set = Set::default();
+        assert_eq!(admitted(&mut set, 1), 11);
+        for stranger in 2..10_000 {
+            assert!(set.charge(stranger, 1, RATE, 0).is_ok());
+        }
+        assert_eq!(admitted(&mut set, 1), 0);
+    }
+
+    #[test]
+    fn a_flood_of_one_namespace_does_not_evict_the_clients_of_another() {
+        let (mut set, slow) = (Set::default(), Rate { interval: u64::MAX / 2, burst: 0 });
+        for (client, flood) in [(1, 100..200), (2, 200..300), (3, 300..400)] {
+            assert_eq!(admitted(&mut set, client), 11);
+            flood.for_each(|key| assert!(set.charge(key, 2, slow, 0).is_ok()));
+        }
+        assert_eq!([1, 2, 3].map(|client| admitted(&mut set, client)), [0; 3]);
+    }
+}

@@ -1,0 +1,191 @@
+//! Exchanges the counts of shared rate limits with their server, in a thread of its own
+//! (`docs/adr/0062-shared-rate-limits.md`). Workers never wait for it.
+
+mod connection;
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use portcullis_base::clock;
+use portcullis_base::counter::Counter;
+use portcullis_snapshot::limit_server::{ConfiguredServer, LimitServer};
+use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
+
+use self::connection::{Connection, ServerError};
+use crate::exchange::limiter::Limiter;
+use crate::exchange::limiter::pending::Batch;
+
+/// Between two batches.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Between two attempts to connect, and between two checks of the server while there is nothing to count.
+const LONG_PAUSE: Duration = Duration::from_secs(1);
+/// Longest delay of the exit by the last batch.
+const LAST_BATCH: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Health {
+    /// There is no server, or no result yet.
+    #[default]
+    Unknown,
+    Up,
+    /// `since` is in Unix seconds.
+    Down {
+        message: String,
+        since: i64,
+    },
+}
+
+/// The counters have a request once for each of its shared limits.
+#[derive(Default)]
+pub struct SharingStatus {
+    pub health: watch::Sender<Health>,
+    pub shared: Counter,
+    /// The exchange of their batch failed.
+    pub failed: Counter,
+    /// Their batch was full.
+    pub overflow: Counter,
+}
+
+#[derive(Default)]
+pub struct LimitSharing {
+    pub status: Arc<SharingStatus>,
+    server: watch::Sender<ConfiguredServer>,
+    /// Set once the thread runs; resolves when it has ended.
+    thread: Option<oneshot::Receiver<()>>,
+}
+
+impl LimitSharing {
+    /// The first server starts the thread, which keeps that `limiter`.
+    ///
+    /// # Errors
+    /// The thread could not be started.
+    pub fn configure(&mut self, limiter: &Arc<Limiter>, server: &ConfiguredServer) -> io::Result<()> {
+        if *self.server.borrow() != *server {
+            self.server.send_replace(server.clone());
+        }
+        if self.thread.is_none() && *server != ConfiguredServer::None {
+            let task = Task {
+                limiter: limiter.clone(),
+                status: self.status.clone(),
+                servers: self.server.subscribe(),
+            };
+            self.thread = Some(task.start()?);
+        }
+        limiter.pending.set_enabled(matches!(server, ConfiguredServer::Usable(_)));
+        Ok(())
+    }
+
+    /// Sends the last counts.
+    pub async fn finish(self) {
+        drop(self.server);
+        if let Some(ended) = self.thread {
+            _ = timeout(LAST_BATCH, ended).await;
+        }
+    }
+}
+
+struct Task {
+    limiter: Arc<Limiter>,
+    status: Arc<SharingStatus>,
+    servers: watch::Receiver<ConfiguredServer>,
+}
+
+impl Task {
+    fn start(self) -> io::Result<oneshot::Receiver<()>> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (running, ended) = oneshot::channel();
+        std::thread::Builder::new().name("limit-sharing".into()).spawn(move || {
+            runtime.block_on(self.run());
+            _ = running.send(());
+        })?;
+        Ok(ended)
+    }
+
+    async fn run(mut self) {
+        loop {
+            let configured = self.servers.borrow_and_update().clone();
+            let changed = match configured {
+                ConfiguredServer::Usable(server) => self.follow(&server).await,
+                ConfiguredServer::UnusableSecret(name) => {
+                    self.report_outage(format!("Secret {name} of rate-limit-server-secret cannot be used"));
+                    self.servers.changed().await
+                }
+                ConfiguredServer::None => {
+                    self.status.health.send_replace(Health::Unknown);
+                    self.servers.changed().await
+                }
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns when the configuration changes or ends.
+    async fn follow(&mut self, server: &LimitServer) -> Result<(), watch::error::RecvError> {
+        let (mut connection, mut checked) = (None, Instant::now());
+        loop {
+            let batch = self.limiter.pending.take();
+            if connection.is_none() || !batch.namespaces.is_empty() || checked.elapsed() >= LONG_PAUSE {
+                connection = self.send(server, connection, &batch).await;
+                checked = Instant::now();
+            }
+            let pause = if connection.is_some() { PAUSE } else { LONG_PAUSE };
+            if let Ok(changed) = timeout(pause, self.servers.changed()).await {
+                if connection.is_some() {
+                    self.send(server, connection, &self.limiter.pending.take()).await;
+                }
+                return changed;
+            }
+        }
+    }
+
+    /// Returns the connection unless it failed. A batch is never sent again: the server may have counted it, and after
+    /// an outage clients would have to pay back all that the replicas have allowed on their own.
+    async fn send(
+        &self,
+        server: &LimitServer,
+        connection: Option<Connection>,
+        batch: &Batch,
+    ) -> Option<Connection> {
+        let exchange = async {
+            let mut connection = match connection {
+                Some(connection) => connection,
+                None => Connection::open(server, &self.limiter).await?,
+            };
+            connection.add(batch, &self.limiter).await?;
+            Ok::<_, ServerError>(connection)
+        };
+        let result = timeout(server.timeout, exchange).await.unwrap_or(Err(ServerError::Timeout));
+        self.status.overflow.add(batch.overflow);
+        match &result {
+            Ok(_) => {
+                self.status.shared.add(batch.requests());
+                if *self.status.health.borrow() != Health::Up {
+                    tracing::info!(server = %server.url, "sharing rate limits with the other replicas");
+                    self.status.health.send_replace(Health::Up);
+                }
+            }
+            Err(error) => {
+                self.status.failed.add(batch.requests());
+                self.report_outage(format!("The rate limit server {} is unavailable: {error}", server.url));
+            }
+        }
+        result.ok()
+    }
+
+    fn report_outage(&self, cause: String) {
+        let message = cause + ". Each replica counts alone, and allows the full rate.";
+        self.status.health.send_if_modified(|health| {
+            let since = match &*health {
+                Health::Down { message: known, .. } if *known == message => return false,
+                Health::Down { since, .. } => *since,
+                Health::Unknown | Health::Up => clock::now(),
+            };
+            *health = Health::Down { message, since };
+            true
+        });
+    }
+}

@@ -1,0 +1,114 @@
+//! The keys of rate limits, on one replica. `oidc::features` has that of the login.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use portcullis::testing::backend::Backend;
+use portcullis::testing::certificates::Authority;
+use serde_json::json;
+
+use super::{ingress, start};
+use crate::client_certificates::setup::{A, Edge, client, web};
+use crate::gateway::{Gateway, Setup};
+use crate::manifests::Ingress;
+use crate::tokens::Issuer;
+use crate::verdicts::api;
+
+/// Of the password `secret`.
+const HASH: &str = "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=";
+
+fn once_a_day(ingress: Ingress, key: &str) -> Ingress {
+    let limited = ingress.annotation("global-rate-limit", "1").annotation("global-rate-limit-window", "24h");
+    limited.annotation("global-rate-limit-key", key)
+}
+
+fn statuses<const N: usize>(gateway: &Gateway, name: &str, fields: [&str; N]) -> [u16; N] {
+    fields.map(|fields| {
+        gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: {name}.example\r\n{fields}\r\n")).status
+    })
+}
+
+#[test]
+fn clients_count_by_a_header_or_by_their_address() {
+    let backend = Backend::echo();
+    let by_minute = [("limit-rpm", "1"), ("limit-burst-multiplier", "0"), ("limit-key", "$http_x_client")];
+    let gateway = start(
+        &backend,
+        &["use-forwarded-headers: true", "proxy-real-ip-cidr: [127.0.0.0/8]"],
+        &[
+            once_a_day(ingress("a", &[("global-rate-limit-ignored-cidrs", "10.0.0.0/8")]), "$http_x_client"),
+            once_a_day(ingress("b", &[("limit-whitelist", "::/0")]), "$remote_addr-$http_x_client"),
+            ingress("c", &by_minute),
+        ],
+    );
+    let (ann, ben, exempt) =
+        ("X-Client: ann\r\n", "X-Client: ben\r\n", "X-Client: ann\r\nX-Forwarded-For: 10.0.0.1\r\n");
+    let from =
+        ["2001:db8::1", "2001:db8::2", "192.0.2.1"].map(|address| format!("X-Forwarded-For: {address}\r\n"));
+    assert_eq!(statuses(&gateway, "a", [ann, ann, ben, exempt]), [200, 429, 200, 200]);
+    for name in ["a", "b"] {
+        assert_eq!(statuses(&gateway, name, from.each_ref().map(String::as_str)), [200, 429, 200], "{name}");
+    }
+    assert_eq!(statuses(&gateway, "c", [ann, ann, ben]), [200, 503, 200]);
+
+    let refusal = gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\n{ann}\r\n"));
+    let seconds: u32 = refusal.field("retry-after").unwrap().parse().unwrap();
+    assert!((80_000..=86_400).contains(&seconds), "{seconds}");
+    assert!(
+        gateway
+            .admin("/api/v1/diagnostics")
+            .contains("Each replica counts alone, although global-rate-limit")
+    );
+    let explained = api(&gateway, "explain?url=http://c.example/").to_string();
+    assert!(explained.contains("limit-rpm counts for each value of $http_x_client"), "{explained}");
+}
+
+#[test]
+fn only_verified_credentials_use_up_the_limit_of_an_identity() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let secret = |name, data| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data});
+    let (keys, users) = (("api-key-secret", "keys"), ("auth-secret", "users"));
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .manifest(secret("keys", json!({"ann": "0123456789-of-ann", "ben": "0123456789-of-ben"})).to_string())
+        .manifest(secret("users", json!({"auth": format!("ann:{HASH}\nben:{HASH}")})).to_string())
+        .ingress(&once_a_day(ingress("key", &[keys]), "identity:api-key"))
+        .ingress(&once_a_day(ingress("user", &[users, keys, ("satisfy", "any")]), "identity:user"))
+        .ingress(&once_a_day(
+            ingress("token", &[("jwt-issuer", &issuer.url), ("jwt-audiences", "shop")]),
+            "identity:claim:org.id",
+        ))
+        .start();
+
+    let [ann, ben, wrong] = ["ann", "ben", "eve"]
+        .map(|name| format!("X-API-Key: 0123456789-of-{name}\r\nX-API-Key-Name: ann\r\n"));
+    assert_eq!(statuses(&gateway, "key", [&wrong, &ben, &ann, &ann]), [401, 200, 200, 429]);
+
+    let basic = |pair| format!("Authorization: Basic {}\r\n", STANDARD.encode(pair));
+    // The key admits this request, so its password is not checked.
+    let (unchecked, wrong) = (basic("ann:guess") + &ben, basic("ann:guess"));
+    let (ann, ben) = (basic("ann:secret"), basic("ben:secret"));
+    assert_eq!(statuses(&gateway, "user", [&wrong, &unchecked, &ann, &ann, &ben]), [401, 200, 200, 429, 200]);
+
+    let [expired, ann, ben, other, without] = [
+        json!({"org": {"id": 1}, "exp": 1}),
+        json!({"org": {"id": 1}}),
+        json!({"org": {"id": 1}, "sub": "ben"}),
+        json!({"org": {"id": 2}}),
+        json!({}),
+    ]
+    .map(|claims| format!("Authorization: Bearer {}\r\n", issuer.token(claims)));
+    assert_eq!(statuses(&gateway, "token", [&expired, &ann, &ann, &ben, &other]), [401, 200, 429, 429, 200]);
+    assert_eq!(statuses(&gateway, "token", [&without, &without]), [200, 429]);
+}
+
+#[test]
+fn only_a_verified_certificate_uses_up_the_limit_of_its_subject() {
+    let (backend, root) = (Backend::echo(), Authority::new("root"));
+    let ingress = web("a", A).path("Prefix", "/", "web").annotation("auth-tls-secret", "default/ca");
+    let ingress =
+        once_a_day(ingress.annotation("auth-tls-verify-client", "optional_no_ca"), "identity:certificate");
+    let edge = Edge::before(&backend).authorities(&root.pem()).ingress(ingress).start();
+    let clients = [(&Authority::new("other"), "ann"), (&root, "ann"), (&root, "ann"), (&root, "ben")];
+    let statuses = clients.map(|(issuer, name)| edge.show(A, &client(issuer, name)).get(A, "/").status);
+    assert_eq!(statuses, [200, 200, 429, 200]);
+}

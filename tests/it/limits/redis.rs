@@ -1,0 +1,70 @@
+//! A Redis server on loopback.
+
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+
+use portcullis::testing::{eventually, ports, process};
+use rustix::process::Pid;
+use tempfile::TempDir;
+
+use crate::required;
+
+pub struct Redis {
+    pub address: SocketAddr,
+    process: Child,
+    folder: TempDir,
+}
+
+impl Redis {
+    pub fn start() -> Self {
+        Self::with("port PORT", &[])
+    }
+
+    /// `settings` can name `files`, and `PORT`.
+    pub fn with(settings: &str, files: &[(&str, &str)]) -> Self {
+        let ([address], folder) = (ports::free_addresses(), tempfile::tempdir().unwrap());
+        let settings = settings.replace("PORT", &address.port().to_string());
+        let settings = format!("bind 127.0.0.1\nsave ''\n{settings}\n");
+        for (name, content) in files.iter().copied().chain([("redis.conf", settings.as_str())]) {
+            fs::write(folder.path().join(name), content).unwrap();
+        }
+        Self { address, process: spawn(&folder, address), folder }
+    }
+
+    /// The kernel still accepts connections.
+    pub fn freeze(&self) {
+        process::freeze(Pid::from_child(&self.process));
+    }
+
+    pub fn stop(&mut self) {
+        _ = self.process.kill();
+        _ = self.process.wait();
+    }
+
+    /// Without its data.
+    pub fn start_again(&mut self) {
+        self.process = spawn(&self.folder, self.address);
+    }
+
+    /// Runs a script, and returns its result.
+    pub fn eval(&self, script: &str) -> String {
+        let mut client = Command::new(required::program("redis-cli", "redis-tools"));
+        let output =
+            client.args(["-p", &self.address.port().to_string(), "EVAL", script, "0"]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+}
+
+fn spawn(folder: &TempDir, address: SocketAddr) -> Child {
+    let mut server = Command::new(required::program("redis-server", "redis-server"));
+    let process = server.arg("redis.conf").current_dir(folder).stdout(Stdio::null()).spawn().unwrap();
+    eventually("the port of Redis", || TcpStream::connect(address).is_ok());
+    process
+}
+
+impl Drop for Redis {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
