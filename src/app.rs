@@ -33,6 +33,7 @@ mod watchdog;
 mod webhook;
 mod workers;
 mod workload_ca;
+mod zone;
 
 use std::future::pending;
 use std::rc::Rc;
@@ -163,6 +164,7 @@ struct Control {
     announcement: Announcement,
     handover: Handover,
     pod: PodIdentity,
+    zone: watch::Sender<zone::Lookup>,
 }
 
 /// Client of the API server, and the objects written to it.
@@ -213,6 +215,7 @@ impl Control {
             admin,
             handover,
             pod,
+            zone: watch::Sender::default(),
             settings,
         })
     }
@@ -235,6 +238,8 @@ impl Control {
         self.handover.send_tickets(&self.tickets);
         self.start_mesh_files(batches.clone());
         self.start_source(batches).await?;
+        self.start_zone_lookup();
+        let mut zone = self.zone.subscribe();
         let mut issued = self.open_issuers().await?;
         let awaited = config_map::name(&self.settings).is_some() && inputs.config_map.is_none();
         let reloader = Reloader::new(inputs, loaded);
@@ -298,6 +303,7 @@ impl Control {
                 () = outbox_changed(self.cluster.as_mut()) => self.publish_view(),
                 () = changed(ca_problem.as_mut()) => self.publish_view(),
                 () = changed(Some(&mut untrusted_peers)) => self.publish_view(),
+                () = changed(Some(&mut zone)) => self.apply_zone(),
                 () = changed(issued.as_mut()) => self.apply_issued(),
                 () = tokio::task::yield_now(), if self.issuers.has_unissued() => self.compile(),
                 () = sleep_until(recheck) => self.recheck(),

@@ -185,6 +185,7 @@ fn slice_of(service: usize, number: usize, addresses: impl Iterator<Item = [u8; 
         ready: true,
         serving: true,
         terminating: false,
+        zones: Vec::new(),
     };
     Object::EndpointSlice(EndpointSlice {
         metadata: metadata(number),

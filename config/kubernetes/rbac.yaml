@@ -66,7 +66,8 @@ rules:
 - apiGroups: [security.istio.io]
   resources: [authorizationpolicies/status]
   verbs: [patch]
-# Only without --publish-service and --publish-status-address: addresses of the gateway's nodes.
+# Only without --publish-service and --publish-status-address: addresses of the gateway's nodes. With
+# --enable-topology-aware-routing: the zone of its node.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get]
@@ -97,7 +98,7 @@ metadata:
   name: portcullis
   namespace: portcullis
 rules:
-# Pods of the gateway, to find their nodes and the last replica.
+# Pods of the gateway, to find their nodes, their zone and the last replica.
 - apiGroups: [""]
   resources: [pods]
   verbs: [list]

@@ -38,6 +38,7 @@ impl Control {
         others.extend(self.ca.as_ref().and_then(|ca| ca.problem().borrow().clone()));
         others.extend(self.issuers.diagnostics().into_iter().map(|it| self.diagnostics.locate(it)));
         others.extend(self.sources.diagnostics());
+        others.extend(self.zone_diagnostic());
         others.extend(self.ports.diagnostics(&self.settings));
         others.extend(self.udp_ports.diagnostics(&self.settings));
         others.extend_from_slice(&self.http3.diagnostics);

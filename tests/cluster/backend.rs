@@ -54,6 +54,10 @@ impl Backend {
         self.address
     }
 
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     /// Returns a Service without a selector, and its EndpointSlice.
     pub fn manifest(&self, namespace: &str, service: &str) -> String {
         service_manifest(namespace, service) + &self.endpoints(namespace, service, 1)

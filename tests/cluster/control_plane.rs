@@ -31,6 +31,7 @@ pub struct ControlPlane {
     pub api_port: u16,
     etcd: Option<Daemon>,
     api_server: Option<Daemon>,
+    controllers: Option<Daemon>,
 }
 
 impl ControlPlane {
@@ -48,7 +49,7 @@ impl ControlPlane {
         let output =
             Command::new(init).arg(dir.path()).args(ports.map(|port| port.to_string())).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let mut plane = Self { dir, api_port, etcd: None, api_server: None };
+        let mut plane = Self { dir, api_port, etcd: None, api_server: None, controllers: None };
         plane.start_etcd();
         plane.start_api_server();
         plane
@@ -64,6 +65,11 @@ impl ControlPlane {
         self.wait_for("the API server is not ready", &["get", "--raw", "/readyz"]);
         // Created with every namespace.
         self.wait_for("no default namespace", &["get", "namespace", "default"]);
+    }
+
+    /// Starts the controllers that `init.sh` lists, such as that for EndpointSlices.
+    pub fn start_controllers(&mut self) {
+        self.controllers = Some(Daemon::start(self.path(), "kube-controller-manager"));
     }
 
     /// Repeats kubectl until it succeeds. Fails with the logs, immediately if a process has exited.
@@ -181,6 +187,7 @@ impl ControlPlane {
 
 impl Drop for ControlPlane {
     fn drop(&mut self) {
+        self.controllers = None;
         // An API server may never exit without etcd.
         self.api_server = None;
         self.etcd = None;

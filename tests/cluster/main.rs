@@ -37,6 +37,7 @@ mod secrets;
 mod settings;
 mod shipping;
 mod status;
+mod zones;
 
 use std::time::{Duration, Instant};
 

@@ -8,6 +8,7 @@ use portcullis::testing::eventually;
 use portcullis::testing::unreachable::Unreachable;
 use serde_json::{Value, json};
 
+use crate::explain::portcullis;
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::{Ingress, service};
 
@@ -62,6 +63,30 @@ fn unhealthy_endpoints_survive_a_restart() {
         assert_eq!(gateway.client().get("a.example", "/").status, 200);
     }
     assert_eq!(gateway.metric("portcullis_endpoint_failures_total"), 0.0, "it was not tried again");
+}
+
+#[test]
+fn an_endpoint_that_accepts_and_fails_is_ejected() {
+    let unavailable = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n";
+    let (broken, good) = (Backend::answering(unavailable, After::KeepAlive), Backend::echo());
+    let gateway = Setup::new()
+        .workers(2)
+        .service("web", &[broken.address(), good.address()])
+        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web"))
+        .start();
+    eventually("the ejection", || {
+        (0..20).for_each(|_| drop(gateway.client().get("a.example", "/")));
+        unhealthy(&gateway)[0]["reason"] == "ejected"
+    });
+    assert_eq!(gateway.metric("portcullis_endpoint_unhealthy"), 1.0);
+    let message = format!("Endpoint {} of Service default/web is ejected", broken.address());
+    eventually("the problem", || portcullis(&gateway, &["problems"]).1.contains(&message));
+    assert!(portcullis(&gateway, &["explain", "http://a.example/"]).1.contains(&message));
+    assert!(gateway.admin("/api/v1/host?name=a.example").contains(r#""state":"ejected""#));
+    gateway.restart();
+    assert_eq!(unhealthy(&gateway)[0]["endpoint"], broken.address().to_string());
+    // One round can contain a probe.
+    assert!((0..2).any(|_| (0..4).all(|_| gateway.client().get("a.example", "/").status == 200)));
 }
 
 #[test]

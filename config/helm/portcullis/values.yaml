@@ -81,6 +81,8 @@ controller:
     pathOverride: ""
   # Publishes internal instead of external node addresses, if publishService is disabled.
   reportNodeInternalIp: false
+  # Prefers the endpoints that EndpointSlices assign to the zone of a pod: see docs/backends.md.
+  enableTopologyAwareRouting: false
 
   # Watches a single namespace. Default: that of the release. IngressClasses are then not available: see
   # docs/install.md.

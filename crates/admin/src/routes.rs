@@ -148,7 +148,7 @@ pub struct RouteDetails<'a> {
     route: RouteJson<'a>,
     path_type: &'static str,
     conditions: Vec<String>,
-    /// Ready endpoints come last.
+    /// Endpoints with a problem come first.
     addresses: Rc<[Address]>,
 }
 
@@ -165,9 +165,12 @@ struct Address {
 enum AddressState {
     Unreachable,
     Unhealthy,
+    Ejected,
     Denied,
     NotReady,
+    Starting,
     Ready,
+    OtherZone,
 }
 
 impl<'a> RouteDetails<'a> {
@@ -201,14 +204,18 @@ pub fn condition_names(conditions: &Conditions) -> Vec<String> {
 }
 
 fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
+    let (starting, has_lost_zone) = (cluster.starting().collect::<HashSet<_>>(), cluster.has_lost_zone());
     let used = cluster.endpoints.iter().enumerate().map(|(at, endpoint)| {
         let failure = cluster.health(at).and_then(|health| health.failure());
         let state = match failure.map(|failure| failure.kind) {
             Some(FailureKind::Connect) => AddressState::Unreachable,
             Some(FailureKind::Check) => AddressState::Unhealthy,
+            Some(FailureKind::Ejected) => AddressState::Ejected,
             None if denial(&configuration.snapshot, cluster, endpoint, None).is_some() => {
                 AddressState::Denied
             }
+            None if cluster.balancing.is_remote(at) && !has_lost_zone => AddressState::OtherZone,
+            None if starting.contains(&at) => AddressState::Starting,
             None => AddressState::Ready,
         };
         Address { address: endpoint.to_string(), state, since: failure.map(|failure| failure.since) }

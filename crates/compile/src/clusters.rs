@@ -4,12 +4,14 @@
 //! explanation. Each Ingress that uses it gets a diagnostic.
 
 pub mod not_ready;
+mod zones;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::balancing::Balancing;
 use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::endpoint_health::HealthCheck;
 use portcullis_snapshot::hosts::BackendProtocol;
@@ -73,9 +75,11 @@ pub(super) fn compile_cluster(
         return (None, Vec::new());
     }
     let (check, mut diagnostics) = health_check(store, settings, key, users.peek().copied());
-    match find_endpoints(store, settings, key, PortProtocol::Tcp) {
-        Ok(endpoints) => (Some(reuse(key, endpoints, None, check, previous)), diagnostics),
-        Err(problem) => {
+    let service = store.service(&key.service);
+    diagnostics.extend(service.into_iter().flat_map(|it| annotations::balancing(&it.metadata, settings).1));
+    match build(store, settings, key, PortProtocol::Tcp, check, previous) {
+        (cluster, None) => (Some(cluster), diagnostics),
+        (cluster, Some(problem)) => {
             let first = users.by_ref().take(MAX_DIAGNOSTICS);
             diagnostics.extend(first.filter_map(|set| problem_of(set, key, settings, &problem)));
             let more = users.count();
@@ -89,7 +93,7 @@ pub(super) fn compile_cluster(
                 .filter(|setting| (*setting, problem.reason) != ("global-auth-url", "ServiceNotFound"));
             diagnostics.extend(setting.map(|setting| about_setting(setting, &problem)));
             diagnostics.extend(services.map(|(listed, service)| problem.of_service(listed, service)));
-            (Some(reuse(key, Vec::new(), Some(problem.unavailable), check, previous)), diagnostics)
+            (Some(cluster), diagnostics)
         }
     }
 }
@@ -132,13 +136,7 @@ pub(super) fn compile_datagram_cluster(
     key: &ClusterKey,
     previous: Option<&Arc<Cluster>>,
 ) -> (Arc<Cluster>, Option<BackendProblem>) {
-    match find_endpoints(store, settings, key, PortProtocol::Udp) {
-        Ok(endpoints) => (reuse(key, endpoints, None, None, previous), None),
-        Err(problem) => {
-            let cluster = reuse(key, Vec::new(), Some(problem.unavailable), None, previous);
-            (cluster, Some(problem))
-        }
-    }
+    build(store, settings, key, PortProtocol::Udp, None, previous)
 }
 
 /// The backend of HBONE tunnels to a Service.
@@ -148,10 +146,7 @@ pub(super) fn compile_mesh_cluster(
     key: &ClusterKey,
     previous: Option<&Arc<Cluster>>,
 ) -> Arc<Cluster> {
-    match find_endpoints(store, settings, key, PortProtocol::Tcp) {
-        Ok(endpoints) => reuse(key, endpoints, None, None, previous),
-        Err(problem) => reuse(key, Vec::new(), Some(problem.unavailable), None, previous),
-    }
+    build(store, settings, key, PortProtocol::Tcp, None, previous).0
 }
 
 /// Health check from the annotations of the Service. The port or `set` determine the protocol.
@@ -189,22 +184,39 @@ fn health_check(
 }
 
 /// Returns the previous `Arc` if nothing changed. Remaining endpoints keep their state in any case.
-fn reuse(
+fn build(
+    store: &Store,
+    settings: &Settings,
     key: &ClusterKey,
-    endpoints: Vec<Endpoint>,
-    unavailable: Option<&'static str>,
+    protocol: PortProtocol,
     check: Option<HealthCheck>,
     previous: Option<&Arc<Cluster>>,
-) -> Arc<Cluster> {
-    let Some(previous) = previous else {
-        let endpoints: Vec<_> = endpoints.into_iter().map(Arc::new).collect();
-        return Arc::new(Cluster::new(Arc::new(key.clone()), endpoints, unavailable).with_check(check));
+) -> (Arc<Cluster>, Option<BackendProblem>) {
+    let (endpoints, problem) = match find_endpoints(store, settings, key, protocol) {
+        Ok(endpoints) => (endpoints, None),
+        Err(problem) => (Vec::new(), Some(problem)),
     };
-    let same = previous.endpoints.iter().map(|endpoint| &**endpoint).eq(&endpoints);
-    if same && previous.unavailable == unavailable && previous.check.as_deref() == check.as_ref() {
-        return previous.clone();
-    }
-    Arc::new(previous.with_endpoints(endpoints, unavailable).with_check(check))
+    let unavailable = problem.as_ref().map(|problem| problem.unavailable);
+    let balancing = store.service(&key.service).map_or_else(Balancing::default, |service| {
+        let port = find_port(service, &key.port, protocol).filter(|_| !endpoints.is_empty());
+        let hints = port.and_then(|port| zones::hints(store, settings, &key.service, &port, &endpoints));
+        Balancing { hints, ..annotations::balancing(&service.metadata, settings).0 }
+    });
+    let is_unchanged = |previous: &Cluster| {
+        previous.endpoints.iter().map(|endpoint| &**endpoint).eq(&endpoints)
+            && previous.unavailable == unavailable
+            && previous.check.as_deref() == check.as_ref()
+            && previous.balancing == balancing
+    };
+    let cluster = match previous {
+        Some(previous) if is_unchanged(previous) => return (previous.clone(), problem),
+        Some(previous) => previous.with_endpoints(endpoints, unavailable),
+        None => {
+            let endpoints: Vec<_> = endpoints.into_iter().map(Arc::new).collect();
+            Cluster::new(Arc::new(key.clone()), endpoints, unavailable)
+        }
+    };
+    (Arc::new(cluster.with_check(check).with_balancing(balancing)), problem)
 }
 
 fn find_endpoints(

@@ -19,6 +19,7 @@ impl Compiled {
         let settings = self.snapshot.settings.clone();
         let all = previous.revision == 0 || !Arc::ptr_eq(&settings, &previous.settings);
         if settings.hbone_port.is_some() {
+            let all = all || changes.zone;
             mesh_services::compile(store, changes, &settings, all, &mut self.snapshot.mesh_services);
         }
         self.compile_waypoints(store, changes, all);

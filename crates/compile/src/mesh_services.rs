@@ -22,7 +22,7 @@ const MAX_PORTS: usize = 1000;
 /// SMTP, DNS, MySQL and MongoDB, which Istio exempts from detection.
 const TCP_PORTS: [u16; 4] = [25, 53, 3306, 27017];
 
-/// `all` is set for the first snapshot and after a change of the settings.
+/// `all` is set for the first snapshot and after a change of the settings or the zone.
 pub(super) fn compile(
     store: &Store,
     changes: &Changes,

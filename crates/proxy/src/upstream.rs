@@ -51,9 +51,10 @@ use http::uri::Scheme;
 use http::{Method, Request, Response, header};
 use http_body::Body;
 use portcullis_base::names::canonical_host;
-use portcullis_net::deadlines::Deadlines;
+use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_snapshot::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::hosts::{BackendProtocol, RoutePolicy};
+use portcullis_snapshot::retries::AttemptRules;
 use portcullis_telemetry::route_stats::RouteStats;
 use portcullis_tls::client::{ClientTls, MeshTls};
 use portcullis_tls::hbone_client::Via;
@@ -62,6 +63,7 @@ use portcullis_tls::spiffe::SpiffeId;
 
 use self::body::ResponseBody;
 use self::bound::{Binding, BoundConnections};
+use self::choice::outcome::RequestTimeout;
 use self::choice::{Attempts, Choice, Preference};
 use self::connect::Connector;
 use self::error::{FailureReason, Retry, UpstreamError, connect_timeout};
@@ -214,16 +216,16 @@ impl Upstream {
             let pools = of_login.as_deref().unwrap_or(&self.pools);
             let attempt = Attempt { pools, key: &key, choice: &choice, policy, check };
             let delay = {
-                let outcome = match (retries.rule.and_then(|rule| rule.backend_timeout), key.protocol) {
+                let outcome = match (retries.rule, key.protocol) {
                     (None, PoolProtocol::Http1) => self.send_http1(&attempt, head, body.start()).await,
                     // Boxed, as is connecting, to keep the future of the common case small.
-                    (timeout, _) => {
-                        pin_in_place(|| self.send_within(timeout, &attempt, head, body.start())).await
+                    (rule, _) => {
+                        pin_in_place(|| self.send_within(rule, started, &attempt, head, body.start())).await
                     }
                 };
                 let failure = match &outcome {
                     Ok(response) => {
-                        choice.answered();
+                        choice.answered(response, key.protocol, client_fields);
                         if let Some(binding) = &binding {
                             binding.answered(response);
                         }
@@ -235,7 +237,10 @@ impl Upstream {
                         }
                         Failure::Status(response.status())
                     }
-                    Err(error) => Failure::Error(error),
+                    Err(error) => {
+                        choice.broke(error, client_fields);
+                        Failure::Error(error)
+                    }
                 };
                 let elapsed = self.deadlines.now().since(started);
                 let Some(delay) = retries.plan(failure, &parts.method, cluster, &mut tried, elapsed) else {
@@ -312,9 +317,11 @@ impl Upstream {
         pools
     }
 
+    /// `started` is the start of the first attempt. The caller of [`Self::forward`] enforces the request timeout.
     async fn send_within<B: UploadBody>(
         &self,
-        timeout: Option<Duration>,
+        rule: Option<&AttemptRules>,
+        started: Tick,
         attempt: &Attempt<'_>,
         head: OutgoingHead<'_>,
         body: AttemptBody<B>,
@@ -325,8 +332,15 @@ impl Upstream {
                 PoolProtocol::Http2 => self.send_http2(attempt, head, body).await,
             }
         });
-        let Some(timeout) = timeout else { return sent.await };
-        self.deadlines.timeout(timeout, sent).await.unwrap_or_else(|_| Err(FailureReason::ReadTimeout.into()))
+        let Some(rule) = rule else { return sent.await };
+        let (choice, client, deadlines) = (attempt.choice, head.client_fields, &self.deadlines);
+        let overdue = RequestTimeout { choice, client, deadlines, started, timeout: rule.request_timeout };
+        let outcome = match rule.backend_timeout {
+            Some(timeout) => deadlines.timeout(timeout, sent).await,
+            None => Ok(sent.await),
+        };
+        overdue.disarm();
+        outcome.unwrap_or_else(|_| Err(FailureReason::ReadTimeout.into()))
     }
 
     async fn send_http1<B: UploadBody>(

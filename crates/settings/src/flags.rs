@@ -62,6 +62,7 @@ pub const FLAGS: &[&str] = &[
     "default-backend-service",
     "default-ssl-certificate",
     "enable-ssl-passthrough",
+    "enable-topology-aware-routing",
     "exclude-socket-metrics",
     "ssl-session-ticket-secret",
     "update-status",

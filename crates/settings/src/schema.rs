@@ -854,6 +854,17 @@ settings! {
     /// Load balancing algorithm: `round_robin`, `ewma` (lowest response time) or `least_conn` (fewest open requests).
     load_balance: LoadBalance = LoadBalance::RoundRobin,
         Dynamic, None, "ewma";
+    /// [Ejects](backends.md#ejection) endpoints that time out or respond with 502 to 504 while their peers succeed,
+    /// unless a Service sets the annotation.
+    eject_endpoints: bool = true,
+        Dynamic, None, "false";
+    /// Prefers the endpoints that EndpointSlices assign to the [zone](backends.md#zones) of this replica.
+    enable_topology_aware_routing: bool = false,
+        Dynamic, None, "true";
+    /// Zone of this replica, for `enable-topology-aware-routing`. Default: the label `topology.kubernetes.io/zone` of
+    /// its pod or Node.
+    zone: Option<String> = None,
+        Dynamic, None, "eu-west-1a";
     /// Conditions for another attempt at a different endpoint, as in nginx: `error`, `timeout` (while connecting),
     /// `http_500`, `http_502`, `http_503`, `http_504`, `http_403`, `http_404`, `http_429`, `non_idempotent` or `off`.
     /// A request is not repeated after more than 64 KiB of its body were read.

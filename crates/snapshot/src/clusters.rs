@@ -1,5 +1,8 @@
 //! Backends: the endpoints of each Service port that a route forwards to.
 
+pub mod balancing;
+pub mod outcomes;
+
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,6 +15,7 @@ use portcullis_base::counter::Counter;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_base::shared_map::SharedMap;
 
+use self::balancing::Balancing;
 use super::endpoint_health::{EndpointHealth, Failure, HealthCheck, Moment, SavedHealth};
 use super::endpoint_host::EndpointHost;
 
@@ -76,9 +80,11 @@ impl ClusterMap {
         let (known, now): (HashMap<_, _>, _) = (known.iter().copied().collect(), Moment::now());
         for cluster in self.0.values().filter(|_| !known.is_empty()) {
             for (id, health) in cluster.ids().iter().zip(&cluster.health) {
-                if let Some(known) = known.get(id) {
-                    health.restore_state(*known, age, cluster.check.is_some(), now);
+                let Some(known) = known.get(id) else { continue };
+                if let Some(ejection) = known.ejection.filter(|_| cluster.may_eject()) {
+                    health.ejection.restore_state(ejection, age, now);
                 }
+                health.restore_state(*known, age, cluster.check.is_some(), now);
             }
         }
     }
@@ -98,6 +104,9 @@ pub struct Cluster {
     health: Box<[Arc<EndpointHealth>]>,
     /// Number of transitions from healthy to unhealthy.
     pub failures: Arc<Counter>,
+    /// Number of attempts at endpoints for other zones, while hints are followed.
+    pub cross_zone: Arc<Counter>,
+    pub balancing: Balancing,
     /// `None` without active health checks.
     pub check: Option<Arc<HealthCheck>>,
     tag: OnceLock<u32>,
@@ -112,24 +121,25 @@ impl Cluster {
     ) -> Self {
         let endpoints = endpoints.into();
         let health = endpoints.iter().map(|_| Arc::default()).collect();
-        Self::with_health(key, endpoints, health, unavailable, Arc::default())
+        Self::with_health(key, endpoints, health, unavailable)
     }
 
-    /// Replaces the endpoints. Those that remain keep their health.
+    /// Replaces the endpoints and resets the options. Endpoints that remain keep their health.
     #[must_use]
     pub fn with_endpoints(&self, endpoints: Vec<Endpoint>, unavailable: Option<&'static str>) -> Self {
         let keep = |endpoint| match self.endpoints.binary_search_by(|known| (**known).cmp(&endpoint)) {
             Ok(at) => (self.endpoints[at].clone(), self.health[at].clone()),
+            Err(_) if self.balancing.slow_start.is_some() => {
+                (Arc::new(endpoint), Arc::new(EndpointHealth::starting_slowly()))
+            }
             Err(_) => (Arc::new(endpoint), Arc::default()),
         };
         let (endpoints, health): (Vec<_>, Vec<_>) = endpoints.into_iter().map(keep).unzip();
-        Self::with_health(
-            self.key.clone(),
-            endpoints.into(),
-            health.into(),
-            unavailable,
-            self.failures.clone(),
-        )
+        Self {
+            failures: self.failures.clone(),
+            cross_zone: self.cross_zone.clone(),
+            ..Self::with_health(self.key.clone(), endpoints.into(), health.into(), unavailable)
+        }
     }
 
     fn with_health(
@@ -137,7 +147,6 @@ impl Cluster {
         endpoints: Box<[Arc<Endpoint>]>,
         health: Box<[Arc<EndpointHealth>]>,
         unavailable: Option<&'static str>,
-        failures: Arc<Counter>,
     ) -> Self {
         Self {
             key,
@@ -145,11 +154,27 @@ impl Cluster {
             unavailable,
             ids: OnceLock::new(),
             health,
-            failures,
+            failures: Arc::default(),
+            cross_zone: Arc::default(),
+            balancing: Balancing::default(),
             check: None,
             tag: OnceLock::new(),
             next: AtomicUsize::new(0),
         }
+    }
+
+    /// Ejected endpoints beyond the limit return with a new health, so that earlier snapshots stay unchanged. So do
+    /// suspects if nothing can be ejected, because no outcome would clear them.
+    #[must_use]
+    pub fn with_balancing(mut self, balancing: Balancing) -> Self {
+        self.balancing = balancing;
+        let limit = self.max_ejected();
+        let is_affected = |health: &&mut Arc<EndpointHealth>| match limit {
+            0 => !health.ejection.is_clear(),
+            _ => health.ejection.is_ejected(),
+        };
+        self.health.iter_mut().filter(is_affected).skip(limit).for_each(|health| *health = Arc::default());
+        self
     }
 
     #[must_use]
@@ -172,12 +197,18 @@ impl Cluster {
     }
 
     /// Index of the next endpoint (round robin over all workers).
+    #[inline]
     pub fn pick(&self) -> Option<usize> {
         if self.endpoints.len() <= 1 {
             return self.endpoints.first().map(|_| 0);
         }
-        let turn = self.next.fetch_add(1, Ordering::Relaxed);
-        Some(turn % self.endpoints.len())
+        Some(self.turn() % self.endpoints.len())
+    }
+
+    /// Advances the round robin.
+    #[inline]
+    pub fn turn(&self) -> usize {
+        self.next.fetch_add(1, Ordering::Relaxed)
     }
 
     pub fn health(&self, at: usize) -> Option<&Arc<EndpointHealth>> {
@@ -187,6 +218,19 @@ impl Cluster {
     pub fn failing(&self) -> impl Iterator<Item = (&Endpoint, Failure)> {
         let all = self.endpoints.iter().zip(&self.health);
         all.filter_map(|(endpoint, health)| Some((&**endpoint, health.failure()?)))
+    }
+
+    /// Positions of the endpoints in slow start.
+    pub fn starting(&self) -> impl Iterator<Item = usize> {
+        let (duration, now) = (self.balancing.slow_start, Moment::now());
+        let all = self.health.iter().enumerate();
+        all.filter(move |(_, health)| health.start.share(duration, now) < 1.0).map(|(at, _)| at)
+    }
+
+    /// Whether hints are followed, but no endpoint for the zone is healthy.
+    pub fn has_lost_zone(&self) -> bool {
+        let is_healthy = |at: &usize| self.health(*at).is_some_and(|health| health.is_healthy());
+        self.balancing.local().is_some_and(|local| !local.iter().any(is_healthy))
     }
 
     /// Whether any endpoint is healthy or due for a retry.

@@ -2,7 +2,8 @@
 //!
 //! After a failed connection, an endpoint is skipped for [`FIRST_PAUSE`], then twice as long each time, up to
 //! [`MAX_PAUSE`]. After each pause, a single request tries it. After a failed health check, it is skipped until a
-//! check succeeds. If all endpoints are unhealthy, none is skipped.
+//! check succeeds. An endpoint that is [ejected](super::endpoint_ejection) is unhealthy too. If all endpoints are
+//! unhealthy, none is skipped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -11,19 +12,23 @@ use std::time::Duration;
 use http::uri::PathAndQuery;
 use serde::{Deserialize, Serialize};
 
+use super::endpoint_ejection::{Ejection, SavedEjection};
 use super::endpoint_load::EndpointLoad;
 pub use super::moment::Moment;
+use super::slow_start::SlowStart;
 
 pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
 pub const MAX_PAUSE: Duration = Duration::from_secs(80);
 
-/// Lock-free; a healthy endpoint costs readers one atomic load.
+/// Lock-free.
 #[derive(Debug, Default)]
 pub struct EndpointHealth {
-    /// The bits of a [`State`]; 0 while healthy.
+    /// The bits of a [`State`]; 0 while connections and health checks succeed.
     state: AtomicU64,
     /// When it became unhealthy, in seconds since the Unix epoch.
     since: AtomicI64,
+    pub ejection: Ejection,
+    pub start: SlowStart,
     pub load: Arc<EndpointLoad>,
 }
 
@@ -46,6 +51,7 @@ pub struct Failure {
 pub enum FailureKind {
     Connect,
     Check,
+    Ejected,
 }
 
 impl FailureKind {
@@ -54,6 +60,7 @@ impl FailureKind {
         match self {
             Self::Connect => "connect",
             Self::Check => "health_check",
+            Self::Ejected => "ejected",
         }
     }
 }
@@ -68,6 +75,8 @@ pub struct SavedHealth {
     pause: u64,
     /// In seconds since the Unix epoch.
     since: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ejection: Option<SavedEjection>,
 }
 
 /// Permission to use an endpoint. Only the state from which it was granted can be changed by its failure.
@@ -122,20 +131,29 @@ fn pause(failures: u8) -> Duration {
 }
 
 impl EndpointHealth {
+    pub(super) fn starting_slowly() -> Self {
+        Self { start: SlowStart::pending(), ..Self::default() }
+    }
+
     pub fn is_healthy(&self) -> bool {
+        self.state.load(Ordering::Relaxed) == State::HEALTHY && !self.ejection.is_ejected()
+    }
+
+    /// Healthy, no suspect and not in slow start: it takes each request for which it is selected.
+    #[inline]
+    pub fn is_ordinary(&self) -> bool {
         self.state.load(Ordering::Relaxed) == State::HEALTHY
+            && self.ejection.is_trusted()
+            && self.start.has_ended()
     }
 
     /// Healthy, or due for a retry.
     pub fn is_usable(&self, now: Moment) -> bool {
-        match self.state.load(Ordering::Relaxed) {
-            State::HEALTHY => true,
-            bits => State::unpack(bits).is_due(now),
-        }
+        State::unpack(self.state.load(Ordering::Relaxed)).is_due(now) && self.ejection.is_usable(now)
     }
 
-    /// Like [`is_usable`](Self::is_usable), but grants only one retry after each pause. The caller must then use the
-    /// endpoint.
+    /// Permission to connect, of which an unreachable endpoint grants one after each pause. The caller must then use
+    /// the endpoint.
     pub fn claim(&self, now: Moment) -> Option<Trial> {
         let bits = self.state.load(Ordering::Relaxed);
         if bits == State::HEALTHY {
@@ -186,7 +204,12 @@ impl EndpointHealth {
     pub fn failure(&self) -> Option<Failure> {
         let bits = self.state.load(Ordering::Relaxed);
         let kind = if bits & State::CHECK == 0 { FailureKind::Connect } else { FailureKind::Check };
-        (bits != State::HEALTHY).then(|| Failure { kind, since: self.since.load(Ordering::Relaxed) })
+        match bits {
+            State::HEALTHY => {
+                self.ejection.since().map(|since| Failure { kind: FailureKind::Ejected, since })
+            }
+            _ => Some(Failure { kind, since: self.since.load(Ordering::Relaxed) }),
+        }
     }
 
     /// State for the next generation; `None` while healthy.
@@ -194,11 +217,12 @@ impl EndpointHealth {
         let bits = self.state.load(Ordering::Relaxed);
         let State { check_failed, failures, retry_at } = State::unpack(bits);
         let (pause, since) = (retry_at.0.saturating_sub(now.0), self.since.load(Ordering::Relaxed));
-        (bits != State::HEALTHY).then_some(SavedHealth { check_failed, failures, pause, since })
+        let ejection = self.ejection.save_state(now);
+        (!self.is_healthy()).then_some(SavedHealth { check_failed, failures, pause, since, ejection })
     }
 
-    /// Restores the state that the previous generation exported `age` ago. A failed health check is dropped unless
-    /// `is_checked`, because no later check could clear it.
+    /// Restores the state that the previous generation exported `age` ago, except an ejection. A failed health check
+    /// is dropped unless `is_checked`, because no later check could clear it.
     pub fn restore_state(&self, known: SavedHealth, age: Duration, is_checked: bool, now: Moment) {
         let pause = Duration::from_millis(known.pause).min(MAX_PAUSE).saturating_sub(age);
         let state = State {

@@ -69,6 +69,10 @@ impl MeshServices {
     pub fn port(&self, service: &ObjectName, number: u16) -> Option<&MeshPort> {
         self.by_name.get(service)?.ports.iter().find(|port| port.number == number)
     }
+
+    pub fn clusters(&self) -> impl Iterator<Item = &Arc<Cluster>> {
+        self.by_name.values().flat_map(|service| &service.ports).map(|port| &port.cluster)
+    }
 }
 
 impl Waypoint {

@@ -19,6 +19,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod watch;
+mod zone;
 
 use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
@@ -40,6 +41,7 @@ pub use config_map::{cached_config_map, read_config_map};
 pub use references::restricting;
 use target::WatchTarget;
 use watch::TargetWatch;
+pub use zone::{ZoneError, read_zone};
 
 /// The API resource of a kind.
 #[derive(Debug)]

@@ -8,6 +8,7 @@ mod access;
 mod api_keys;
 mod backend_tls;
 mod backends;
+mod balancing;
 mod canary;
 mod client_certificates;
 mod cors;
@@ -25,6 +26,7 @@ mod redirects;
 mod replacements;
 mod rewrites;
 mod row;
+mod service_row;
 mod sessions;
 mod snippets;
 mod stated;
@@ -42,12 +44,14 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::snippets::places::Place;
 
+pub use balancing::balancing;
 pub use documentation::documentation;
 pub(crate) use external_auth::identity_field;
 pub use external_auth::{global_login, service_of_url};
 pub use health_check::{health_check, health_check_of_grpc};
 pub use options::{AnnotationOptions, NGINX_PREFIX};
 pub use row::Annotation;
+use service_row::ServiceAnnotation;
 pub(crate) use snippets::{ForeignVariables, foreign_variables};
 pub use stated::Stated;
 pub use without_effect::{Treatment, WITHOUT_EFFECT};
@@ -96,6 +100,10 @@ pub const TOPICS: [Topic; 20] = [
 
 pub fn rows() -> impl Iterator<Item = &'static Annotation> {
     TOPICS.iter().flat_map(|(_, rows)| *rows)
+}
+
+fn service_rows() -> impl Iterator<Item = &'static ServiceAnnotation> {
+    health_check::ROWS.iter().chain(&balancing::ROWS)
 }
 
 #[derive(Clone, Copy)]
@@ -282,7 +290,8 @@ impl<'a> Given<'a> {
                 "unknown annotation {prefix}/{ISSUE_CERTIFICATE}: did you mean {OWN_PREFIX}/{ISSUE_CERTIFICATE}?"
             );
         }
-        health_check::misplaced(self.name).unwrap_or_else(|| unknown(self.name, self.gets_suggestion))
+        let of_service = service_rows().find(|row| row.name == self.name);
+        of_service.map_or_else(|| unknown(self.name, self.gets_suggestion), ServiceAnnotation::misplaced)
     }
 }
 

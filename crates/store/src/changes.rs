@@ -44,6 +44,8 @@ pub struct Changes {
     pub routes_of_files: HashSet<(Kind, ObjectName)>,
     /// Objects of other kinds than Ingresses and routes that are refused, or no longer are.
     pub refusals: HashSet<(Kind, ObjectName)>,
+    /// The zone of the Node changed. `all_hosts` is then set too.
+    pub zone: bool,
     /// TCP or UDP services were added, removed or changed.
     pub streams: bool,
     /// Fingerprints of leaf certificates whose status from OCSP, CRL or ARI changed.

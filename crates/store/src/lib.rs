@@ -102,6 +102,7 @@ pub struct Store {
     annotation_options: AnnotationOptions,
     /// From the settings.
     backends_of_settings: Vec<ClusterKey>,
+    zone_of_node: Option<Arc<str>>,
     /// ConfigMaps with header fields for all routes, from the settings.
     header_maps: [Option<ObjectName>; 2],
     streams: Streams,
@@ -160,6 +161,16 @@ impl Store {
     /// Tracks changes of these backends even if no route refers to them.
     pub fn set_backends_of_settings(&mut self, backends: Vec<ClusterKey>) {
         self.backends_of_settings = backends;
+    }
+
+    /// The zone in which this replica runs, according to the API server.
+    pub fn zone_of_node(&self) -> Option<&Arc<str>> {
+        self.zone_of_node.as_ref()
+    }
+
+    pub fn set_zone_of_node(&mut self, zone: Arc<str>) {
+        self.zone_of_node = Some(zone);
+        (self.changes.zone, self.changes.all_hosts) = (true, true);
     }
 
     /// Changes of these ConfigMaps affect all routes.

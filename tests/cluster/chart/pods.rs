@@ -41,6 +41,19 @@ fn templates_in_values_are_expanded() {
 
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
+fn a_gateway_for_one_namespace_reads_nodes_only_for_its_zone() {
+    for enabled in [false, true] {
+        let controller = json!({
+            "scope": {"enabled": true}, "admissionWebhooks": {"enabled": true}, "enableTopologyAwareRouting": enabled,
+        });
+        let role = object(&json!({"controller": controller}), "ClusterRole", "portcullis-cluster");
+        assert_eq!(role["rules"].to_string().contains("nodes"), enabled);
+        assert_eq!(pod(controller).to_string().contains("--enable-topology-aware-routing"), enabled);
+    }
+}
+
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn hooks_apply_as_far_as_the_image_can_run_them() {
     let sleep = |seconds: u32| json!({"sleep": {"seconds": seconds}});
     let exec = |command: &[&str]| json!({"exec": {"command": command}});

@@ -9,7 +9,6 @@ controller:
   electionTTL: ""
   enableAnnotationValidations: ""
   enableMimalloc: ""
-  enableTopologyAwareRouting: endpoints of all zones get requests
   extraModules: there are no modules of nginx
   healthCheckHost: ""
   healthCheckPath: ""

@@ -106,6 +106,9 @@ spec:
         {{- if $controller.reportNodeInternalIp }}
         - --report-node-internal-ip-address
         {{- end }}
+        {{- if $controller.enableTopologyAwareRouting }}
+        - --enable-topology-aware-routing
+        {{- end }}
         {{- if $controller.ingressClassByName }}
         - --ingress-class-by-name
         {{- end }}

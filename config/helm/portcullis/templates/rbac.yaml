@@ -38,7 +38,7 @@ subjects:
 {{- /* A RoleBinding does not cover cluster-scoped resources. */}}
 {{- $cluster := list }}
 {{- if .Values.controller.admissionWebhooks.enabled }}{{ $cluster = append $cluster "validatingwebhookconfigurations" }}{{ end }}
-{{- if not .Values.controller.publishService.enabled }}{{ $cluster = append $cluster "nodes" }}{{ end }}
+{{- if or (not .Values.controller.publishService.enabled) .Values.controller.enableTopologyAwareRouting }}{{ $cluster = append $cluster "nodes" }}{{ end }}
 {{- if $cluster }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -9,6 +9,7 @@ use portcullis_certs::map::Certificate;
 use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
 use portcullis_snapshot::auth_filter::AuthService;
 use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::clusters::balancing::ZoneHints;
 use portcullis_snapshot::endpoint_health::FailureKind;
 use portcullis_snapshot::gateways::Listener;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
@@ -369,12 +370,13 @@ impl<'a> Steps<'a> {
         if is_denied {
             return Some(StatusCode::FORBIDDEN);
         }
-        let Some(problem) = self.checks.unhealthy(cluster) else {
-            let text = format!("The backend has {}.", plural(cluster.endpoints.len(), "ready endpoint"));
+        let problem = self.checks.unhealthy(cluster);
+        let ready = format!("The backend has {}.", plural(cluster.endpoints.len(), "ready endpoint"));
+        let ready = problem.is_none().then_some(ready);
+        self.add_problem(Stage::Backend, problem);
+        for text in [ready, describe_zones(cluster), describe_slow_start(cluster)].into_iter().flatten() {
             self.add_about(Stage::Backend, text, Some(format!("Service {}", cluster.key)));
-            return None;
-        };
-        self.add_problem(Stage::Backend, Some(problem));
+        }
         let unreachable = cluster.failing().filter(|(_, failure)| failure.kind == FailureKind::Connect);
         (unreachable.count() == cluster.endpoints.len()).then_some(StatusCode::BAD_GATEWAY)
     }
@@ -396,6 +398,29 @@ impl<'a> Steps<'a> {
             repair: Some(problem.repair),
         }));
     }
+}
+
+fn describe_zones(cluster: &Cluster) -> Option<String> {
+    let ignored = |why: &str| format!("Zone hints are ignored: {why}.");
+    Some(match cluster.balancing.hints.as_ref()? {
+        ZoneHints::Followed { zone, .. } if cluster.has_lost_zone() => {
+            ignored(&format!("no endpoint for zone {zone} is healthy"))
+        }
+        ZoneHints::Followed { zone, local } => {
+            let local = plural(local.len(), "endpoint");
+            format!("Requests without a session or hash prefer the {local} for zone {zone}.")
+        }
+        ZoneHints::NoneFor { zone } => ignored(&format!("no ready endpoint is for zone {zone}")),
+        ZoneHints::Incomplete => ignored("a ready endpoint has none"),
+        ZoneHints::UnknownZone => ignored("the zone of this replica is unknown"),
+    })
+}
+
+fn describe_slow_start(cluster: &Cluster) -> Option<String> {
+    let (seconds, starting) = (cluster.balancing.slow_start?.as_secs(), cluster.starting().count());
+    Some(format!(
+        "New endpoints reach their full share of requests in {seconds} s. In slow start: {starting}."
+    ))
 }
 
 fn describe_login(login: &OidcLogin) -> String {

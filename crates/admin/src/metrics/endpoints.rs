@@ -1,46 +1,58 @@
-//! Metrics of unhealthy endpoints. Healthy endpoints have no series.
+//! Metrics of unhealthy endpoints, slow start and zones. Other backends have no series.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::clusters::balancing::ZoneHints;
 
 use super::exposition::Exposition;
-use super::families::{Family, MetricType};
+use super::families;
 
-static UNHEALTHY: Family = Family {
-    name: "portcullis_endpoint_unhealthy",
-    kind: MetricType::Gauge,
-    labels: &["namespace", "service", "endpoint", "reason"],
-    help: "1 for each unhealthy endpoint, which is skipped while a healthy one exists. Reasons: connect (the connection fails) and health_check.",
-};
-
-static FAILURES: Family = Family {
-    name: "portcullis_endpoint_failures_total",
-    kind: MetricType::Counter,
-    labels: &["namespace", "service"],
-    help: "How often an endpoint of a Service became unhealthy.",
-};
+fn state_of_hints(cluster: &Cluster) -> Option<&'static str> {
+    Some(match cluster.balancing.hints.as_ref()? {
+        ZoneHints::Followed { .. } if cluster.has_lost_zone() => "no_healthy_endpoint",
+        ZoneHints::Followed { .. } => "followed",
+        ZoneHints::NoneFor { .. } => "none_for_zone",
+        ZoneHints::Incomplete => "incomplete",
+        ZoneHints::UnknownZone => "unknown_zone",
+    })
+}
 
 pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
     // Several ports or names of one Service can have the same endpoints.
-    let mut unhealthy = BTreeMap::new();
-    let mut failures: BTreeMap<_, u64> = BTreeMap::new();
-    for cluster in snapshot.clusters.0.values() {
+    let (mut unhealthy, mut starting, mut hints) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut failures, mut cross_zone) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
+    for cluster in snapshot.clusters.0.values().chain(snapshot.mesh_services.clusters()) {
         let service = &cluster.key.service;
         for (endpoint, failure) in cluster.failing() {
             unhealthy.insert((service, endpoint.to_string()), failure.kind.name());
         }
-        let count = cluster.failures.get();
-        if count > 0 {
-            *failures.entry(service).or_default() += count;
+        let new = cluster.starting().filter_map(|at| cluster.endpoints.get(at));
+        starting.extend(new.map(|endpoint| (service, endpoint.to_string())));
+        hints.extend(state_of_hints(cluster).map(|state| (service, state)));
+        for (sums, counter) in [(&mut failures, &cluster.failures), (&mut cross_zone, &cluster.cross_zone)] {
+            if counter.get() > 0 {
+                *sums.entry(service).or_default() += counter.get();
+            }
         }
     }
-    let mut family = out.family(&UNHEALTHY);
+    let mut family = out.family(&families::ENDPOINT_UNHEALTHY);
     for ((service, endpoint), reason) in &unhealthy {
         family.add(&[&service.namespace, &service.name, endpoint, reason], 1);
     }
-    let mut family = out.family(&FAILURES);
-    for (service, count) in failures {
-        family.add(&[&service.namespace, &service.name], count);
+    let mut family = out.family(&families::ENDPOINT_STARTING);
+    for (service, endpoint) in &starting {
+        family.add(&[&service.namespace, &service.name, endpoint], 1);
+    }
+    let mut family = out.family(&families::ZONE_HINTS);
+    for (service, state) in hints {
+        family.add(&[&service.namespace, &service.name, state], 1);
+    }
+    for (family, sums) in [(&families::ENDPOINT_FAILURES, failures), (&families::CROSS_ZONE, cross_zone)] {
+        let mut family = out.family(family);
+        for (service, count) in sums {
+            family.add(&[&service.namespace, &service.name], count);
+        }
     }
 }

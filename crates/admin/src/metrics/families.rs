@@ -109,6 +109,16 @@ families! {
         "Backends of all routes.";
     ENDPOINTS: Gauge "portcullis_endpoints" []
         "Endpoints of all backends.";
+    ENDPOINT_UNHEALTHY: Gauge "portcullis_endpoint_unhealthy" ["namespace", "service", "endpoint", "reason"]
+        "1 for each unhealthy endpoint, which is skipped while a healthy one exists. Reasons: connect (the connection fails), health_check and ejected.";
+    ENDPOINT_FAILURES: Counter "portcullis_endpoint_failures_total" ["namespace", "service"]
+        "How often an endpoint of a Service became unhealthy.";
+    ENDPOINT_STARTING: Gauge "portcullis_endpoint_starting" ["namespace", "service", "endpoint"]
+        "1 for each endpoint in slow start.";
+    ZONE_HINTS: Gauge "portcullis_zone_hints" ["namespace", "service", "state"]
+        "1 for each Service with zone hints. States: followed, or why all zones get requests: no_healthy_endpoint, none_for_zone, incomplete and unknown_zone.";
+    CROSS_ZONE: Counter "portcullis_cross_zone_attempts_total" ["namespace", "service"]
+        "Requests and connections to endpoints for other zones, although the Service has endpoints for this one.";
     CERTIFICATE_ERRORS: Gauge "portcullis_certificate_errors" ["namespace", "secret_name", "reason"]
         "1 for each error of a Secret, such as an invalid or expired certificate. The last good certificate may still be in use.";
     CERTIFICATES: Gauge "portcullis_certificates" ["state"]

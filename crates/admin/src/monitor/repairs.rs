@@ -92,6 +92,11 @@ impl Repairs<'_> {
         Repair { text: format!("Start the backend at {endpoint}, or correct its port. To check it"), code }
     }
 
+    pub fn ejected(self, service: &ObjectName, endpoint: &Endpoint) -> Repair {
+        let text = format!("Read the log of the backend at {endpoint}, or restart it. To check it");
+        Repair { text, ..self.backend(service, endpoint) }
+    }
+
     /// `action` is the start of a sentence, such as `Correct the backend`.
     pub fn edit(self, object: &ObjectRef, action: &str) -> Repair {
         let (namespace, name) = (quote(&object.namespace), quote(&object.name));

@@ -123,7 +123,7 @@ interface Route {
 
 interface Address {
   address: string;
-  state: "ready" | "not_ready" | "unreachable" | "unhealthy" | "denied";
+  state: "ready" | "starting" | "other_zone" | "not_ready" | "unreachable" | "unhealthy" | "ejected" | "denied";
   since: Time | null;
 }
 

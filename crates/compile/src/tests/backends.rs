@@ -1,6 +1,8 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::balancing::{Balancing, ZoneHints};
 use portcullis_snapshot::hosts::RouteAction;
 use portcullis_store::Event;
 use portcullis_store::objects::{
@@ -249,6 +251,73 @@ fn unchanged_endpoints_keep_their_health() {
     // Requests that are still served by the cluster from before change the same health.
     assert!(before.health(1).unwrap().check_passed());
     assert_eq!((failing(&world), cluster(&world).failures.get()), (vec![], 1));
+}
+
+fn balancing(world: &World) -> Balancing {
+    world.compiled.snapshot.clusters.0.values().next().unwrap().balancing.clone()
+}
+
+#[test]
+fn zone_hints_are_followed_if_all_ready_endpoints_have_some() {
+    // The state of each endpoint, and its zones.
+    let hinted = |endpoints: &[(&str, &[&str])]| {
+        let endpoints = endpoints.iter().zip(1..).map(|((state, zones), host)| {
+            let mut listed = endpoint(&format!("10.0.0.{host}"), *state == "ready", true, *state == "ends");
+            listed.zones = zones.iter().map(ToString::to_string).collect();
+            listed
+        });
+        Object::EndpointSlice(EndpointSlice { endpoints: endpoints.collect(), ..slice("web-1", "web", &[]) })
+    };
+    let followed =
+        |zone: &str, local: &[usize]| Some(ZoneHints::Followed { zone: zone.into(), local: local.into() });
+    let both = hinted(&[("ready", &["a"]), ("ready", &["b"])]);
+    let mut world = world_of(number(80), [Object::Service(service("web")), both]);
+    assert_eq!(balancing(&world).hints, None);
+    let enabled = Settings { enable_topology_aware_routing: true, ..Settings::default() };
+    world.set(enabled.clone());
+    assert_eq!(balancing(&world).hints, Some(ZoneHints::UnknownZone));
+    world.store.set_zone_of_node("b".into());
+    world.compile();
+    assert_eq!(balancing(&world).hints, followed("b", &[1]));
+    world.set(Settings { zone: Some("a".into()), ..enabled });
+    for (slice, expected) in [
+        (hinted(&[("ready", &["a"]), ("ready", &["b"]), ("ready", &["c", "a"])]), followed("a", &[0, 2])),
+        (hinted(&[("starts", &[]), ("ready", &["b"]), ("ready", &["a"])]), followed("a", &[1])),
+        (hinted(&[("ready", &["a"]), ("ready", &[])]), Some(ZoneHints::Incomplete)),
+        (hinted(&[("starts", &["a"]), ("ready", &["b"])]), Some(ZoneHints::NoneFor { zone: "a".into() })),
+        (hinted(&[("ends", &["a"]), ("ends", &["b"])]), None),
+        (hinted(&[("ready", &[]), ("ready", &[])]), None),
+    ] {
+        world.apply([slice]);
+        assert_eq!(balancing(&world).hints, expected);
+    }
+}
+
+#[test]
+fn annotations_of_a_service_configure_ejection_and_slow_start() {
+    let annotated = |ejects: &str, slow_start: &str| {
+        let mut service = service("web");
+        let annotations =
+            [("portcullis.dev/eject-endpoints", ejects), ("portcullis.dev/slow-start", slow_start)];
+        service.metadata.annotations.extend(annotations.map(|(key, value)| (key.into(), value.into())));
+        Object::Service(service)
+    };
+    let slice = |addresses: &[&str]| Object::EndpointSlice(slice("web-1", "web", addresses));
+    let starting = |world: &World| -> Vec<_> {
+        world.compiled.snapshot.clusters.0.values().flat_map(|cluster| cluster.starting()).collect()
+    };
+    let mut world = world_of(number(80), [annotated("false", "30"), slice(&["10.0.0.2"])]);
+    assert_eq!(
+        balancing(&world),
+        Balancing { slow_start: Some(Duration::from_secs(30)), ..Balancing::default() }
+    );
+    world.apply([slice(&["10.0.0.1", "10.0.0.2"])]);
+    assert_eq!((starting(&world), world.reasons().len()), (vec![0], 0));
+    world.apply([annotated("no", "30s")]);
+    assert_eq!(balancing(&world), Balancing { ejects: true, ..Balancing::default() });
+    assert_eq!((starting(&world), world.reasons().len()), (vec![], 2));
+    world.set(Settings { eject_endpoints: false, ..Settings::default() });
+    assert!(!balancing(&world).ejects);
 }
 
 #[test]

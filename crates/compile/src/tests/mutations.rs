@@ -288,6 +288,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("EndpointPort.app_protocol", "an annotation sets the backend protocol"),
     ("SliceEndpoint.serving", "only used if no endpoint is ready; tested with backends"),
     ("SliceEndpoint.terminating", "only used if no endpoint is ready; tested with backends"),
+    ("SliceEndpoint.zones", "only used if a setting enables it; tested with backends"),
     ("Pod.listed", "no API server has it; it is tested with ready policies"),
     ("Service.external", "only used for publish-service; tested with subrequests"),
     ("Pod.uid", "only used by the CA"),
@@ -321,7 +322,7 @@ fn fields() -> BTreeSet<&'static str> {
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }
-        SliceEndpoint { addresses, ready, serving, terminating }
+        SliceEndpoint { addresses, ready, serving, terminating, zones }
         Pod { metadata, addresses, service_account, uid, node, failed, host_network, hbone, listed }
         ReadyPolicy { metadata, policy, refused }
         PeerAuthentication { metadata, selector, mode, ports, refused }

@@ -134,5 +134,11 @@ pub fn slice(name: &str, service: &str, addresses: &[&str]) -> EndpointSlice {
 }
 
 pub fn endpoint(address: &str, ready: bool, serving: bool, terminating: bool) -> SliceEndpoint {
-    SliceEndpoint { addresses: vec![address.parse().unwrap()], ready, serving, terminating }
+    SliceEndpoint {
+        addresses: vec![address.parse().unwrap()],
+        ready,
+        serving,
+        terminating,
+        zones: Vec::new(),
+    }
 }

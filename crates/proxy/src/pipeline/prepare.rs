@@ -1,7 +1,7 @@
 //! Stage `prepare`: selects the backend of an admitted request and turns it into the request for that backend.
 
 pub mod affinity;
-mod balancing;
+pub mod balancing;
 mod canary;
 pub mod destination;
 mod mirror;

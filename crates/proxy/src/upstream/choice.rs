@@ -1,7 +1,12 @@
-//! Selects endpoints and tracks which ones are unreachable.
+//! Selects endpoints and tracks which ones are unreachable or fail.
 //!
 //! All workers share the health of endpoints (`snapshot::endpoint_health`). For a healthy endpoint, checking it costs
-//! one relaxed load.
+//! a few relaxed loads.
+
+pub mod outcome;
+mod selection;
+#[cfg(test)]
+mod simulation;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,6 +14,7 @@ use std::time::{Duration, Instant};
 use portcullis_base::clock;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::endpoint_ejection::Role;
 use portcullis_snapshot::endpoint_health::{EndpointHealth, Moment, Trial};
 use portcullis_telemetry::route_stats::RouteStats;
 
@@ -28,6 +34,11 @@ pub trait Preference {
     fn is_sticky(&self) -> bool {
         true
     }
+
+    /// Whether earlier requests have determined the endpoint. Not so for the first request of a session.
+    fn is_pinned(&self, _: &Cluster) -> bool {
+        self.is_sticky()
+    }
 }
 
 pub struct Choice<'a> {
@@ -35,6 +46,7 @@ pub struct Choice<'a> {
     cluster: &'a Cluster,
     at: usize,
     trial: Trial,
+    role: Role,
     /// Records the time to connect.
     pub stats: Option<&'a RouteStats>,
 }
@@ -64,6 +76,7 @@ pub struct Attempts {
     pub rule_retries: u32,
     /// Attempts that ended with a graceful GOAWAY, which are not among the `tries`.
     pub handovers: u32,
+    is_relayed: bool,
 }
 
 /// Where the last attempt allows the next one to go.
@@ -95,8 +108,9 @@ impl<'a> Choice<'a> {
         &self.cluster.key.service.namespace
     }
 
-    /// Call this after a response, because the connection may be older than the last failure.
-    pub fn answered(&self) {
+    /// A response counts as a connection, because its connection may be older than the last failure.
+    #[inline]
+    fn reached(&self) {
         if self.trial != Trial::HEALTHY {
             self.connected();
         }
@@ -145,62 +159,9 @@ impl Drop for Dial<'_> {
 }
 
 impl Attempts {
-    /// Returns the preferred endpoint or the next one by round robin. Skips endpoints that were tried or are
-    /// unhealthy.
-    pub fn next<'a>(&mut self, cluster: &'a Cluster, session: Option<&dyn Preference>) -> Option<Choice<'a>> {
-        let preferred = match session {
-            None => self.next_round_robin(cluster)?,
-            Some(session) => self.next_preferred(session, cluster)?,
-        };
-        let (at, trial) = if cluster.health(preferred)?.is_healthy() {
-            (preferred, Trial::HEALTHY)
-        } else {
-            self.replace_unhealthy(preferred, cluster, session)
-        };
-        if let Some(last) = self.last.replace(at) {
-            self.earlier.push(last);
-        }
-        self.tries += 1;
-        Some(Choice { endpoint: cluster.endpoints.get(at)?, cluster, at, trial, stats: None })
-    }
-
-    fn next_round_robin(&self, cluster: &Cluster) -> Option<usize> {
-        let turn = cluster.pick()?;
-        if self.last.is_none() {
-            return Some(turn);
-        }
-        (turn..cluster.endpoints.len()).chain(0..turn).find(|at| !self.contains(*at)).or(Some(turn))
-    }
-
-    fn next_preferred(&self, session: &dyn Preference, cluster: &Cluster) -> Option<usize> {
-        if self.next == NextEndpoint::Same && self.earlier.is_empty() && session.is_sticky() {
-            return self.last;
-        }
-        session.choose(cluster, &|at| self.contains(at))
-    }
-
-    /// Returns the unhealthy endpoint if it is due for a retry or there is no other.
-    #[cold]
-    fn replace_unhealthy(
-        &self,
-        preferred: usize,
-        cluster: &Cluster,
-        session: Option<&dyn Preference>,
-    ) -> (usize, Trial) {
-        if let Some(trial) = cluster.health(preferred).and_then(|health| health.claim(Moment::now())) {
-            return (preferred, trial);
-        }
-        let is_healthy = |at: usize| cluster.health(at).is_some_and(|health| health.is_healthy());
-        let may_repeat = self.next != NextEndpoint::Other && !self.untried(cluster).any(is_healthy);
-        let is_good = |at: &usize| is_healthy(*at) && (may_repeat || !self.contains(*at));
-        let good = || (0..cluster.endpoints.len()).filter(is_good);
-        let other = match (good().count(), session) {
-            (0, _) => None,
-            // Random, so that the load is spread over all healthy endpoints.
-            (count, None) => good().nth(fastrand::usize(..count)),
-            (_, Some(session)) => session.choose(cluster, &|at| !is_good(&at)),
-        };
-        other.map_or((preferred, Trial::WITHOUT_CHOICE), |other| (other, Trial::HEALTHY))
+    /// For a connection that is relayed as bytes. It has no outcome, so it is never a sample or a probe.
+    pub fn relayed() -> Self {
+        Self { is_relayed: true, ..Self::default() }
     }
 
     pub fn has_untried(&self, cluster: &Cluster) -> bool {

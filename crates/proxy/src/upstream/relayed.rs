@@ -26,7 +26,7 @@ impl Upstream {
         retries: Retries<'_>,
         admit: &Admit<'_>,
     ) -> Result<BackendStream, UpstreamError> {
-        let mut tried = Attempts::default();
+        let mut tried = Attempts::relayed();
         loop {
             let Some(choice) = tried.next(cluster, None) else {
                 return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
@@ -70,7 +70,7 @@ impl Upstream {
         cluster: &Cluster,
         admit: &Admit<'_>,
     ) -> Result<UdpSocket, UpstreamError> {
-        let Some(choice) = Attempts::default().next(cluster, None) else {
+        let Some(choice) = Attempts::relayed().next(cluster, None) else {
             return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
         };
         // Datagrams cannot use a tunnel.

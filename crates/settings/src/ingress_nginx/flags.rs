@@ -87,7 +87,6 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
         Switch,
         Unsupported("", "put the intermediate certificates into `tls.crt`"),
     ),
-    ("enable-topology-aware-routing", Switch, Unsupported("", "endpoints of all zones get requests")),
     (
         "health-check-path",
         Value,

@@ -4,10 +4,10 @@ use std::fmt::Write;
 
 use portcullis_base::text::wrap_markdown;
 
-use super::health_check::{SERVICE_ANNOTATIONS, ServiceAnnotation};
 use super::row::{Annotation, CLOSES, OnInvalid};
+use super::service_row::ServiceAnnotation;
 use super::without_effect::{Treatment, WITHOUT_EFFECT};
-use super::{NGINX_PREFIX, OWN_PREFIX, TOPICS};
+use super::{NGINX_PREFIX, OWN_PREFIX, TOPICS, service_rows};
 
 pub fn documentation() -> String {
     let mut page = String::from(
@@ -30,7 +30,7 @@ pub fn documentation() -> String {
         page,
         "## Annotations of Services\n\nThese annotations exist only under the prefix `{OWN_PREFIX}/`.\n"
     );
-    for ServiceAnnotation { name, doc, expects, default, example } in &SERVICE_ANNOTATIONS {
+    for ServiceAnnotation { name, doc, expects, default, example } in service_rows() {
         let _ = writeln!(
             page,
             "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`\n",

@@ -4,26 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
-use portcullis_base::names::kind::Kind;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 
-use super::{OWN_PREFIX, readers};
-
-pub(super) struct ServiceAnnotation {
-    pub name: &'static str,
-    pub doc: &'static str,
-    pub expects: &'static str,
-    pub default: &'static str,
-    pub example: &'static str,
-}
+use super::readers;
+use super::service_row::{ServiceAnnotation, problem};
 
 const PATH: &str = "health-check-path";
 const INTERVAL: &str = "health-check-interval";
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) const SERVICE_ANNOTATIONS: [ServiceAnnotation; 2] = [
+pub(super) const ROWS: [ServiceAnnotation; 2] = [
     ServiceAnnotation {
         name: PATH,
         doc: "Enables active health checks: the gateway sends `GET` requests for this path to each endpoint of the Service. A check succeeds with a 2xx or 3xx response within 5 seconds. After three consecutive failures, the endpoint gets no requests until a check succeeds. If all endpoints fail, all are used. Checks use HTTPS if the port of the Service has `appProtocol: https` or the Ingress has `backend-protocol: HTTPS`; gRPC backends are not checked. Only for manifests in a folder: in a cluster, the readiness of the pods applies, and the annotation is reported as `UnsupportedAnnotation`.",
@@ -46,12 +38,12 @@ pub fn health_check(
     annotations: &BTreeMap<String, String>,
     settings: &Settings,
 ) -> (Option<(PathAndQuery, Duration)>, Vec<Diagnostic>) {
-    let find = |name: &str| Some(annotations.get(&format!("{OWN_PREFIX}/{name}"))?.trim());
+    let [path_row, interval_row] = &ROWS;
     let mut problems = Vec::new();
     let mut report = |severity, name: &str, reason, message: String| {
         problems.push(problem(service, severity, name, reason, message));
     };
-    let (path, interval) = (find(PATH), find(INTERVAL));
+    let (path, interval) = (path_row.find(annotations), interval_row.find(annotations));
     if settings.source.capabilities().readiness {
         for (name, _) in [(PATH, path), (INTERVAL, interval)].iter().filter(|(_, value)| value.is_some()) {
             let message = format!(
@@ -61,22 +53,22 @@ pub fn health_check(
         }
         return (None, problems);
     }
-    let invalid = |name: &str, value: &str, consequence: &str| {
-        let expects =
-            SERVICE_ANNOTATIONS.iter().find(|known| known.name == name).map_or("", |known| known.expects);
-        format!("{name} must be {expects}; {} is invalid. {consequence}.", quoted(value))
-    };
     let checked = path.and_then(|value| {
         let path =
             PathAndQuery::try_from(value).ok().filter(|_| value.starts_with('/') && value.len() <= 1024);
         if path.is_none() {
-            report(Severity::Error, PATH, "InvalidAnnotation", invalid(PATH, value, "Health checks are off"));
+            report(
+                Severity::Error,
+                PATH,
+                "InvalidAnnotation",
+                path_row.invalid(value, "Health checks are off"),
+            );
         }
         path
     });
     let every = interval.map_or(Some(DEFAULT_INTERVAL), |value| readers::seconds(value).ok());
     if let (Some(value), None) = (interval, every) {
-        let message = invalid(INTERVAL, value, "Endpoints are checked every 10 seconds");
+        let message = interval_row.invalid(value, "Endpoints are checked every 10 seconds");
         report(Severity::Error, INTERVAL, "InvalidAnnotation", message);
     }
     if interval.is_some() && path.is_none() {
@@ -91,28 +83,12 @@ pub fn health_check_of_grpc(service: &ObjectName) -> Diagnostic {
     problem(service, Severity::Warning, PATH, "UnsupportedAnnotation", message)
 }
 
-fn problem(
-    service: &ObjectName,
-    severity: Severity,
-    name: &str,
-    reason: &'static str,
-    message: String,
-) -> Diagnostic {
-    let field = format!("metadata.annotations[{}]", quoted(&format!("{OWN_PREFIX}/{name}")));
-    Diagnostic::new(severity, ObjectRef::new(Kind::Service, service), field, reason, message)
-}
-
-/// Returns a message if `name` is an annotation of Services.
-pub(super) fn misplaced(name: &str) -> Option<String> {
-    let known = SERVICE_ANNOTATIONS.iter().any(|known| known.name == name);
-    known.then(|| format!("{name} has no effect on an Ingress: set {OWN_PREFIX}/{name} on the Service."))
-}
-
 #[cfg(test)]
 mod tests {
     use portcullis_settings::choices::Source;
 
     use super::*;
+    use crate::annotations::OWN_PREFIX;
 
     fn read(annotations: &[(&str, &str)], source: Source) -> (Option<(String, u64)>, Vec<&'static str>) {
         let with_prefix = |(name, value): &(&str, &str)| (format!("{OWN_PREFIX}/{name}"), value.to_string());

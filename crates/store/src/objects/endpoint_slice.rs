@@ -31,6 +31,8 @@ pub struct SliceEndpoint {
     /// `conditions.serving`; the value of `ready` by default.
     pub serving: bool,
     pub terminating: bool,
+    /// `hints.forZones`: the zones that should use the endpoint.
+    pub zones: Vec<String>,
 }
 
 impl EndpointSlice {
@@ -113,7 +115,13 @@ impl SliceEndpoint {
         let conditions = item.get("conditions");
         let condition = |key, diagnostics: &mut Diagnostics| conditions.as_ref()?.get(key)?.bool(diagnostics);
         let ready = condition("ready", diagnostics).unwrap_or(true);
+        let hints = item.member("hints");
+        let zone = |hint: &Field<'_>, diagnostics: &mut Diagnostics| {
+            hint.get("name")?.text(diagnostics).map(str::to_owned)
+        };
+        let zones = hints.get("forZones").map(|list| list.list(diagnostics, zone)).unwrap_or_default();
         Some(Self {
+            zones,
             addresses,
             ready,
             serving: condition("serving", diagnostics).unwrap_or(ready),

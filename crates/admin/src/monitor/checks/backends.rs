@@ -78,6 +78,7 @@ impl Checks<'_> {
         let fault = match failure.kind {
             FailureKind::Connect => "accepts no connections",
             FailureKind::Check => "fails its health check",
+            FailureKind::Ejected => "is ejected: it fails requests that its peers serve",
         };
         let none_left = if all > 1 { format!(" All {all} endpoints are unhealthy.") } else { String::new() };
         let (state, symptom, rest) = match all.saturating_sub(cluster.failing().count()) {
@@ -85,13 +86,21 @@ impl Checks<'_> {
             0 => (State::Fails, "Unhealthy backend", none_left),
             left => (State::Degraded, "Endpoint lost", format!(" Healthy endpoints: {left} of {all}.")),
         };
+        let zone = match state == State::Degraded && cluster.has_lost_zone() {
+            true => " None is for the zone of this replica, so requests go to other zones.",
+            false => "",
+        };
+        let repair = match failure.kind {
+            FailureKind::Connect | FailureKind::Check => self.repairs.backend(service, endpoint),
+            FailureKind::Ejected => self.repairs.ejected(service, endpoint),
+        };
         Some(Problem {
             state,
             reason: "EndpointUnhealthy",
             symptom,
             object: Some(ObjectRef::new(Kind::Service, service)),
-            message: format!("Endpoint {endpoint} of Service {service} {fault}.{rest}"),
-            repair: self.repairs.backend(service, endpoint),
+            message: format!("Endpoint {endpoint} of Service {service} {fault}.{rest}{zone}"),
+            repair,
             since: failure.since,
         })
     }

@@ -10,9 +10,12 @@ const VISIBLE_ENDPOINTS = 8;
 /** @type {Record<Address["state"], [State, string]>} */
 const ENDPOINT_STATES = {
   ready: ["works", "ready"],
+  starting: ["works", "ready, in slow start"],
+  other_zone: ["works", "ready, for another zone"],
   not_ready: ["degraded", "not ready"],
   unreachable: ["fails", "accepts no connections"],
   unhealthy: ["fails", "fails its health check"],
+  ejected: ["fails", "ejected for errors or timeouts"],
   denied: ["fails", "closed by a policy"],
 };
 

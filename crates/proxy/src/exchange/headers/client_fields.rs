@@ -1,6 +1,8 @@
 //! Header fields about the client, such as `X-Forwarded-For`. They are the same for most requests of a connection.
 //! They are therefore encoded once and are not copied into the header map of each request.
 
+use std::net::IpAddr;
+
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::{X_FORWARDED_FOR, X_FORWARDED_PORT, X_FORWARDED_PROTO, X_FORWARDED_SCHEME, X_REAL_IP, X_SCHEME};
@@ -60,6 +62,12 @@ impl ClientFields {
     /// Returns a copy with further fields.
     pub fn and(&self, more: &[(HeaderName, HeaderValue)]) -> Self {
         Self { is_proxied: self.is_proxied, ..Self::of([&self.fields, more].concat()) }
+    }
+
+    /// The client address as the backend gets it.
+    pub fn address(&self) -> Option<IpAddr> {
+        let (_, value) = self.fields.iter().find(|(name, _)| name == X_REAL_IP)?;
+        value.to_str().ok()?.parse().ok()
     }
 
     pub fn is_https(&self) -> bool {

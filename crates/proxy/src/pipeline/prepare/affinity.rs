@@ -9,12 +9,14 @@ use http::{HeaderMap, HeaderValue};
 use portcullis_base::clock;
 use portcullis_snapshot::affinity::{Affinity, AffinityMode, SameSite, SessionCookie, Token};
 use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::split::WeightedShare;
 
 use crate::pipeline::cookies;
 use crate::upstream::choice::Preference;
 
-/// Attempts to find a session key that maps to an endpoint which has not failed.
-const MAX_DRAWS: usize = 20;
+/// Attempts to find a session key that maps to a wanted endpoint, as a multiple of the expected number.
+const DRAWS: usize = 20;
+const MAX_DRAWS: usize = 1000;
 
 pub struct Session {
     mode: AffinityMode,
@@ -23,8 +25,8 @@ pub struct Session {
     client_token: Option<Token>,
     /// The route has a canary or weighted backends, and sessions must stay with one, so the cookie must identify it.
     split: bool,
-    /// Distinguishes weighted backends with the same cluster.
-    repetition: u32,
+    /// Set for one of several weighted backends.
+    share: Option<WeightedShare>,
     key: Cell<u64>,
     /// ID of the endpoint that was chosen last.
     chosen: Cell<u64>,
@@ -37,14 +39,14 @@ impl Session {
     pub fn new(headers: &HeaderMap, affinity: &Affinity, https: bool, split: bool) -> Self {
         let cookie = &affinity.cookie;
         let client_token = cookies::session(headers, affinity);
-        let new_key = || affinity.share.map_or_else(|| fastrand::u64(..), |share| share.draw_key());
+        let new_key = || draw_key(affinity.share);
         let is_incompatible = || cookie.conditional_same_site_none && !knows_same_site_none(headers);
         Self {
             mode: affinity.mode,
             change_on_failure: affinity.change_on_failure,
             client_token,
             split: split || affinity.share.is_some(),
-            repetition: affinity.share.map_or(0, |share| share.repetition),
+            share: affinity.share,
             key: Cell::new(client_token.map_or_else(new_key, |client_token| client_token.key)),
             chosen: Cell::default(),
             secure: cookie.secure.unwrap_or(https),
@@ -74,8 +76,10 @@ impl Session {
 
     /// Changes the session key, so that the next request does not try the failed endpoint first.
     fn redraw_key(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) {
-        for _ in 0..MAX_DRAWS {
-            let key = fastrand::u64(..);
+        let all = cluster.endpoints.len();
+        let draws = (DRAWS * all).checked_div((0..all).filter(|at| !tried(*at)).count()).unwrap_or(0);
+        for _ in 0..draws.min(MAX_DRAWS) {
+            let key = draw_key(self.share);
             if cluster.first_for(key, |_| true).is_some_and(|at| !tried(at)) {
                 self.key.set(key);
                 return;
@@ -104,7 +108,8 @@ impl Session {
             AffinityMode::Persistent if self.may_move(cluster) => self.chosen.get(),
             AffinityMode::Persistent => self.key.get(),
         };
-        let token = Token { key, tag: cluster.tag().wrapping_add(self.repetition) };
+        let repetition = self.share.map_or(0, |share| share.repetition);
+        let token = Token { key, tag: cluster.tag().wrapping_add(repetition) };
         let known = self.client_token.is_some_and(|client_token| {
             client_token.key == key && (!self.split || client_token.tag == token.tag)
         });
@@ -150,6 +155,14 @@ impl Preference for Session {
     fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize> {
         self.choose(cluster, tried)
     }
+
+    fn is_pinned(&self, cluster: &Cluster) -> bool {
+        self.is_pinned(cluster)
+    }
+}
+
+fn draw_key(share: Option<WeightedShare>) -> u64 {
+    share.map_or_else(|| fastrand::u64(..), |share| share.draw_key())
 }
 
 /// Returns a cookie path that covers all requests of the route: a cookie for `/x/` would not be sent to `/x`. The

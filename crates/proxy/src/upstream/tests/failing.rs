@@ -1,10 +1,11 @@
-//! Unreachable endpoints.
+//! Unreachable and failing endpoints.
 
 use std::future::pending;
 
 use portcullis_net::testing::TEST_TIMEOUT;
 use portcullis_net::testing::unreachable::Unreachable;
 use portcullis_snapshot::affinity::{Affinity, AffinityMode, SessionCookie};
+use portcullis_snapshot::clusters::balancing::Balancing;
 use portcullis_snapshot::endpoint_health::FailureKind;
 
 use super::*;
@@ -104,6 +105,27 @@ async fn a_client_timeout_marks_the_endpoint_as_unreachable() {
             () = leave => {}
         }
         assert_eq!(!failing(&cluster).is_empty(), found, "{ticks}");
+    }
+}
+
+/// The caller of `forward` enforces `timeouts.request` by dropping the attempt, as a client does that leaves.
+#[tokio::test(flavor = "local")]
+async fn a_request_timeout_counts_against_an_endpoint_and_a_cancellation_does_not() {
+    let (silent, (other, _)) = (Unreachable::new(), replying(OK).await);
+    let rule = AttemptRules { request_timeout: Some(Duration::from_secs(1)), ..AttemptRules::default() };
+    for (ticks, counts) in [(9, false), (11, true)] {
+        let deadlines = Deadlines::new();
+        let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
+        let balancing = Balancing { ejects: true, ..Balancing::default() };
+        let cluster = cluster(&[silent.address(), other]).with_balancing(balancing);
+        let (retries, policy) =
+            (Retries { rule: Some(&rule), ..Retries::default() }, policy(BackendProtocol::Http1));
+        tokio::select! {
+            biased;
+            _ = upstream.forward_within(retries, &cluster, &policy, request(Method::GET, "")) => panic!("a response"),
+            _ = async { deadlines.advance(ticks) } => {}
+        }
+        assert_eq!(!cluster.health(0).unwrap().ejection.is_clear(), counts, "{ticks}");
     }
 }
 

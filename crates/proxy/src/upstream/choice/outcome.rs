@@ -1,0 +1,144 @@
+//! Reports the result of an attempt for the ejection of endpoints. An attempt that its client cancels has none.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use http::{Response, StatusCode};
+use portcullis_net::deadlines::{Deadlines, Tick};
+use portcullis_net::subscriber::network_of;
+use portcullis_snapshot::clusters::outcomes::Transition;
+use portcullis_snapshot::endpoint_ejection::{Outcome, Role};
+use portcullis_snapshot::endpoint_health::Moment;
+
+use super::Choice;
+use crate::exchange::headers::client_fields::ClientFields;
+use crate::upstream::body::ResponseBody;
+use crate::upstream::error::{Phase, UpstreamError};
+use crate::upstream::pool::PoolProtocol;
+
+/// The `grpc-status` that corresponds to 503.
+const GRPC_UNAVAILABLE: &str = "14";
+
+impl Choice<'_> {
+    /// Records a response head.
+    #[inline]
+    pub fn answered<B>(
+        &self,
+        response: &Response<ResponseBody<B>>,
+        protocol: PoolProtocol,
+        client: &ClientFields,
+    ) {
+        self.reached();
+        let outcome = outcome_of(response, protocol);
+        let is_clear = || self.cluster.health(self.at).is_some_and(|health| health.ejection.is_clear());
+        if outcome != Outcome::Success || self.role != Role::Ordinary || !is_clear() {
+            self.record(outcome, client);
+        }
+    }
+
+    /// Records an attempt without a response.
+    #[cold]
+    pub fn broke(&self, error: &UpstreamError, client: &ClientFields) {
+        if is_failure(error) {
+            self.record(Outcome::Failure, client);
+        }
+    }
+
+    #[cold]
+    fn record(&self, outcome: Outcome, client: &ClientFields) {
+        let client = || {
+            let mut hasher = DefaultHasher::new();
+            client.address().map(network_of).hash(&mut hasher);
+            hasher.finish()
+        };
+        let (backend, endpoint) = (&self.cluster.key, self.endpoint);
+        match self.cluster.record(self.at, self.role, outcome, client, Moment::now()) {
+            Some(Transition::Ejected) => {
+                tracing::warn!(%backend, %endpoint, "endpoint is ejected: it fails requests that its peers serve");
+            }
+            Some(Transition::Returned) => {
+                tracing::info!(%backend, %endpoint, "ejected endpoint is healthy again")
+            }
+            None => {}
+        }
+    }
+}
+
+#[inline]
+fn outcome_of<B>(response: &Response<ResponseBody<B>>, protocol: PoolProtocol) -> Outcome {
+    let is_unavailable = || {
+        matches!(response.body(), ResponseBody::Empty)
+            && response.headers().get("grpc-status").is_some_and(|status| status == GRPC_UNAVAILABLE)
+    };
+    match response.status() {
+        StatusCode::OK if protocol == PoolProtocol::Http2 && is_unavailable() => Outcome::Failure,
+        status => match status.as_u16() {
+            502..=504 => Outcome::Failure,
+            500..=599 => Outcome::ServerError,
+            _ => Outcome::Success,
+        },
+    }
+}
+
+/// Failed connections make an endpoint unhealthy in their own way.
+fn is_failure(error: &UpstreamError) -> bool {
+    error.is_of_backend() && !error.is_stale && error.reason.phase() != Phase::Connect
+}
+
+/// Records a failure if an attempt is dropped because the timeout of the whole request has passed.
+pub struct RequestTimeout<'a> {
+    pub choice: &'a Choice<'a>,
+    pub client: &'a ClientFields,
+    pub deadlines: &'a Deadlines,
+    pub started: Tick,
+    /// `None` once the attempt has a result.
+    pub timeout: Option<Duration>,
+}
+
+impl RequestTimeout<'_> {
+    pub fn disarm(mut self) {
+        self.timeout = None;
+    }
+}
+
+impl Drop for RequestTimeout<'_> {
+    fn drop(&mut self) {
+        if self.timeout.is_some_and(|timeout| self.deadlines.now().since(self.started) >= timeout) {
+            self.choice.record(Outcome::Failure, self.client);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exchange::body_error::RequestBodyError;
+    use crate::upstream::error::{FailureReason, Retry};
+    use crate::upstream::tests::Upload;
+
+    #[test]
+    fn statuses_of_unavailable_backends_are_failures() {
+        let outcome = |status, grpc_status| {
+            let response = Response::builder().status(status).header("grpc-status", grpc_status);
+            outcome_of(&response.body(ResponseBody::<Upload>::Empty).unwrap(), PoolProtocol::Http2)
+        };
+        for (status, grpc_status) in [(502_u16, "0"), (503, "0"), (504, "0"), (200, "14")] {
+            assert_eq!(outcome(status, grpc_status), Outcome::Failure, "{status}");
+        }
+        assert_eq!(outcome(500, "0"), Outcome::ServerError);
+        assert_eq!([outcome(200, "5"), outcome(429, "0")], [Outcome::Success; 2]);
+    }
+
+    #[test]
+    fn errors_of_clients_and_of_idle_connections_are_no_failures() {
+        let closed = |is_reused| {
+            UpstreamError::new(FailureReason::Closed).retry(Retry::IfIdempotent).on_connection(is_reused)
+        };
+        for error in [FailureReason::ReadTimeout.into(), FailureReason::SendTimeout.into(), closed(false)] {
+            assert!(is_failure(&error), "{error}");
+        }
+        for error in [RequestBodyError::TimedOut.into(), FailureReason::ConnectRefused.into(), closed(true)] {
+            assert!(!is_failure(&error), "{error}");
+        }
+    }
+}

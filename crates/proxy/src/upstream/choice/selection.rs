@@ -1,0 +1,199 @@
+//! Selects the endpoint for an attempt.
+//!
+//! The algorithm of the route proposes one, from the zone of the gateway if possible. An endpoint that is unhealthy, in
+//! slow start or a suspect of ejection can then pass the request on. Each step leaves the [`Preference`] with the
+//! endpoint that it returns, because a session cookie names the last one chosen.
+
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::endpoint_ejection::Role;
+use portcullis_snapshot::endpoint_health::{EndpointHealth, Moment, Trial};
+
+use super::{Attempts, Choice, NextEndpoint, Preference};
+
+/// Endpoints in slow start that can decline one request.
+const MAX_DECLINED: usize = 8;
+
+impl Attempts {
+    /// Returns the preferred endpoint or the next one by round robin. Skips endpoints that were tried or are
+    /// unhealthy.
+    pub fn next<'a>(&mut self, cluster: &'a Cluster, session: Option<&dyn Preference>) -> Option<Choice<'a>> {
+        self.next_by(&Moment::now, cluster, session)
+    }
+
+    /// `clock` is read only if an endpoint needs more than [`EndpointHealth::is_ordinary`].
+    #[inline]
+    pub(super) fn next_by<'a>(
+        &mut self,
+        clock: &dyn Fn() -> Moment,
+        cluster: &'a Cluster,
+        preference: Option<&dyn Preference>,
+    ) -> Option<Choice<'a>> {
+        let selection = Selection { tried: self, cluster, preference, clock };
+        let proposed = selection.propose()?;
+        let (at, trial, role) = if cluster.health(proposed)?.is_ordinary() {
+            (proposed, Trial::HEALTHY, Role::Ordinary)
+        } else {
+            selection.reconsider(proposed)
+        };
+        if cluster.balancing.is_remote(at) {
+            cluster.cross_zone.add_one();
+        }
+        if let Some(last) = self.last.replace(at) {
+            self.earlier.push(last);
+        }
+        self.tries += 1;
+        Some(Choice { endpoint: cluster.endpoints.get(at)?, cluster, at, trial, role, stats: None })
+    }
+}
+
+struct Selection<'a> {
+    tried: &'a Attempts,
+    cluster: &'a Cluster,
+    preference: Option<&'a dyn Preference>,
+    clock: &'a dyn Fn() -> Moment,
+}
+
+impl Selection<'_> {
+    #[inline]
+    fn propose(&self) -> Option<usize> {
+        let Self { tried, cluster, preference, .. } = *self;
+        if tried.next == NextEndpoint::Same
+            && tried.earlier.is_empty()
+            && preference.is_some_and(Preference::is_sticky)
+        {
+            return tried.last;
+        }
+        if let Some(at) = cluster.balancing.local().and_then(|local| self.propose_in_zone(local)) {
+            return Some(at);
+        }
+        if let Some(preference) = preference {
+            return preference.choose(cluster, &|at| tried.contains(at));
+        }
+        let turn = cluster.pick()?;
+        if self.is_first() {
+            return Some(turn);
+        }
+        (turn..cluster.endpoints.len()).chain(0..turn).find(|at| !tried.contains(*at)).or(Some(turn))
+    }
+
+    /// `None` if all endpoints are candidates. Pinned requests ignore zones, so that all replicas agree on them.
+    #[inline(never)]
+    fn propose_in_zone(&self, local: &[usize]) -> Option<usize> {
+        let is_usable = |at| self.is(at, |health| health.is_healthy() || health.is_usable((self.clock)()));
+        if self.is_pinned() || !local.iter().any(|at| !self.tried.contains(*at) && is_usable(*at)) {
+            return None;
+        }
+        // An endpoint that failed while it stood in for this zone needs requests to become healthy again.
+        let any = fastrand::usize(..self.cluster.endpoints.len());
+        let is_remote = |at| self.cluster.balancing.is_remote(at);
+        if self.is_first() && !self.is_healthy(any) && is_remote(any) && is_usable(any) {
+            return self.any_of(&|at| at == any);
+        }
+        match self.preference {
+            None if self.is_first() => local.get(self.cluster.turn() % local.len()).copied(),
+            _ => self.any_of(&|at| !is_remote(at) && !self.tried.contains(at)),
+        }
+    }
+
+    #[cold]
+    fn reconsider(&self, proposed: usize) -> (usize, Trial, Role) {
+        let now = (self.clock)();
+        let healthy = if self.is_healthy(proposed) {
+            proposed
+        } else if let Some((trial, role)) = self.claim(proposed, now) {
+            return (proposed, trial, role);
+        } else if let Some(other) = self.replacement() {
+            other
+        } else {
+            return (proposed, Trial::WITHOUT_CHOICE, Role::Ordinary);
+        };
+        let (at, role) = match self.is_first() {
+            true => self.compare(self.start_slowly(healthy, now), now),
+            false => (healthy, Role::Ordinary),
+        };
+        (at, Trial::HEALTHY, role)
+    }
+
+    /// Takes the one attempt that an unhealthy endpoint gets after a pause.
+    fn claim(&self, at: usize, now: Moment) -> Option<(Trial, Role)> {
+        let health = self.cluster.health(at).filter(|health| health.is_usable(now))?;
+        let role = match health.ejection.is_ejected() && !self.tried.is_relayed {
+            true => health.ejection.claim_probe(now).then_some(Role::Probe)?,
+            false => Role::Ordinary,
+        };
+        Some((health.claim(now)?, role))
+    }
+
+    fn replacement(&self) -> Option<usize> {
+        let may_repeat = self.tried.next != NextEndpoint::Other;
+        self.nearest_of(&|at| self.is_healthy(at) && !self.tried.contains(at))
+            .or_else(|| self.nearest_of(&|at| may_repeat && self.is_healthy(at)))
+    }
+
+    fn start_slowly(&self, mut at: usize, now: Moment) -> usize {
+        let share = |health: &EndpointHealth| health.start.advance(self.cluster.balancing.slow_start, now);
+        let mut declined = Vec::new();
+        while self.is(at, |health| share(health) <= fastrand::f32())
+            && !self.is_pinned()
+            && declined.len() < MAX_DECLINED
+        {
+            declined.push(at);
+            let is_left = |other| self.is_healthy(other) && !declined.contains(&other);
+            let Some(other) = self.nearest_of(&is_left) else { break };
+            at = other;
+        }
+        at
+    }
+
+    /// Sends half of the requests for a suspect to its peers.
+    fn compare(&self, at: usize, now: Moment) -> (usize, Role) {
+        let is_peer = |at| self.is(at, |health| health.is_healthy() && health.ejection.is_trusted());
+        let takes_part = self.is(at, |health| health.ejection.compares(self.is_pinned(), now))
+            && !self.tried.is_relayed
+            && self.cluster.may_eject()
+            && (0..self.cluster.endpoints.len()).any(is_peer);
+        if !takes_part {
+            return (at, Role::Ordinary);
+        }
+        if fastrand::bool() {
+            return (at, Role::Sample);
+        }
+        let control = self.nearest_of(&is_peer);
+        control.map_or((at, Role::Ordinary), |peer| (peer, Role::Control { suspect: at as u32 }))
+    }
+
+    /// Like [`Self::any_of`], from the zone of the gateway if possible.
+    fn nearest_of(&self, is_wanted: &dyn Fn(usize) -> bool) -> Option<usize> {
+        let balancing = &self.cluster.balancing;
+        let local = balancing.local().filter(|_| !self.is_pinned());
+        local
+            .and_then(|_| self.any_of(&|at| !balancing.is_remote(at) && is_wanted(at)))
+            .or_else(|| self.any_of(is_wanted))
+    }
+
+    fn any_of(&self, is_wanted: &dyn Fn(usize) -> bool) -> Option<usize> {
+        let wanted = || (0..self.cluster.endpoints.len()).filter(|at| is_wanted(*at));
+        let first = wanted().next()?;
+        match self.preference {
+            Some(preference) => preference.choose(self.cluster, &|at| !is_wanted(at)),
+            // Random, so that the load is spread. Other workers can change the health in between.
+            None => wanted().nth(fastrand::usize(..wanted().count().max(1))).or(Some(first)),
+        }
+    }
+
+    fn is_first(&self) -> bool {
+        self.tried.last.is_none()
+    }
+
+    fn is_pinned(&self) -> bool {
+        self.preference.is_some_and(|preference| preference.is_pinned(self.cluster))
+    }
+
+    fn is_healthy(&self, at: usize) -> bool {
+        self.is(at, EndpointHealth::is_healthy)
+    }
+
+    fn is(&self, at: usize, test: impl FnOnce(&EndpointHealth) -> bool) -> bool {
+        self.cluster.health(at).is_some_and(|health| test(health))
+    }
+}

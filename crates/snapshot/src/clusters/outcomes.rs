@@ -1,0 +1,55 @@
+//! Records the outcomes of attempts, and limits how many endpoints of a backend are ejected.
+
+use std::sync::{Mutex, PoisonError};
+
+use portcullis_base::clock;
+
+use super::Cluster;
+use crate::endpoint_ejection::{Outcome, Role};
+use crate::moment::Moment;
+
+/// Makes counting and ejecting one step. Only a failed request takes it, at the end of a comparison.
+static EJECTING: Mutex<()> = Mutex::new(());
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transition {
+    Ejected,
+    Returned,
+}
+
+impl Cluster {
+    /// Records an attempt at the endpoint at position `at`. `client` returns a hash of the client address.
+    pub fn record(
+        &self,
+        at: usize,
+        role: Role,
+        outcome: Outcome,
+        client: impl FnOnce() -> u64,
+        now: Moment,
+    ) -> Option<Transition> {
+        let ejection = &self.health(at).filter(|_| self.max_ejected() > 0)?.ejection;
+        if let Role::Control { suspect } = role {
+            self.health(suspect as usize)?.ejection.controlled(outcome);
+        }
+        match outcome {
+            Outcome::Success => ejection.succeeded(role, now).then_some(Transition::Returned),
+            Outcome::Failure if ejection.failed(role, client(), now) && self.may_eject() => {
+                let _step = EJECTING.lock().unwrap_or_else(PoisonError::into_inner);
+                (self.may_eject() && ejection.eject(now, clock::now())).then(|| {
+                    self.failures.add_one();
+                    Transition::Ejected
+                })
+            }
+            Outcome::Failure | Outcome::ServerError => None,
+        }
+    }
+
+    /// Whether half of the endpoints would be left. Those that are unhealthy for other reasons are not.
+    pub fn may_eject(&self) -> bool {
+        self.health.iter().filter(|health| !health.is_healthy()).count() < self.max_ejected()
+    }
+
+    pub(super) fn max_ejected(&self) -> usize {
+        if self.balancing.ejects { self.endpoints.len() / 2 } else { 0 }
+    }
+}

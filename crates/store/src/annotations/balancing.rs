@@ -1,0 +1,52 @@
+//! Ejection and slow start. These annotations belong to Services, because several routes can use the same endpoints.
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::balancing::Balancing;
+
+use super::readers;
+use super::row::Invalid;
+use super::service_row::{ServiceAnnotation, problem};
+use crate::objects::Metadata;
+
+pub(super) const ROWS: [ServiceAnnotation; 2] = [
+    ServiceAnnotation {
+        name: "eject-endpoints",
+        doc: "[Ejects](backends.md#ejection) endpoints of the Service that time out or respond with 502 to 504 while their peers succeed.",
+        expects: "`true` or `false`",
+        default: "the setting `eject-endpoints`",
+        example: "false",
+    },
+    ServiceAnnotation {
+        name: "slow-start",
+        doc: "Seconds in which an endpoint that is added to the Service [reaches its full share](backends.md#slow-start) of the requests.",
+        expects: "a whole number of seconds, at least 1",
+        default: "new endpoints get their full share immediately",
+        example: "60",
+    },
+];
+
+/// The options of a Service, without zone hints, and diagnostics about invalid values.
+pub fn balancing(service: &Metadata, settings: &Settings) -> (Balancing, Vec<Diagnostic>) {
+    let ([ejects, slow_start], mut problems) = (&ROWS, Vec::new());
+    let balancing = Balancing {
+        ejects: read(ejects, readers::boolean, service, &mut problems).unwrap_or(settings.eject_endpoints),
+        slow_start: read(slow_start, readers::seconds, service, &mut problems),
+        hints: None,
+    };
+    (balancing, problems)
+}
+
+fn read<T>(
+    row: &ServiceAnnotation,
+    reader: fn(&str) -> Result<T, Invalid>,
+    service: &Metadata,
+    problems: &mut Vec<Diagnostic>,
+) -> Option<T> {
+    let value = row.find(&service.annotations).filter(|value| !value.is_empty())?;
+    let report = |_: &Invalid| {
+        let message = row.invalid(value, "It is ignored");
+        problems.push(problem(&service.name, Severity::Error, row.name, "InvalidAnnotation", message));
+    };
+    reader(value).inspect_err(report).ok()
+}
