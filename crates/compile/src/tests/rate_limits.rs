@@ -2,6 +2,7 @@
 
 use portcullis_store::objects::Ingress;
 
+use super::objects::*;
 use super::*;
 
 #[test]
