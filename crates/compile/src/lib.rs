@@ -410,6 +410,8 @@ impl Compiled {
         let (trust, mut found) = trust::compile_trust(store, settings, snapshot.trust.take(), now);
         let (own, about_own) = trust::compile_own_certificate(store, settings, self.own.take());
         found.extend(about_own);
+        let (about_validity, next_change) = trust::validity_of_own(settings, own.as_deref(), now);
+        found.extend(about_validity);
         // Expired roots that stay in use for lack of a replacement need no recheck.
         let next_end =
             trust.as_ref().map(|trust| trust.next_expiry()).filter(|end| now < *end && *end < i64::MAX);
@@ -426,7 +428,7 @@ impl Compiled {
         snapshot.trust = trust;
         self.own = own;
         self.report.set(Subject::Trust, found);
-        self.rechecks.set(Subject::Trust, next_end);
+        self.rechecks.set(Subject::Trust, next_end.into_iter().chain(next_change).min());
     }
 
     /// Keeps the previous keys if the new ones are unusable.

@@ -13,6 +13,8 @@ use portcullis_tls::hbone::identity_of;
 use portcullis_tls::hbone_client::HboneClient;
 use portcullis_tls::mesh::{MeshTrust, MeshTrustError, TrustBundle};
 
+use super::certificates::validity_at;
+
 /// Whether the settings refer to this Secret for the mesh.
 pub(super) fn is_about(settings: &Settings, secret: &ObjectName) -> bool {
     let own = settings.hbone_certificate.as_ref().map(|place| place.object());
@@ -148,6 +150,21 @@ pub(super) fn compile_own_certificate(
         }
         None => (previous.clone(), lost("SecretNotFound", "is missing: the Secret does not exist")),
     }
+}
+
+/// What to report about the validity period of the mesh certificate, and when that changes.
+pub(super) fn validity_of_own(
+    settings: &Settings,
+    own: Option<&KeyPair>,
+    now: i64,
+) -> (Option<Diagnostic>, Option<i64>) {
+    let Some((place, pair)) = settings.hbone_certificate.as_ref().zip(own) else { return (None, None) };
+    let validity = validity_at(pair, now);
+    let found = validity.diagnostic.map(|(severity, reason, what)| {
+        let message = format!("{what}; it is the identity of the gateway in the mesh, so check its issuer");
+        Diagnostic::new(severity, ObjectRef::new(Kind::Secret, &place.object()), "", reason, message)
+    });
+    (found, validity.next_change)
 }
 
 /// TLS configuration for HBONE tunnels to workloads. Returns the previous one if its certificates did not change.

@@ -83,7 +83,7 @@ impl Waypoint {
     /// The policies of another waypoint are unknown.
     pub fn may_deny(&self) -> bool {
         match self {
-            Self::Own { http, routes, .. } => http.any() || routes.is_some(),
+            Self::Own { http, routes, .. } => http.may_deny() || routes.is_some(),
             Self::Other => true,
         }
     }

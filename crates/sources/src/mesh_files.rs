@@ -292,6 +292,7 @@ mod tests {
         for path in [folder.path(), &file] {
             let batch = MeshFiles::default().scan(&paths(path));
             assert!(matches!(secret(&batch).pair, Some(Ok(_))), "{path:?}");
+            assert_eq!(secret(&batch).diagnostics(), []);
         }
     }
 }

@@ -134,6 +134,20 @@ fn the_expiry_of_the_certificate_of_a_listener_is_reported() {
 }
 
 #[test]
+fn the_expiry_of_the_mesh_certificate_is_reported() {
+    let name = ObjectName::new("default", "tls");
+    let hbone_certificate = Some(portcullis_settings::places::KeyPairLocation::Secret(name.clone()));
+    let secret = of_origin(SecretOrigin::Object, Metadata::named(name), &plain(&["a.test"]));
+    let mut world = World::with(Settings { hbone_certificate, ..Settings::default() }, [secret]);
+    for reason in ["CertificateExpiring", "CertificateExpired"] {
+        let is_reported = |world: &World| world.reasons().iter().any(|(it, _)| *it == reason);
+        assert!(!is_reported(&world));
+        world.after(world.compiled.recheck_at().unwrap() - world.now);
+        assert!(is_reported(&world), "{:?}", world.reasons());
+    }
+}
+
+#[test]
 fn a_new_staple_affects_only_its_certificate() {
     let pair = stapled(&["a.test"]);
     let mut world = serving(&pair);

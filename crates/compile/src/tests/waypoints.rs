@@ -81,4 +81,17 @@ fn ingress_use_waypoint_closes_a_service_whose_waypoint_could_deny() {
         let is_reported = !messages(&world, "IngressBypassesWaypoint").is_empty();
         assert_eq!((is_closed, is_reported), (expected, expected), "{of_namespace:?} {of_service}");
     }
+
+    let targets = json!([{ "group": "", "kind": "Service", "name": "web" }]);
+    let audit = json!({ "targetRefs": targets, "action": "AUDIT", "rules": [{}] });
+    let audit = document(Kind::AuthorizationPolicy, "a", 0, audit);
+    let mut dry_run = document(Kind::AuthorizationPolicy, "a", 0, json!({ "targetRefs": targets }));
+    dry_run["metadata"]["annotations"] = json!({ "istio.io/dry-run": "true" });
+    for policy in [audit, dry_run] {
+        world.apply([decode(&policy), service(json!({ INGRESS: "true", "istio.io/use-waypoint": "web" }))]);
+        assert!(
+            !world.compiled.snapshot.workloads.requires_waypoint(&ObjectName::new("a", "web")),
+            "{policy}"
+        );
+    }
 }

@@ -27,8 +27,9 @@ pub struct RequestAttributes {
 #[derive(Debug)]
 pub struct RequestPath {
     forwarded: String,
-    /// Set if `forwarded` has empty segments, which some backends remove.
-    merged: Option<String>,
+    /// What some backends read instead: they remove empty segments, decode slashes, or remove `;` and what follows it
+    /// in a segment. Usually there are none.
+    others: Vec<String>,
 }
 
 impl RequestPath {
@@ -36,16 +37,33 @@ impl RequestPath {
     pub fn new(raw: &str) -> Self {
         let canonical = canonical_path(raw).unwrap_or_default().into_owned();
         let forwarded = Some(forwarded_path(raw, &canonical)).filter(|path| path.contains("//"));
-        match forwarded.and_then(|path| normalise_escapes(path).ok()) {
-            Some(forwarded) => Self { forwarded, merged: Some(canonical) },
-            None => Self { forwarded: canonical, merged: None },
+        let forwarded = forwarded.and_then(|path| normalise_escapes(path).ok());
+        let mut others = Vec::new();
+        if canonical.contains(['%', ';']) {
+            let bare = without_parameters(&canonical);
+            let decoded = [&canonical, &bare].map(|path| path.replace("%2F", "/").replace("%5C", "/"));
+            let all = decoded.iter().chain([&bare]).filter_map(|path| canonical_path(path).ok());
+            others.extend(all.filter(|path| *path != canonical).map(String::from));
+            others.dedup();
+        }
+        match forwarded {
+            Some(forwarded) => {
+                others.push(canonical);
+                Self { forwarded, others }
+            }
+            None => Self { forwarded: canonical, others },
         }
     }
 
     fn matches(&self, effect: MatchEffect, pattern: impl Fn(&str) -> bool) -> bool {
         pattern(&self.forwarded)
-            || effect == MatchEffect::Denies && self.merged.as_deref().is_some_and(pattern)
+            || effect == MatchEffect::Denies && self.others.iter().any(|path| pattern(path))
     }
+}
+
+fn without_parameters(path: &str) -> String {
+    let segments = path.split('/').map(|segment| segment.split_once(';').map_or(segment, |(name, _)| name));
+    segments.collect::<Vec<_>>().join("/")
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +88,7 @@ pub enum RequestMatch {
 /// client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MatchEffect {
-    /// Any reading counts: one line of a header or all joined by commas, a path with or without its empty segments.
+    /// Any reading counts: one line of a header or all joined by commas, a path as any backend reads it.
     Denies,
     /// Every line of a header must match, and a path as it is forwarded.
     Allows,
@@ -81,7 +99,9 @@ impl RequestMatch {
         let cost = match self {
             Self::Host(_) => 5 * request.authority.len(),
             Self::Method(_) | Self::Path(..) => 0,
-            Self::PathTemplate(template, _) => 30 * template.0.len() + request.path.forwarded.len() / 8,
+            Self::PathTemplate(template, _) => {
+                (1 + request.path.others.len()) * (30 * template.0.len() + request.path.forwarded.len() / 8)
+            }
             Self::Header { name, .. } => {
                 name.as_str().len() + 30 * request.headers.get_all(name).iter().count()
             }

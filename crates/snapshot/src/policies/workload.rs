@@ -192,6 +192,11 @@ impl WorkloadPolicies {
         deny.chain(allow).chain(self.parts().flat_map(|part| &part.dry_run)).flat_map(PolicyGraph::policies)
     }
 
+    /// Policies in a dry run do not count.
+    pub fn may_deny(&self) -> bool {
+        !self.dangling.is_empty() || self.policies().any(|policy| !policy.dry_run)
+    }
+
     pub fn any(&self) -> bool {
         !self.dangling.is_empty() || self.policies().next().is_some()
     }

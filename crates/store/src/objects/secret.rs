@@ -217,10 +217,11 @@ impl Secret {
                 vec![diagnostic(Severity::Error, field, error.reason(), error.to_string())]
             }
             Some(Ok(pair)) => {
-                // In PEM files both may be in one file; in a Secret, a key in `tls.crt` is a mistake.
+                // One file may have both; in a Secret, a key in `tls.crt` is a mistake. Files of the mesh have no
+                // namespace.
+                let is_file = self.origin == SecretOrigin::PemPair || self.metadata.name.namespace.is_empty();
                 let is_expected = |warning: &&KeyPairWarning| {
-                    self.origin == SecretOrigin::PemPair
-                        && matches!(warning, KeyPairWarning::KeyAmongCertificates { .. })
+                    is_file && matches!(warning, KeyPairWarning::KeyAmongCertificates { .. })
                 };
                 let warnings = pair.warnings.iter().filter(|warning| !is_expected(warning));
                 warnings

@@ -199,14 +199,16 @@ fn normalization_does_not_widen_a_pattern() {
 }
 
 #[test]
-fn empty_segments_never_help_the_client() {
+fn other_readings_of_a_path_never_help_the_client() {
     for (action, field) in [("ALLOW", "paths"), ("DENY", "notPaths")] {
         let spec = format!("action: {action}, rules: [{{to: [{{operation: {{{field}: [/a/b]}}}}]}}]");
-        assert_decides(&[&spec], &["/a/b", "//a/b", "/a/c/../b"], &["/a//b"]);
+        assert_decides(&[&spec], &["/a/b", "//a/b", "/a/c/../b"], &["/a//b", "/a%2Fb", "/a/b;x"]);
     }
     for (action, field) in [("DENY", "paths"), ("ALLOW", "notPaths")] {
         let spec = format!("action: {action}, rules: [{{to: [{{operation: {{{field}: [/a/b]}}}}]}}]");
-        assert_decides(&[&spec], &["/a//c"], &["/a/b", "/a//b", "/a//%62"]);
+        let denied =
+            ["/a/b", "/a//b", "/a//%62", "/a%2fb", "/%2Fa/b", "/a%5Cb", "/a/b;x", "/a;x/b", "/a%2Fb;x"];
+        assert_decides(&[&spec], &["/a//c", "/a%2Fc", "/a/c;b"], &denied);
     }
 }
 
