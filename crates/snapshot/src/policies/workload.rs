@@ -192,9 +192,10 @@ impl WorkloadPolicies {
         deny.chain(allow).chain(self.parts().flat_map(|part| &part.dry_run)).flat_map(PolicyGraph::policies)
     }
 
-    /// Policies in a dry run do not count.
+    /// Policies in a dry run do not count, nor does a DENY policy without rules.
     pub fn may_deny(&self) -> bool {
-        !self.dangling.is_empty() || self.policies().any(|policy| !policy.dry_run)
+        let mut enforced = self.policies().filter(|policy| !policy.dry_run);
+        !self.dangling.is_empty() || enforced.any(|it| it.action == Action::Allow || !it.groups.is_empty())
     }
 
     pub fn any(&self) -> bool {
