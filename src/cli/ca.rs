@@ -26,7 +26,7 @@ use portcullis_ca::bundle::RootBundle;
 use portcullis_ca::distribution::RootConfigMaps;
 use portcullis_ca::identity;
 use portcullis_ca::key::KeyAlgorithm;
-use portcullis_ca::roots::{self, RootOptions, SelfSignedRoot};
+use portcullis_ca::roots::{self, NextRoot, RootOptions, SelfSignedRoot};
 use portcullis_ca::signing_ca::{self, CaSource};
 use portcullis_ca::store::any::AnyStore;
 use portcullis_ca::store::directory::DirectoryStore;
@@ -90,9 +90,9 @@ struct Common {
     /// ca.crt).
     #[arg(long, global = true, value_name = "DIR")]
     ca_dir: Option<PathBuf>,
-    /// SPIFFE trust domain.
-    #[arg(long, global = true, value_name = "NAME", default_value = identity::DEFAULT_TRUST_DOMAIN)]
-    trust_domain: String,
+    /// SPIFFE trust domain. Default: cluster.local; `rotate-key` keeps the subject of the root.
+    #[arg(long, global = true, value_name = "NAME")]
+    trust_domain: Option<String>,
     /// Namespace of the CA's own Secret.
     #[arg(
         long,
@@ -102,9 +102,9 @@ struct Common {
         default_value = "istio-system"
     )]
     storage_namespace: String,
-    /// Key algorithm of a new root certificate.
-    #[arg(long, global = true, value_enum, default_value_t = KeyAlgorithm::EcdsaP256)]
-    key_algorithm: KeyAlgorithm,
+    /// Key algorithm of a new root certificate. Default: ecdsa-p256; `rotate-key` keeps that of the root.
+    #[arg(long, global = true, value_enum)]
+    key_algorithm: Option<KeyAlgorithm>,
     /// Lifetime of a new root certificate, such as 3650d.
     #[arg(long, global = true, value_name = "DURATION", value_parser = duration, default_value = "3650d")]
     #[arg(alias = "self-signed-ca-cert-ttl", env = "CITADEL_SELF_SIGNED_CA_CERT_TTL")]
@@ -180,7 +180,8 @@ struct Context {
 
 impl Context {
     async fn new(common: Common) -> anyhow::Result<Self> {
-        let trust_domain = identity::trust_domain(&common.trust_domain)?;
+        let trust_domain =
+            identity::trust_domain(common.trust_domain.as_deref().unwrap_or(identity::DEFAULT_TRUST_DOMAIN))?;
         let extra_roots = match &common.root_cert {
             Some(path) => read_roots(path)?,
             None => RootBundle::default(),
@@ -188,7 +189,11 @@ impl Context {
         let root = RootOptions {
             storage_namespace: common.storage_namespace,
             trust_domain: trust_domain.clone(),
-            key: common.key_algorithm,
+            key: common.key_algorithm.unwrap_or_default(),
+            next: NextRoot {
+                organization: common.trust_domain.map(|_| trust_domain.clone()),
+                key: common.key_algorithm,
+            },
             lifetime: common.ca_ttl,
             extra_roots,
             ..RootOptions::default()

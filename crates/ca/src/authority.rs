@@ -124,6 +124,7 @@ pub struct Authority {
     /// `revocations`, parsed.
     revocation_lists: RevocationLists,
     revoked: bool,
+    expires_at: OffsetDateTime,
 }
 
 impl Authority {
@@ -146,13 +147,22 @@ impl Authority {
             return Err(CaMaterialError::ChainExpired { subject, at: expired.not_after });
         }
         let lists = parse_lists(&revocations, chain.iter().chain(roots.iter()))?;
-        let mut authority =
-            Self { signer, key, chain, roots, revocations, revocation_lists: lists, revoked: false };
+        let expires_at = path_expiry(&signer, &chain, &roots);
+        let mut authority = Self {
+            signer,
+            key,
+            chain,
+            roots,
+            revocations,
+            revocation_lists: lists,
+            revoked: false,
+            expires_at,
+        };
         authority.revoked = authority.self_check(now)?;
         Ok(authority)
     }
 
-    /// Issues a client and server certificate. Its lifetime is limited by the signing certificate and the chain.
+    /// Issues a client and server certificate. Its lifetime ends with [`Self::expires_at`] at the latest.
     pub fn issue(
         &self,
         public_key: &PublicKey,
@@ -211,9 +221,9 @@ impl Authority {
         Ok(IssuedCertificate { leaf: signed.der, serial: signed.serial, not_after })
     }
 
-    /// The earliest `notAfter` of the signing certificate and its chain.
+    /// The earliest `notAfter` of the signing certificate, its chain and their root.
     pub fn expires_at(&self) -> OffsetDateTime {
-        self.chain.iter().map(|link| link.not_after).fold(self.signer.not_after, OffsetDateTime::min)
+        self.expires_at
     }
 
     pub fn signer(&self) -> &Certificate {
@@ -383,6 +393,14 @@ fn check_signer(signer: &Certificate, key: &PrivateKey, now: OffsetDateTime) -> 
         return Err(CaMaterialError::SubjectNotCanonical);
     }
     Ok(())
+}
+
+/// Of several roots for the chain, such as a renewed one and its predecessor, the last to expire counts.
+fn path_expiry(signer: &Certificate, chain: &[Certificate], roots: &RootBundle) -> OffsetDateTime {
+    let is_anchor =
+        |root: &&Certificate| chain.iter().any(|link| link.issuer == root.subject && link.is_signed_by(root));
+    let root = roots.iter().filter(is_anchor).map(|root| root.not_after).max();
+    chain.iter().map(|link| link.not_after).chain(root).fold(signer.not_after, OffsetDateTime::min)
 }
 
 /// Orders the signing certificate and its issuers up to the root, which is not included.

@@ -40,6 +40,10 @@ impl RootBundle {
         self.roots.contains(certificate)
     }
 
+    pub fn has_key_of(&self, certificate: &Certificate) -> bool {
+        self.iter().any(|root| root.public_key_info == certificate.public_key_info)
+    }
+
     /// Whether both contain the same certificates, in any order.
     pub fn same_as(&self, other: &Self) -> bool {
         self.roots.len() == other.roots.len() && self.contains_all(other)

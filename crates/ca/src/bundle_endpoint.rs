@@ -123,7 +123,7 @@ fn respond(method: &Method, document: Bytes) -> Response<Full<Bytes>> {
     response
 }
 
-/// A JWK Set (SPIFFE Trust Domain and Bundle, section 4).
+/// A JWK Set (SPIFFE Trust Domain and Bundle, section 4), with the same roots as the ClusterTrustBundle.
 fn encode(roots: &RootBundle, sequence: u64) -> Value {
     let key = |root: &Certificate| {
         let Some(mut key) = public_key(&root.public_key_info) else {
@@ -137,7 +137,7 @@ fn encode(roots: &RootBundle, sequence: u64) -> Value {
         key["x5c"] = json!([STANDARD.encode(root.der())]);
         Some(key)
     };
-    let keys: Vec<_> = roots.iter().filter_map(key).collect();
+    let keys: Vec<_> = roots.iter().filter(|root| root.permissions.is_ca).filter_map(key).collect();
     json!({ "keys": keys, "spiffe_sequence": sequence, "spiffe_refresh_hint": REFRESH_HINT.as_secs() })
 }
 

@@ -7,14 +7,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 
 use super::accounts::{self, AccountOptions, History, ReconcileSummary};
 use super::authority::Authority;
-use super::distribution::{self, RootConfigMaps};
+use super::distribution::{self, Role, RootConfigMaps};
 use super::hosts::{self, HostOptions};
 use super::metrics::Metrics;
+use super::ownership::Claims;
 use super::roots::RootOptions;
 use super::signing_ca::{CaSource, SigningCa, SigningCaError};
 use super::store::{CaStore, ChangeToken, StoreError};
@@ -35,6 +37,7 @@ pub struct ControllerOptions {
 pub struct Controller<S> {
     store: S,
     options: ControllerOptions,
+    source: CaSource,
     signing_ca: SigningCa,
     history: History,
     authority: Arc<ArcSwap<Authority>>,
@@ -74,6 +77,7 @@ impl<S: CaStore> Controller<S> {
         Ok(Self {
             store,
             options,
+            source: source.clone(),
             signing_ca,
             history: History::default(),
             authority: Arc::new(ArcSwap::new(authority)),
@@ -175,9 +179,11 @@ impl<S: CaStore> Controller<S> {
             return;
         }
         let mut errors = BTreeSet::new();
-        let maps_are_current = log_store_error("ConfigMaps", self.distribute(&authority, &mut errors).await);
+        let (maps_are_current, claims) =
+            log_store_error("ConfigMaps", self.distribute(&authority, &mut errors).await).unzip();
+        let claims = claims.unwrap_or_default();
         let accounts =
-            log_store_error("accounts", self.reconcile_accounts(&authority, now, &mut errors).await);
+            log_store_error("accounts", self.reconcile_accounts(&authority, &claims, now, &mut errors).await);
         let hosts = log_store_error("hosts", self.reconcile_hosts(&authority, now, &mut errors).await);
         errors.difference(&self.reported_errors).for_each(|error| tracing::warn!("{error}"));
         self.reported_errors = errors;
@@ -206,7 +212,13 @@ impl<S: CaStore> Controller<S> {
     async fn update_authority(&mut self, now: OffsetDateTime) {
         let is_leader = self.is_leader();
         let changed = self.signing_ca.update(&self.store, &self.authority.load_full(), is_leader, now).await;
-        let error = changed.as_ref().err().map(ToString::to_string);
+        let error = match &changed {
+            Ok(_) => {
+                let checked = self.signing_ca.check_precedence(&self.store, &self.source, now).await;
+                checked.err().map(|error| error.to_string())
+            }
+            Err(error) => Some(error.to_string()),
+        };
         if let Some(error) = error.as_ref().filter(|error| self.root_error.as_ref() != Some(*error)) {
             tracing::error!(%error, "cannot renew or reload the CA certificate; the current one stays in use");
         }
@@ -218,31 +230,38 @@ impl<S: CaStore> Controller<S> {
         }
     }
 
-    /// Returns whether all ConfigMaps were up to date.
+    /// Returns whether all ConfigMaps were up to date, and who has them.
     async fn distribute(
         &self,
         authority: &Authority,
         errors: &mut BTreeSet<String>,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<(bool, Claims), StoreError> {
         let namespace = &self.options.root.storage_namespace;
-        let done = distribution::distribute(&self.store, authority, namespace, &self.options.maps).await?;
-        for (name, error) in &done.failed {
-            tracing::warn!(config_map = %name, %error, "cannot write the root certificates");
+        let role = Role::Service(self.options.accounts.as_ref());
+        let done =
+            distribution::distribute(&self.store, authority, namespace, &self.options.maps, role).await?;
+        if done.replaced > 0 {
+            tracing::warn!(
+                config_maps = done.replaced,
+                "replaced unrelated root certificates: certificates issued under them no longer verify; if they are still in use, add those roots with --root-cert or to root-cert.pem"
+            );
         }
+        errors.extend(done.failed.iter().map(|(name, error)| write_failure(name, error)));
         errors.extend(
             done.contested.iter().map(|(name, other)| format!("cannot update ConfigMap {name}: {other}")),
         );
-        Ok(done.written == 0 && done.failed.is_empty())
+        Ok((done.written == 0 && done.failed.is_empty(), done.claims))
     }
 
     async fn reconcile_accounts(
         &mut self,
         authority: &Authority,
+        claims: &Claims,
         now: OffsetDateTime,
         errors: &mut BTreeSet<String>,
     ) -> Result<ReconcileSummary, StoreError> {
         let Some(options) = &self.options.accounts else { return Ok(ReconcileSummary::default()) };
-        let done = accounts::reconcile_all(&self.store, authority, options, now).await?;
+        let done = accounts::reconcile_all(&self.store, authority, options, claims, now).await?;
         self.metrics.count_accounts(&done, self.history.record(&done.accounts));
         log("ServiceAccounts", &done, errors);
         Ok(done)
@@ -261,6 +280,13 @@ impl<S: CaStore> Controller<S> {
         errors.extend(refused.into_iter().map(|(ingress, error)| format!("Ingress {ingress}: {error}")));
         Ok(done)
     }
+}
+
+/// Only the message of the API server identifies an immutable ConfigMap. The CA has no permission to delete one.
+fn write_failure(map: &ObjectName, error: &StoreError) -> String {
+    let is_immutable = error.to_string().contains("immutable");
+    let advice = if is_immutable { "; delete the ConfigMap, and the CA re-creates it" } else { "" };
+    format!("cannot write the root certificates to ConfigMap {map}: {error}{advice}")
 }
 
 fn warn_if_revoked(authority: &Authority) {

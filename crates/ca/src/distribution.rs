@@ -1,7 +1,7 @@
 //! Distribution of root certificates and CRLs in ConfigMaps.
 //!
-//! [`missing_writes`] compares the existing ConfigMaps with the expected ones (level-triggered); [`distribute`] writes
-//! the differences. Other keys of a ConfigMap are preserved.
+//! [`distribute`] compares the existing ConfigMaps with the expected ones (level-triggered) and writes the
+//! differences. Other keys of a ConfigMap are preserved.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::names::object::ObjectName;
 
+use super::accounts::{self, AccountOptions};
 use super::authority::Authority;
 use super::bundle::RootBundle;
-use super::ownership::{OtherWriter, Ownership, Writer};
+use super::ownership::{self, Claim, Claims, OtherWriter, Ownership, Writer, are_unrelated};
 use super::store::{CaStore, Namespace, RawConfigMap, StoreError};
 
 /// In every namespace; PEM under `root-cert.pem`.
@@ -70,49 +71,27 @@ pub fn parse_bundle(map: &RawConfigMap) -> Option<RootBundle> {
     RootBundle::from_pem(&text).ok().filter(|bundle| !bundle.is_empty())
 }
 
-/// The ConfigMaps to create (without version) or update (with the version that was read).
-pub fn missing_writes(
-    authority: &Authority,
-    namespaces: &[Namespace],
-    existing: &BTreeMap<ObjectName, RawConfigMap>,
-    storage_namespace: &str,
-    maps: &RootConfigMaps,
-) -> Vec<RawConfigMap> {
-    let roots = authority.roots().to_pem();
-    let mut entries: Vec<(ObjectName, &str, String)> = root_map_names(namespaces, storage_namespace, maps)
-        .into_iter()
-        // istiod writes the same ConfigMaps, in its own format and without the predecessors of a renewed root.
-        .filter(|name| {
-            let bundle = existing
-                .get(name)
-                .filter(|map| map.data.get(ROOT_KEY) != Some(&roots))
-                .and_then(parse_bundle);
-            !bundle.is_some_and(|bundle| bundle.can_replace(authority.roots()))
-        })
-        .map(|name| match &*name.name {
-            LEGACY_MAP => (name, LEGACY_KEY, STANDARD.encode(&roots)),
-            _ => (name, ROOT_KEY, roots.clone()),
-        })
-        .collect();
-    if !authority.revocations().is_empty() {
-        let list = authority.revocations_pem();
-        let names =
-            workload_namespaces(namespaces).map(|namespace| ObjectName::new(namespace.name(), CRL_MAP));
-        entries.extend(names.map(|name| (name, CRL_KEY, list.clone())));
-    }
-    entries
-        .into_iter()
-        .filter_map(|(name, key, value)| needed_write(existing.get(&name), name, key, value))
-        .collect()
+/// Who distributes the roots.
+#[derive(Clone, Copy, Debug)]
+pub enum Role<'a> {
+    /// A running CA, with its options for Secrets if it writes them.
+    Service(Option<&'a AccountOptions>),
+    /// A command, which knows neither the namespaces nor the additional roots of a service. It never takes over a
+    /// ConfigMap with unrelated roots. Once a service has run, it creates none, and only exchanges the roots
+    /// `previous` of the CA's Secret.
+    Command { previous: &'a RootBundle },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DistributionSummary {
     pub written: usize,
+    /// Of the written ones, those that had no key in common with the new roots.
+    pub replaced: usize,
     /// The next run retries them.
     pub failed: Vec<(ObjectName, StoreError)>,
     /// Left unchanged.
     pub contested: Vec<(ObjectName, OtherWriter)>,
+    pub claims: Claims,
 }
 
 /// Updates all ConfigMaps. Namespaces that are deleted meanwhile are not an error.
@@ -121,39 +100,146 @@ pub async fn distribute<S: CaStore>(
     authority: &Authority,
     storage_namespace: &str,
     maps: &RootConfigMaps,
+    role: Role<'_>,
 ) -> Result<DistributionSummary, StoreError> {
     let namespaces = store.namespaces().await?;
     let existing = read_maps(store, maps).await?;
-    let mut done = DistributionSummary::default();
     let writer = Writer::new(storage_namespace, authority);
+    let is_served = existing.values().any(|map| writer.serves(&map.labels));
+    let planner =
+        Planner { authority, pem: authority.roots().to_pem(), writer, role, is_served, existing: &existing };
     let by_name: BTreeMap<&str, &Namespace> = namespaces.iter().map(|it| (it.name(), it)).collect();
-    let roots_in = |map: Option<&RawConfigMap>| map.and_then(parse_bundle).unwrap_or_default();
-    for mut map in missing_writes(authority, &namespaces, &existing, storage_namespace, maps) {
-        // Revocation lists belong with the roots beside them.
-        let name = if *map.name.name == *CRL_MAP { ROOT_MAP } else { &*map.name.name };
-        let ownership = existing.get(&ObjectName::new(map.name.namespace.clone(), name)).map(|it| {
-            writer.ownership(&it.labels, &roots_in(Some(it)), by_name.get(&*it.name.namespace).copied())
-        });
-        match ownership {
-            None | Some(Ownership::Own) => writer.mark(&mut map.labels, &roots_in(existing.get(&map.name))),
-            Some(Ownership::Assigned) => continue,
-            Some(Ownership::Contested(other)) => {
-                done.contested.push((map.name, other));
-                continue;
+    let mut names = root_map_names(&namespaces, storage_namespace, maps);
+    if !authority.revocations().is_empty() {
+        names.extend(workload_namespaces(&namespaces).map(|it| ObjectName::new(it.name(), CRL_MAP)));
+    }
+    let mut claims: BTreeMap<_, _> =
+        namespaces.iter().map(|it| (it.name().to_owned(), Claim::Open)).collect();
+    let mut done = DistributionSummary::default();
+    for name in names {
+        let claim = match planner.plan(&name, by_name.get(&*name.namespace).copied()) {
+            Step::Keep => Claim::Open,
+            Step::Leave { claim, report } => {
+                done.contested.extend(report.map(|other| (name.clone(), other)));
+                claim
             }
-        }
-        match store.write_config_map(&map).await {
-            Ok(()) => done.written += 1,
-            Err(
-                StoreError::AlreadyExists(_)
-                | StoreError::Conflict(_)
-                | StoreError::NamespaceTerminating(_)
-                | StoreError::NamespaceNotFound(_),
-            ) => {}
-            Err(error) => done.failed.push((map.name, error)),
+            Step::Write { map, replaces } => match store.write_config_map(&map).await {
+                Ok(()) => {
+                    done.written += 1;
+                    done.replaced += usize::from(replaces);
+                    Claim::Open
+                }
+                Err(StoreError::AlreadyExists(_) | StoreError::Conflict(_)) => Claim::Pending,
+                Err(StoreError::NamespaceTerminating(_) | StoreError::NamespaceNotFound(_)) => Claim::Open,
+                Err(error) => {
+                    done.failed.push((name.clone(), error));
+                    Claim::Open
+                }
+            },
+        };
+        if *name.name == *ROOT_MAP {
+            claims.insert(name.namespace.to_string(), claim);
         }
     }
+    done.claims = Claims(Some(claims));
     Ok(done)
+}
+
+enum Step {
+    Keep,
+    /// The ConfigMap belongs to another CA.
+    Leave {
+        claim: Claim,
+        report: Option<OtherWriter>,
+    },
+    /// `replaces` is whether it has unrelated roots now.
+    Write {
+        map: RawConfigMap,
+        replaces: bool,
+    },
+}
+
+struct Planner<'a> {
+    authority: &'a Authority,
+    /// Of its roots.
+    pem: String,
+    writer: Writer<'a>,
+    role: Role<'a>,
+    /// Whether a service of this installation has labeled a ConfigMap.
+    is_served: bool,
+    existing: &'a BTreeMap<ObjectName, RawConfigMap>,
+}
+
+impl Planner<'_> {
+    fn plan(&self, name: &ObjectName, namespace: Option<&Namespace>) -> Step {
+        let (existing, is_crl) = (self.existing.get(name), *name.name == *CRL_MAP);
+        let (issues, yields) = match self.role {
+            Role::Service(Some(options)) => {
+                let issues = accounts::managed(namespace, options);
+                (issues, !issues && !options.enable_by_default)
+            }
+            Role::Command { .. } if self.is_served && existing.is_none() => return Step::Keep,
+            Role::Service(None) | Role::Command { .. } => (false, false),
+        };
+        // Revocation lists belong with the roots beside them.
+        let with_roots = if is_crl {
+            self.existing.get(&ObjectName::new(name.namespace.clone(), ROOT_MAP))
+        } else {
+            existing
+        };
+        let roots = with_roots.and_then(parse_bundle).unwrap_or_default();
+        let is_unrelated = are_unrelated(&roots, self.authority.roots());
+        let mut map = existing.cloned().unwrap_or_else(|| RawConfigMap {
+            name: name.clone(),
+            labels: BTreeMap::from([("istio.io/config".to_owned(), "true".to_owned())]),
+            data: BTreeMap::new(),
+            version: None,
+        });
+        let is_outdated = self.update(&mut map, &roots);
+        if let Some(RawConfigMap { labels, .. }) = with_roots {
+            let leave = |report| Step::Leave { claim: self.writer.claim(labels, &roots), report };
+            let is_command = matches!(self.role, Role::Command { .. });
+            match self.writer.ownership(labels, &roots, namespace) {
+                Ownership::Own
+                    if is_command && is_unrelated && (self.is_served || !self.writer.wrote(labels)) =>
+                {
+                    return leave(None);
+                }
+                Ownership::Own => {}
+                Ownership::Contested(OtherWriter::Installation(_))
+                    if issues && ownership::is_yielded(labels) => {}
+                Ownership::Contested(other) => return leave((is_outdated && !yields).then_some(other)),
+                Ownership::Assigned => return leave(None),
+            }
+        }
+        let is_claim = *name.name == *ROOT_MAP && matches!(self.role, Role::Service(_));
+        let needs_label =
+            is_claim && (ownership::set_claim(&mut map.labels, yields) || !self.writer.wrote(&map.labels));
+        if !is_outdated && !needs_label {
+            return Step::Keep;
+        }
+        self.writer.mark(&mut map.labels, &if is_crl { RootBundle::default() } else { roots });
+        Step::Write { map, replaces: is_unrelated && !is_crl }
+    }
+
+    /// Returns whether the data changed. `present` are the roots in the ConfigMap.
+    fn update(&self, map: &mut RawConfigMap, present: &RootBundle) -> bool {
+        let own = self.authority.roots();
+        let (key, value) = if *map.name.name == *CRL_MAP {
+            (CRL_KEY, self.authority.revocations_pem())
+        } else if present.can_replace(own) {
+            // istiod writes the same ConfigMaps, in its own format and without the predecessors of a renewed root.
+            return false;
+        } else {
+            let mut pem = self.pem.clone();
+            if let (Role::Command { previous }, true) = (self.role, self.is_served) {
+                let additional = present.iter().filter(|it| !previous.has_key_of(it) && !own.has_key_of(it));
+                pem.extend(additional.map(|root| root.to_pem()));
+            }
+            if *map.name.name == *LEGACY_MAP { (LEGACY_KEY, STANDARD.encode(pem)) } else { (ROOT_KEY, pem) }
+        };
+        map.data.insert(key.to_owned(), value.clone()) != Some(value)
+    }
 }
 
 pub async fn read_maps<S: CaStore>(
@@ -170,27 +256,6 @@ pub async fn read_maps<S: CaStore>(
 
 fn workload_namespaces(namespaces: &[Namespace]) -> impl Iterator<Item = &Namespace> {
     namespaces.iter().filter(|namespace| !namespace.terminating && !IGNORED.contains(&namespace.name()))
-}
-
-/// Returns `None` if `key` has this value already.
-fn needed_write(
-    existing: Option<&RawConfigMap>,
-    name: ObjectName,
-    key: &str,
-    value: String,
-) -> Option<RawConfigMap> {
-    let mut map = match existing {
-        Some(map) if map.data.get(key) == Some(&value) => return None,
-        Some(map) => map.clone(),
-        None => RawConfigMap {
-            name,
-            labels: BTreeMap::from([("istio.io/config".to_owned(), "true".to_owned())]),
-            data: BTreeMap::new(),
-            version: None,
-        },
-    };
-    map.data.insert(key.to_owned(), value);
-    Some(map)
 }
 
 #[cfg(test)]

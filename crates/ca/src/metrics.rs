@@ -184,7 +184,8 @@ impl Metrics {
         let lifetime =
             |certificate: &Certificate| (certificate.not_after - certificate.not_before).whole_seconds();
         self.root_lifetime.set(authority.roots().iter().next().map_or(0, lifetime));
-        let limiting = authority.chain().iter().find(|link| link.not_after == chain);
+        let limiting =
+            authority.chain().iter().chain(authority.roots().iter()).find(|link| link.not_after == chain);
         self.chain_lifetime.set(lifetime(limiting.unwrap_or(authority.signer())));
     }
 

@@ -3,6 +3,9 @@
 //! Installations with different storage namespaces have different Leases, so each has a leader. To keep them from
 //! replacing each other's objects without end, every write labels its object. An object without labels is taken over,
 //! because Citadel and earlier releases set none.
+//!
+//! The ConfigMap with the roots is the [`Claim`] to its namespace. Only one installation can create it, and the Secrets
+//! of accounts follow it, so that certificates and roots of a namespace come from the same CA.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +23,12 @@ const NAMESPACE_LABEL: &str = "portcullis.dev/ca-namespace";
 const KEY_LABEL: &str = "portcullis.dev/ca-key";
 /// Follows the digest if the write has replaced such roots. Once, they may be a manual edit.
 const RESTORED: &str = "-restored";
+
+/// On the ConfigMaps with the roots that a service maintains: [`HOLDS`] or [`YIELDS`].
+const SERVICE_LABEL: &str = "portcullis.dev/ca-claim";
+const HOLDS: &str = "holds";
+/// The namespace has not opted in, so a CA that issues Secrets there may take the ConfigMap.
+const YIELDS: &str = "yields";
 
 type Labels = BTreeMap<String, String>;
 
@@ -42,6 +51,34 @@ pub enum Ownership {
     /// It belongs to the CA to which its namespace is assigned.
     Assigned,
     Contested(OtherWriter),
+}
+
+/// Who has the ConfigMap with the roots of a namespace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// No CA with other roots.
+    Open,
+    /// Not known before the next reconciliation.
+    Pending,
+    /// The CA with this storage namespace, which has other roots.
+    Foreign(String),
+}
+
+/// By namespace. The default, for ConfigMaps that cannot be read, restricts nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Claims(pub(crate) Option<BTreeMap<String, Claim>>);
+
+impl Claims {
+    /// The claim that applies to a Secret. One with a label has its own owner.
+    pub fn on(&self, secret: Option<&RawSecret>, namespace: Option<&Namespace>) -> &Claim {
+        let has_owner = secret.is_some_and(|secret| secret.labels.contains_key(NAMESPACE_LABEL));
+        match (&self.0, namespace) {
+            (Some(claims), Some(namespace)) if !has_owner => {
+                claims.get(namespace.name()).unwrap_or(&Claim::Pending)
+            }
+            _ => &Claim::Open,
+        }
+    }
 }
 
 /// This installation.
@@ -84,6 +121,26 @@ impl<'a> Writer<'a> {
         labels.insert(KEY_LABEL.to_owned(), key);
     }
 
+    /// Whether this installation wrote an object last.
+    pub fn wrote(&self, labels: &Labels) -> bool {
+        labels.get(NAMESPACE_LABEL).is_some_and(|writer| writer == self.storage_namespace)
+    }
+
+    /// Whether a service of this installation maintains a ConfigMap.
+    pub fn serves(&self, labels: &Labels) -> bool {
+        self.wrote(labels) && labels.contains_key(SERVICE_LABEL)
+    }
+
+    /// The claim that a ConfigMap with these labels and roots makes.
+    pub fn claim(&self, labels: &Labels, roots: &RootBundle) -> Claim {
+        match labels.get(NAMESPACE_LABEL) {
+            Some(writer) if !self.wrote(labels) && are_unrelated(roots, self.authority.roots()) => {
+                Claim::Foreign(writer.clone())
+            }
+            _ => Claim::Open,
+        }
+    }
+
     /// `field` is the key of the roots in the Secret.
     pub fn ownership_of_secret(
         &self,
@@ -111,20 +168,29 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Whether another installation wrote an object, and its workloads trust none of the roots `own`.
+/// Labels a ConfigMap with roots as maintained by a service. Returns whether that is a change.
+pub fn set_claim(labels: &mut Labels, yields: bool) -> bool {
+    let value = if yields { YIELDS } else { HOLDS };
+    labels.insert(SERVICE_LABEL.to_owned(), value.to_owned()).is_none_or(|before| before != value)
+}
+
+pub fn is_yielded(labels: &Labels) -> bool {
+    labels.get(SERVICE_LABEL).is_some_and(|value| value == YIELDS)
+}
+
+/// Whether this installation did not write an object, and its workloads trust none of the roots `own`.
 pub fn is_of_another_mesh(
     labels: &Labels,
     roots: &RootBundle,
     storage_namespace: &str,
     own: &RootBundle,
 ) -> bool {
-    labels.get(NAMESPACE_LABEL).is_some_and(|writer| writer != storage_namespace) && are_unrelated(roots, own)
+    labels.get(NAMESPACE_LABEL).is_none_or(|writer| writer != storage_namespace) && are_unrelated(roots, own)
 }
 
 /// Whether there are `roots`, and none has the key of one in `own`.
-fn are_unrelated(roots: &RootBundle, own: &RootBundle) -> bool {
-    let shares_key = roots.iter().any(|root| own.iter().any(|it| it.public_key_info == root.public_key_info));
-    !roots.is_empty() && !shares_key
+pub fn are_unrelated(roots: &RootBundle, own: &RootBundle) -> bool {
+    !roots.is_empty() && !roots.iter().any(|root| own.has_key_of(root))
 }
 
 #[cfg(test)]

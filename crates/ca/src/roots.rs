@@ -40,6 +40,14 @@ pub struct RootOptions {
     /// The maximum TTL of the CSR service in this process. The Secret stores the highest value, which a replacement
     /// of the key has to wait for.
     pub max_workload_ttl: Option<Duration>,
+    pub next: NextRoot,
+}
+
+/// How the root of a new key differs from the current one; `None` inherits.
+#[derive(Clone, Debug, Default)]
+pub struct NextRoot {
+    pub organization: Option<String>,
+    pub key: Option<KeyAlgorithm>,
 }
 
 impl Default for RootOptions {
@@ -53,6 +61,7 @@ impl Default for RootOptions {
             grace_percent: 20,
             extra_roots: RootBundle::default(),
             max_workload_ttl: None,
+            next: NextRoot::default(),
         }
     }
 }

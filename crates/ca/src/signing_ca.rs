@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 
 use super::authority::{Authority, TtlPolicy};
-use super::plugged_in::{CaPaths, PluggedInCa, PluggedInCaError};
+use super::plugged_in::{self, CaPaths, PluggedInCa, PluggedInCaError};
 use super::roots::{self, RootCheck, RootError, RootOptions, SelfSignedRoot};
 use super::store::{CaStore, StoreError};
 
@@ -101,6 +102,21 @@ impl SigningCa {
         let Self::SelfSigned(root, options) = self else { return None };
         let due = roots::due_at(root.authority.signer(), options.grace_percent);
         Some(root.next_bundle_expiry().map_or(due, |end| due.min(end + time::Duration::SECOND)))
+    }
+
+    /// Fails if a replica that starts now would not use this self-signed CA, because `cacerts` was added.
+    pub async fn check_precedence<S: CaStore>(
+        &self,
+        store: &S,
+        source: &CaSource,
+        now: OffsetDateTime,
+    ) -> Result<(), SigningCaError> {
+        let (Self::SelfSigned(_, options), CaSource::Store) = (self, source) else { return Ok(()) };
+        let namespace = options.storage_namespace.as_str();
+        match PluggedInCa::load_secret(store, namespace, now).await? {
+            Some(_) => Err(RootError::PluggedIn(ObjectName::new(namespace, plugged_in::SECRET_NAME)).into()),
+            None => Ok(()),
+        }
     }
 
     /// Returns the new authority if it changed.

@@ -13,7 +13,7 @@ pub mod memory;
 
 use portcullis_base::names::object::ObjectName;
 
-use crate::bundle::RootBundle;
+use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
 
 pub use self::ingress_hosts::{CertificateRequest, IngressHosts};
 pub use portcullis_store::objects::Namespace;
@@ -84,11 +84,11 @@ pub trait CaStore: Send + Sync {
 
     fn namespaces(&self) -> impl Future<Output = Result<Vec<Namespace>, StoreError>> + Send;
 
-    /// The roots in a ClusterTrustBundle; `None` if it does not exist, as in every store outside a cluster.
+    /// `None` if it does not exist, as in every store outside a cluster.
     fn cluster_trust_bundle(
         &self,
         _name: &str,
-    ) -> impl Future<Output = Result<Option<RootBundle>, StoreError>> + Send {
+    ) -> impl Future<Output = Result<Option<ClusterTrustBundle>, StoreError>> + Send {
         async { Ok(None) }
     }
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use portcullis_ca::authority::Authority;
-use portcullis_ca::distribution;
-use portcullis_ca::roots::rollover::{self, Phase};
+use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::distribution::{self, Role};
+use portcullis_ca::roots::rollover::{self, Phase, Readiness};
 use portcullis_ca::roots::{self, RolloverState, SelfSignedRoot};
 use serde::Serialize;
 
@@ -82,13 +83,13 @@ pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode
         "the CA is plugged in and has its own root certificate: `ca init` is not needed"
     );
     let root = roots::load_or_create(&context.store, &context.root, now()).await?;
-    distribute(context, &root.authority).await?;
-    print(context, output, &root.authority, Some(&root), Vec::new())
+    distribute(context, &root.authority, &root.material.roots).await?;
+    print(context, output, &root.authority, Some(&root), Readiness::default())
 }
 
 pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow::Result<ExitCode> {
     if let Some(authority) = context.plugged().await? {
-        return print(context, output, &authority, None, Vec::new());
+        return print(context, output, &authority, None, Readiness::default());
     }
     let root = context.self_signed().await?;
     let waiting = readiness(context, args.settle.resolve(&root)).await?;
@@ -100,23 +101,31 @@ pub async fn rotate(context: &Context, args: RotateArgs, output: Printer) -> any
     if !args.if_due || roots::is_due(root.authority.signer(), context.root.grace_percent, now()) {
         root = roots::rotate(&context.store, &context.root, now()).await?;
     }
-    distribute(context, &root.authority).await?;
-    print(context, output, &root.authority, Some(&root), Vec::new())
+    distribute(context, &root.authority, &root.material.roots).await?;
+    print(context, output, &root.authority, Some(&root), Readiness::default())
 }
 
 pub async fn rotate_key(context: &Context, args: RotateKeyArgs, output: Printer) -> anyhow::Result<ExitCode> {
-    let settle = args.settle.resolve(&context.self_signed().await?);
+    let before = context.self_signed().await?;
+    let settle = args.settle.resolve(&before);
     let advanced =
         rollover::advance(&context.store, &context.root, &context.maps, settle, args.force, now()).await;
     let root = advanced?;
-    distribute(context, &root.authority).await?;
+    distribute(context, &root.authority, &before.material.roots).await?;
     let waiting = readiness(context, settle).await?;
     print(context, output, &root.authority, Some(&root), waiting)
 }
 
-async fn distribute(context: &Context, authority: &Authority) -> anyhow::Result<()> {
+async fn distribute(context: &Context, authority: &Authority, previous: &RootBundle) -> anyhow::Result<()> {
     let namespace = &context.root.storage_namespace;
-    let done = distribution::distribute(&context.store, authority, namespace, &context.maps).await?;
+    let done = distribution::distribute(
+        &context.store,
+        authority,
+        namespace,
+        &context.maps,
+        Role::Command { previous },
+    )
+    .await?;
     for (name, other) in &done.contested {
         tracing::warn!("cannot update ConfigMap {name}: {other}");
     }
@@ -126,9 +135,8 @@ async fn distribute(context: &Context, authority: &Authority) -> anyhow::Result<
     }
 }
 
-async fn readiness(context: &Context, settle: Duration) -> anyhow::Result<Vec<String>> {
-    let readiness = rollover::readiness(&context.store, &context.root, &context.maps, settle, now()).await?;
-    Ok(readiness.missing)
+async fn readiness(context: &Context, settle: Duration) -> anyhow::Result<Readiness> {
+    Ok(rollover::readiness(&context.store, &context.root, &context.maps, settle, now()).await?)
 }
 
 fn print(
@@ -136,17 +144,15 @@ fn print(
     output: Printer,
     authority: &Authority,
     root: Option<&SelfSignedRoot>,
-    waiting_for: Vec<String>,
+    Readiness { missing, mut warnings }: Readiness,
 ) -> anyhow::Result<ExitCode> {
     let now = now();
     let view = |certificate| CertificateView::new(certificate, now);
-    let rollover = root.map(|root| &root.rollover).and_then(|state| rollover_view(state, waiting_for));
+    let rollover = root.map(|root| &root.rollover).and_then(|state| rollover_view(state, missing));
     let ends = authority.expires_at();
-    let warnings = if ends - now < EXPIRY_WARNING_PERIOD {
-        vec![format!("the CA certificate expires at {}; renew it now", rfc3339(ends))]
-    } else {
-        Vec::new()
-    };
+    if ends - now < EXPIRY_WARNING_PERIOD {
+        warnings.push(format!("the CA certificate expires at {}; renew it now", rfc3339(ends)));
+    }
     let view = RootView {
         mode: if root.is_some() { "self-signed" } else { "plugged-in" },
         secret: root.map(|_| context.root.secret_name().to_string()),

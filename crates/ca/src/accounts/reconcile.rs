@@ -20,7 +20,7 @@ use crate::authority::{Authority, IssueError};
 use crate::csr::PublicKey;
 use crate::identity::{NameError, WorkloadNames};
 use crate::key::{KeyError, PrivateKey};
-use crate::ownership::{OtherWriter, Writer};
+use crate::ownership::{Claim, Claims, OtherWriter, Ownership, Writer};
 use crate::renewal::{IssueReason, RenewalAction};
 use crate::store::{Account, Accounts, CaStore, RawSecret, StoreError};
 pub(crate) use write_shares::WriteShares;
@@ -68,6 +68,7 @@ pub async fn reconcile_all<S: CaStore>(
     store: &S,
     authority: &Authority,
     options: &AccountOptions,
+    claims: &Claims,
     now: OffsetDateTime,
 ) -> Result<ReconcileSummary, StoreError> {
     let Accounts { list, complete } = store.accounts().await?;
@@ -81,10 +82,18 @@ pub async fn reconcile_all<S: CaStore>(
         let namespace = namespaces.get(&*name.namespace);
         let existing = secrets.get(&secret_name(&name));
         let account = accounts.get(&name);
+        let claim = claims.on(existing, namespace);
+        let ownership = || match claim {
+            Claim::Foreign(other) => Ownership::Contested(OtherWriter::Installation(other.clone())),
+            Claim::Open | Claim::Pending => writer.ownership_of_secret(existing, ROOT_CERT, namespace),
+        };
         let action = match plan(&name, account, namespace, existing, authority, options, now) {
             RenewalAction::Delete if account.is_none() && !complete => RenewalAction::Keep { until: None },
-            action => action.restricted(|| writer.ownership_of_secret(existing, ROOT_CERT, namespace)),
+            action => action.restricted(ownership),
         };
+        if *claim == Claim::Pending && matches!(action, RenewalAction::Issue(_)) {
+            return (name, action, Ok(ReconcileOutcome::Deferred));
+        }
         let apply = apply_action(store, &name, account, existing, &action, authority, options, now);
         let outcome = shares.apply(&name.namespace, &action, apply).await;
         (name, action, outcome)

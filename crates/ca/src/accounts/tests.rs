@@ -31,7 +31,7 @@ impl Fixture {
     }
 
     async fn pass(&self, now: OffsetDateTime) -> ReconcileSummary {
-        reconcile_all(&self.store, &self.authority, &self.options, now).await.unwrap()
+        reconcile_all(&self.store, &self.authority, &self.options, &Default::default(), now).await.unwrap()
     }
 
     fn secret(&self) -> Option<RawSecret> {

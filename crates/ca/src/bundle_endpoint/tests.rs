@@ -2,7 +2,7 @@ use portcullis_tls::services::ServiceClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::fixtures::{NOW, hours, self_signed};
+use crate::fixtures::{NOW, TestCa, ca_params, hours, self_signed};
 use crate::roots::{RootOptions, load_or_create, rotate};
 use crate::store::memory::MemoryStore;
 
@@ -52,4 +52,10 @@ async fn one_address_gets_a_limited_number_of_connections() {
         stream.read_exact(&mut line).await.unwrap();
         assert_eq!(line, format!("HTTP/1.1 {status}").as_bytes());
     }
+}
+
+#[test]
+fn a_certificate_that_is_no_ca_is_omitted() {
+    let [root, leaf] = [ca_params("root"), Default::default()].map(|it| TestCa::root(it).signer().clone());
+    assert_eq!(encode(&RootBundle::new([root, leaf]), 1)["keys"].as_array().unwrap().len(), 1);
 }

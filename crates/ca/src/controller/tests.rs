@@ -1,8 +1,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use portcullis_base::names::object::ObjectName;
-
 use super::*;
 use crate::fixtures::{HOUR, NOW, TestCa, account, ca_params, hours, namespace};
 use crate::roots::{self, SECRET_NAME};
@@ -263,4 +261,28 @@ async fn a_read_only_replica_waits_for_the_root() {
     };
     let (waiting, creating) = tokio::join!(waiting, creating);
     assert_eq!(waiting.unwrap().authority().load().signer(), creating.authority().load().signer());
+}
+
+#[tokio::test]
+async fn a_plugged_in_ca_that_appears_later_is_reported() {
+    let store = Shared::default();
+    let mut controller = start(&store).await;
+    let mut cacerts = store.0.contents().secrets[&options().root.secret_name()].clone();
+    let name = ObjectName::new("istio-system", "cacerts");
+    cacerts.name = name.clone();
+    store.0.contents().secrets.insert(name.clone(), cacerts);
+    controller.reconcile(NOW).await;
+    assert!(controller.root_error().unwrap().contains("cacerts now contains a plugged-in CA; restart"));
+    store.0.contents().secrets.remove(&name);
+    controller.reconcile(NOW).await;
+    assert_eq!(controller.root_error(), None);
+}
+
+#[tokio::test]
+async fn an_immutable_config_map_is_reported_with_the_remedy() {
+    let store = Shared::default();
+    let mut controller = start(&store).await;
+    store.0.contents().fail_writes = Some(StoreError::Unavailable("422: field is immutable".to_owned()));
+    controller.reconcile(NOW).await;
+    assert!(controller.reported_errors.first().unwrap().contains("delete the ConfigMap"));
 }

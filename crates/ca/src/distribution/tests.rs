@@ -1,7 +1,8 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::fixtures::{namespace, self_signed};
+use crate::fixtures::{NOW, TestCa, ca_params, namespace, self_signed};
+use crate::roots::{self, RootOptions, rollover};
 use crate::store::memory::MemoryStore;
 
 async fn fixture(namespaces: &[&str]) -> (MemoryStore, Arc<Authority>) {
@@ -12,7 +13,10 @@ async fn fixture(namespaces: &[&str]) -> (MemoryStore, Arc<Authority>) {
 }
 
 async fn run(store: &MemoryStore, authority: &Authority) -> DistributionSummary {
-    distribute(store, authority, "istio-system", &RootConfigMaps::default()).await.unwrap()
+    distribute(store, authority, "istio-system", &RootConfigMaps::default(), Role::Service(None))
+        .await
+        .map(|done| DistributionSummary { claims: Claims::default(), ..done })
+        .unwrap()
 }
 
 fn data(store: &MemoryStore, namespace: &str, name: &str) -> BTreeMap<String, String> {
@@ -87,4 +91,37 @@ async fn a_new_namespace_gets_the_roots() {
     run(&store, &authority).await;
     store.contents().namespaces.push(namespace("late", &[]));
     assert_eq!(run(&store, &authority).await.written, 1);
+}
+
+async fn command(store: &MemoryStore, authority: &Authority, previous: &RootBundle) -> usize {
+    let (maps, role) = (RootConfigMaps::default(), Role::Command { previous });
+    distribute(store, authority, "istio-system", &maps, role).await.unwrap().written
+}
+
+#[tokio::test]
+async fn only_a_service_replaces_unrelated_roots_and_it_counts_them() {
+    let (store, authority) = fixture(&["shop"]).await;
+    run(&store, &*crate::fixtures::authority().await).await;
+    store.contents().config_maps.values_mut().for_each(|map| map.labels.clear());
+    assert_eq!(command(&store, &authority, authority.roots()).await, 0);
+    assert_eq!(run(&store, &authority).await.replaced, 2);
+}
+
+#[tokio::test]
+async fn commands_keep_the_namespaces_and_additional_roots_of_the_service() {
+    let (store, mut current) = fixture(&["shop"]).await;
+    let extra_roots = TestCa::root(ca_params("extra")).root_bundle();
+    let of_service = RootOptions { extra_roots, ..RootOptions::default() };
+    run(&store, &roots::load(&store, &of_service, NOW).await.unwrap().authority).await;
+    store.contents().namespaces.push(namespace("out-of-scope", &[]));
+    let (options, maps) = (RootOptions::default(), RootConfigMaps::default());
+    for _phase in 1..=3 {
+        let next = rollover::advance(&store, &options, &maps, Default::default(), false, NOW).await.unwrap();
+        command(&store, &next.authority, current.roots()).await;
+        current = next.authority;
+        let expected = roots::load(&store, &of_service, NOW).await.unwrap().authority;
+        let maps = store.contents().config_maps.clone();
+        assert_eq!(maps.len(), 2);
+        assert!(maps.values().all(|map| parse_bundle(map).unwrap().same_as(expected.roots())));
+    }
 }

@@ -5,7 +5,7 @@ use time::OffsetDateTime;
 
 use super::*;
 use crate::accounts::{AccountOptions, SecretError, reconcile_all};
-use crate::distribution::{RootConfigMaps, distribute};
+use crate::distribution::{Role, RootConfigMaps, distribute};
 use crate::fixtures::{HOUR, NOW, account, authority, namespace};
 use crate::hosts::{self, HostOptions};
 use crate::key::KeyAlgorithm;
@@ -31,25 +31,32 @@ fn cluster() -> MemoryStore {
 struct Installation {
     namespace: &'static str,
     authority: Arc<Authority>,
+    enable_by_default: bool,
 }
 
 impl Installation {
     async fn new(namespace: &'static str) -> Self {
-        Self { namespace, authority: authority().await }
+        Self { namespace, authority: authority().await, enable_by_default: true }
     }
 
     /// Returns the number of writes, and the writer of each contested object.
     async fn run(&self, store: &MemoryStore, now: OffsetDateTime) -> (usize, Vec<OtherWriter>) {
         let (storage_namespace, key) = (self.namespace.to_owned(), KeyAlgorithm::EcdsaP256);
-        let accounts =
-            AccountOptions { storage_namespace: storage_namespace.clone(), key, ..Default::default() };
+        let accounts = AccountOptions {
+            storage_namespace: storage_namespace.clone(),
+            key,
+            enable_by_default: self.enable_by_default,
+            ..Default::default()
+        };
         let (lifetime, grace) = (accounts.lifetime, GracePeriod::default());
         let hosts = HostOptions { storage_namespace, key, lifetime, grace, reserved: Vec::new() };
-        let maps = distribute(store, &self.authority, self.namespace, &MAPS).await.unwrap();
+        let maps = distribute(store, &self.authority, self.namespace, &MAPS, Role::Service(Some(&accounts)))
+            .await
+            .unwrap();
         let (mut writes, mut others) =
             (maps.written, Vec::from_iter(maps.contested.into_iter().map(|it| it.1)));
         for done in [
-            reconcile_all(store, &self.authority, &accounts, now).await.unwrap(),
+            reconcile_all(store, &self.authority, &accounts, &maps.claims, now).await.unwrap(),
             hosts::reconcile(store, &self.authority, &hosts, now).await.unwrap().0,
         ] {
             writes += done.created + done.refreshed + done.roots_updated + done.deleted;
@@ -143,9 +150,49 @@ async fn a_key_rotation_waits_only_for_objects_with_its_roots() {
         let store = cluster();
         let own = load_or_create(&store, &options, NOW).await.unwrap().authority;
         let authority = if shares_root { own } else { authority().await };
-        Installation { namespace: "other", authority }.run(&store, NOW).await;
+        Installation { namespace: "other", authority, enable_by_default: true }.run(&store, NOW).await;
         rollover::advance(&store, &options, &MAPS, HOUR, false, NOW).await.unwrap();
         let missing = rollover::readiness(&store, &options, &MAPS, HOUR, NOW + HOUR).await.unwrap().missing;
         assert_eq!(missing.len(), awaited, "{missing:?}");
     }
+}
+
+fn accounts_only() -> MemoryStore {
+    let store = cluster();
+    store.contents().ingresses.clear();
+    store
+}
+
+#[tokio::test]
+async fn secrets_come_from_the_installation_that_has_the_config_map() {
+    let (store, a, b) = (accounts_only(), Installation::new("a").await, Installation::new("b").await);
+    distribute(&store, &b.authority, "b", &MAPS, Role::Service(None)).await.unwrap();
+    assert_eq!(a.run(&store, NOW).await, (0, belong_to("b")[..2].to_vec()));
+    assert_eq!(b.run(&store, NOW).await, (1, vec![]));
+}
+
+#[tokio::test]
+async fn secrets_wait_for_the_claim_to_a_new_namespace() {
+    let (store, a) = (MemoryStore::default(), authority().await);
+    let claims = distribute(&store, &a, "a", &MAPS, Role::Service(None)).await.unwrap().claims;
+    let done = reconcile_all(&accounts_only(), &a, &AccountOptions::default(), &claims, NOW).await.unwrap();
+    assert_eq!((done.created, done.deferred), (0, 1));
+}
+
+#[tokio::test]
+async fn an_opt_in_installation_yields_other_namespaces() {
+    let (store, a) = (accounts_only(), Installation::new("a").await);
+    let b = Installation { enable_by_default: false, ..Installation::new("b").await };
+    assert_eq!(b.run(&store, NOW).await, (1, vec![]));
+    assert_eq!(a.run(&store, NOW).await, (2, vec![]));
+    assert_eq!(b.run(&store, NOW).await, (0, vec![]));
+}
+
+#[tokio::test]
+async fn one_label_protects_the_unlabeled_objects_of_a_running_installation() {
+    let (store, a, b) = (accounts_only(), Installation::new("a").await, Installation::new("b").await);
+    a.run(&store, NOW).await;
+    [NAMESPACE_LABEL, KEY_LABEL, SERVICE_LABEL].into_iter().for_each(|label| remove_label(&store, label));
+    assert_eq!(a.run(&store, NOW).await, (1, vec![]), "a valid Secret is not written");
+    assert_eq!(b.run(&store, NOW).await, (0, belong_to("a")[..2].to_vec()));
 }

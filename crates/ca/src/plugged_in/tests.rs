@@ -94,8 +94,8 @@ fn a_secret_generated_by_istio_is_not_a_plugged_in_ca() {
     assert!(CaFiles::from_secret(&secret).authority(NOW).unwrap().is_none());
 }
 
-#[test]
-fn errors_name_file_and_cause() {
+#[tokio::test]
+async fn errors_name_file_and_cause() {
     let folder = tempfile::tempdir().unwrap();
     write(folder.path(), &two_levels());
     fs::write(folder.path().join("ca-key.pem"), "secret words").unwrap();
@@ -188,14 +188,12 @@ async fn all_crls_are_distributed_and_must_be_valid() {
     let both = format!("{of_root}{of_signer}");
     let authority = load(&both).unwrap();
     assert_eq!(authority.revocations().len(), 2);
-    let maps = distribution::missing_writes(
-        &authority,
-        &[namespace("shop", &[])],
-        &BTreeMap::new(),
-        "istio-system",
-        &RootConfigMaps::default(),
-    );
-    let map = maps.iter().find(|map| &*map.name.name == distribution::CRL_MAP).unwrap();
+    let (store, role) = (MemoryStore::default(), distribution::Role::Service(None));
+    store.contents().namespaces = vec![namespace("shop", &[])];
+    distribution::distribute(&store, &authority, "istio-system", &RootConfigMaps::default(), role)
+        .await
+        .unwrap();
+    let map = store.contents().config_maps[&ObjectName::new("shop", distribution::CRL_MAP)].clone();
     assert_eq!(map.data["ca-crl.pem"], both);
     // A CRL that revokes the CA itself is distributed as well.
     assert!(!authority.is_revoked());
@@ -259,4 +257,18 @@ async fn a_ca_that_is_not_valid_yet_is_loaded_once_it_is() {
     let next = plugged.reload(&store, &authority, NOW + hours(2)).await.unwrap().unwrap();
     assert_eq!(next.signer(), second.signer());
     assert!(!plugged.has_rejected_update());
+}
+
+#[test]
+fn certificates_do_not_outlive_their_root() {
+    let mut short = ca_params("root");
+    short.not_after = NOW + hours(5);
+    let ca = TestCa::root(short).below(ca_params("signer"));
+    let end = |other: Option<Certificate>| {
+        let roots = RootBundle::new(ca.root_bundle().iter().cloned().chain(other));
+        let authority = Authority::new(ca.signer().clone(), ca.key(), ca.chain(), roots, Vec::new(), NOW);
+        issue(&authority.unwrap(), 24 * HOUR, NOW).not_after
+    };
+    assert_eq!(end(None), NOW + hours(5));
+    assert_eq!(end(Some(TestCa::root(ca_params("root")).signer().clone())), NOW + hours(5), "another key");
 }

@@ -4,6 +4,7 @@
 //! extends this record before it hands out a certificate that it does not cover.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
@@ -21,6 +22,10 @@ pub const MAP: &str = "portcullis-pod-certificates";
 const SIGNER: &str = "signer";
 /// Followed by a hash of the public key.
 const VALID_UNTIL: &str = "valid-until.";
+/// For the certificates of a record that was lost.
+const UNKNOWN_KEY: &str = "valid-until.unknown";
+/// How long a kubelet can give new pods an outdated ClusterTrustBundle.
+const KUBELET_CACHE: Duration = Duration::from_secs(5 * 60);
 /// Added to each extension, so that a steady stream of certificates costs one write in this time.
 const HEADROOM: time::Duration = time::Duration::HOUR;
 
@@ -40,6 +45,11 @@ impl Ledger {
         }
     }
 
+    /// Covers the certificates that any key may have signed until `now`.
+    pub fn assume_unknown(&mut self, lifetime: Duration, now: OffsetDateTime) {
+        self.0.insert(UNKNOWN_KEY.to_owned(), timestamp(after(now, lifetime).saturating_add(HEADROOM)));
+    }
+
     /// The later time for each key, without those that have passed.
     pub fn merged(&self, stored: &Self, signer: &SignerName, now: OffsetDateTime) -> Self {
         let mut data = stored.0.clone();
@@ -54,22 +64,39 @@ impl Ledger {
     }
 }
 
-/// The reason against signing with `next`, if pods do not get that root yet.
+/// The reason against signing with `next`, unless pods have been getting that root for `settle`.
 pub async fn missing_root<S: CaStore>(
     store: &S,
     storage_namespace: &str,
     next: &Certificate,
+    settle: Duration,
+    now: OffsetDateTime,
 ) -> Result<Option<String>, StoreError> {
     let (name, Some(ledger)) = read(store, storage_namespace).await? else { return Ok(None) };
     let Some(signer) = ledger.0.get(SIGNER).and_then(|text| text.parse::<SignerName>().ok()) else {
         return Ok(Some(format!("ConfigMap {name}: {SIGNER} is not a signer name")));
     };
     let bundle = signer.bundle_name();
-    let has_root = store.cluster_trust_bundle(&bundle).await?.is_some_and(|roots| roots.contains(next));
-    Ok((!has_root).then(|| {
-        format!(
+    let Some(stored) = store.cluster_trust_bundle(&bundle).await?.filter(|it| it.roots().contains(next))
+    else {
+        return Ok(Some(format!(
             "ClusterTrustBundle {bundle} does not hold the next root yet (if pod certificates are disabled, delete the ConfigMap {name})"
-        )
+        )));
+    };
+    let settled = stored.published.map(|at| after(at, settle)).filter(|settled| now < *settled);
+    Ok(settled
+        .map(|at| format!("pods may hold an older ClusterTrustBundle {bundle} until {}", timestamp(at))))
+}
+
+/// A warning if pod certificates are in use and `settle` is too short for them.
+pub async fn short_settle<S: CaStore>(
+    store: &S,
+    storage_namespace: &str,
+    settle: Duration,
+) -> Result<Option<String>, StoreError> {
+    let is_short = settle < KUBELET_CACHE && read(store, storage_namespace).await?.1.is_some();
+    Ok(is_short.then(|| {
+        "kubelets cache the ClusterTrustBundle for 5 minutes, so with this --settle pods can get a certificate without its root: use 1h or more".to_owned()
     }))
 }
 
@@ -85,6 +112,9 @@ pub async fn outstanding<S: CaStore>(
     let of_other_keys = ledger.0.iter().filter(|(key, _)| key.starts_with(VALID_UNTIL) && **key != current);
     let reason = |(key, text): (&String, &String)| match parse(text) {
         Some(until) if until < now => None,
+        Some(_) if key == UNKNOWN_KEY => {
+            Some(format!("ConfigMap {name} was lost: pod certificates of any key may be valid until {text}"))
+        }
         Some(_) => Some(format!("pod certificates of the old key may be valid until {text}")),
         None => Some(format!("ConfigMap {name}: {key} is not a time")),
     };
@@ -100,6 +130,10 @@ async fn read<S: CaStore>(store: &S, namespace: &str) -> Result<(ObjectName, Opt
 /// A renewed root keeps its key, and so its entry.
 fn entry_of(issuer: &Certificate) -> String {
     format!("{VALID_UNTIL}{:.16}", HEXLOWER.encode(digest(&SHA256, &issuer.public_key_info).as_ref()))
+}
+
+fn after(time: OffsetDateTime, duration: Duration) -> OffsetDateTime {
+    time.saturating_add(duration.try_into().unwrap_or(time::Duration::MAX))
 }
 
 fn parse(text: &str) -> Option<OffsetDateTime> {

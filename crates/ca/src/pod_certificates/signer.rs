@@ -16,10 +16,11 @@ use super::PodCertificateOptions;
 use super::ledger::{self, Ledger};
 use super::request::{Answer, Request, SignError};
 use super::schedule::Schedule;
-use super::trust_bundle::{ClusterTrustBundle, OWNER};
+use super::trust_bundle::{ClusterTrustBundle, OWNER, Tenure};
 use crate::authority::Authority;
 use crate::certificate::Certificate;
 use crate::metrics::PodCertificateMetrics;
+use crate::ownership::are_unrelated;
 use crate::store::StoreError;
 use crate::store::kubernetes::signer_store::SignerStore;
 
@@ -49,7 +50,7 @@ enum Problem {
     #[error("{0}: grant the permissions that docs/pod-certificates.md lists")]
     Forbidden(Arc<ApiError>),
     #[error(
-        "ClusterTrustBundle {bundle} belongs to another installation, because its annotation {OWNER} is not {namespace}: use another signer name, or delete the bundle if that installation is gone"
+        "ClusterTrustBundle {bundle} belongs to another installation, because its annotation {OWNER} is not {namespace}: use another signer name, or, if that installation is gone, delete the bundle and wait a minute"
     )]
     Foreign { bundle: String, namespace: String },
     #[error("ClusterTrustBundle {0}: {1}")]
@@ -72,6 +73,7 @@ struct Running {
     writes: FuturesUnordered<BoxFuture<'static, Written>>,
     /// As last stored. Restores a ConfigMap that was deleted.
     ledger: Ledger,
+    tenure: Tenure,
 }
 
 impl Signer {
@@ -86,8 +88,8 @@ impl Signer {
         };
         let PodCertificateOptions { signer, accounts, .. } = &self.options;
         let store = SignerStore::follow(api, signer, &accounts.storage_namespace, &self.scope);
-        let (schedule, writes, ledger) = Default::default();
-        Running { signer: self, store, schedule, writes, ledger }.run().await
+        let (schedule, writes, ledger, tenure) = Default::default();
+        Running { signer: self, store, schedule, writes, ledger, tenure }.run().await
     }
 
     fn report(&self, problem: Option<String>) {
@@ -180,14 +182,26 @@ impl Running {
         certificate: Option<(&Certificate, OffsetDateTime)>,
     ) -> Result<(), StoreError> {
         // A wrong `None` fails as a conflict.
-        let map = self.store.objects().and_then(|objects| objects.ledger);
+        let (map, has_bundle) =
+            self.store.objects().map_or((None, false), |objects| (objects.ledger, objects.bundle.is_some()));
+        // The record is written before the bundle.
+        let is_lost = has_bundle && map.is_none() && self.ledger.0.is_empty();
         let stored = Ledger(map.as_ref().map(|map| map.data.clone()).unwrap_or_default());
         let mut wanted = self.ledger.merged(&stored, &self.signer.options.signer, OffsetDateTime::now_utc());
+        if is_lost {
+            wanted.assume_unknown(self.signer.options.accounts.lifetime, OffsetDateTime::now_utc());
+        }
         if let Some((issuer, not_after)) = certificate {
             wanted.extend(issuer, not_after);
         }
         if wanted != stored {
             self.store.write_ledger(map, &wanted).await?;
+        }
+        if is_lost {
+            tracing::warn!(
+                config_map = ledger::MAP,
+                "the record of pod certificates was lost: a replacement of the key waits for their longest lifetime"
+            );
         }
         self.ledger = wanted;
         Ok(())
@@ -214,7 +228,8 @@ impl Running {
         let Some(stored) = self.store.objects().map(|objects| objects.bundle) else { return Ok(()) };
         let bundle = self.signer.options.signer.bundle_name();
         let namespace = self.signer.options.accounts.storage_namespace.clone();
-        if stored.as_ref().is_some_and(|stored| !self.owns(stored)) {
+        let authority = self.signer.authority.load_full();
+        if !self.tenure.may_write(stored.as_ref(), &namespace, authority.roots(), Instant::now()) {
             return Err(Problem::Foreign { bundle, namespace });
         }
         if !*self.signer.is_leader.borrow() {
@@ -224,10 +239,19 @@ impl Running {
             Ok(()) | Err(StoreError::AlreadyExists(_) | StoreError::Conflict(_)) => {}
             Err(error) => return Err(Problem::Ledger(error)),
         }
-        let version = stored.as_ref().and_then(|stored| stored.version.clone());
-        let wanted = ClusterTrustBundle::new(self.signer.authority.load().roots(), &namespace, version);
+        let wanted = ClusterTrustBundle::new(
+            authority.roots(),
+            &namespace,
+            stored.as_ref(),
+            OffsetDateTime::now_utc(),
+        );
         if stored.as_ref() != Some(&wanted) {
             self.store.write_bundle(&wanted).await.map_err(|error| Problem::Bundle(bundle, error))?;
+            if stored.is_some_and(|stored| are_unrelated(&stored.roots(), authority.roots())) {
+                tracing::warn!(
+                    "replaced all roots in the ClusterTrustBundle: earlier pod certificates no longer verify; add the previous root to the CA's roots, or re-create the pods"
+                );
+            }
         }
         Ok(())
     }

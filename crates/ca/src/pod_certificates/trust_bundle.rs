@@ -1,34 +1,62 @@
 //! The ClusterTrustBundle of the signer. It also records which installation owns the signer name.
 
+use std::time::{Duration, Instant};
+
 use portcullis_kube::ApiObject;
 use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use super::SignerName;
+use super::request::timestamp;
 use crate::bundle::RootBundle;
 
 /// Installations with the same storage namespace share root and leader, so it identifies the writer.
 pub const OWNER: &str = "ca.portcullis.dev/storage-namespace";
+/// When the roots last changed.
+const PUBLISHED: &str = "ca.portcullis.dev/published";
+/// The time that the owner has to restore its bundle, which covers a change of its leader.
+const RESTORE_PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterTrustBundle {
     /// The annotation [`OWNER`].
     pub owner: Option<String>,
     pub pem: String,
+    /// `None` if an earlier release wrote the roots.
+    pub published: Option<OffsetDateTime>,
     /// `None` if the object is not stored yet.
     pub version: Option<String>,
 }
 
 impl ClusterTrustBundle {
     /// Omits roots without `CA:TRUE`, for which the API server would reject the whole object.
-    pub fn new(roots: &RootBundle, storage_namespace: &str, version: Option<String>) -> Self {
-        let pem = roots.iter().filter(|root| root.permissions.is_ca).map(|root| root.to_pem()).collect();
-        Self { owner: Some(storage_namespace.to_owned()), pem, version }
+    pub fn new(
+        roots: &RootBundle,
+        storage_namespace: &str,
+        stored: Option<&Self>,
+        now: OffsetDateTime,
+    ) -> Self {
+        let pem: String =
+            roots.iter().filter(|root| root.permissions.is_ca).map(|root| root.to_pem()).collect();
+        let published =
+            stored.filter(|stored| stored.pem == pem).map_or(Some(now), |stored| stored.published);
+        let version = stored.and_then(|stored| stored.version.clone());
+        Self { owner: Some(storage_namespace.to_owned()), pem, published, version }
+    }
+
+    pub fn roots(&self) -> RootBundle {
+        RootBundle::from_pem_lossy(self.pem.as_bytes())
     }
 
     pub fn decode(object: &ApiObject<'_>) -> Self {
         Self {
             owner: object.document.text_at(["metadata", "annotations", OWNER]).map(str::to_owned),
             pem: object.document.text_at(["spec", "trustBundle"]).unwrap_or_default().to_owned(),
+            published: object
+                .document
+                .text_at(["metadata", "annotations", PUBLISHED])
+                .and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok()),
             version: Some(object.version().to_owned()),
         }
     }
@@ -41,9 +69,71 @@ impl ClusterTrustBundle {
             "metadata": {
                 "name": signer.bundle_name(),
                 "resourceVersion": self.version,
-                "annotations": { OWNER: self.owner },
+                "annotations": { OWNER: self.owner, PUBLISHED: self.published.map(timestamp) },
             },
             "spec": { "signerName": signer.to_string(), "trustBundle": self.pem },
         })
+    }
+}
+
+/// Decides whether an installation may write the bundle.
+#[derive(Debug, Default)]
+pub struct Tenure {
+    /// When the bundle last had another owner.
+    foreign_at: Option<Instant>,
+}
+
+impl Tenure {
+    /// A bundle without an owner belongs to the installation whose roots it has.
+    pub fn may_write(
+        &mut self,
+        stored: Option<&ClusterTrustBundle>,
+        storage_namespace: &str,
+        roots: &RootBundle,
+        now: Instant,
+    ) -> bool {
+        match stored.and_then(|stored| stored.owner.as_deref()) {
+            Some(owner) => {
+                self.foreign_at = (owner != storage_namespace).then_some(now);
+                self.foreign_at.is_none()
+            }
+            None => {
+                stored.is_none_or(|stored| stored.roots().iter().any(|root| roots.has_key_of(root)))
+                    && self.foreign_at.is_none_or(|at| now >= at + RESTORE_PERIOD)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{NOW, TestCa, ca_params, hours};
+
+    fn roots() -> RootBundle {
+        TestCa::root(ca_params("root")).root_bundle()
+    }
+
+    #[test]
+    fn the_owner_restores_its_bundle_before_another_installation_may_create_it() {
+        let (ours, theirs, now) = (roots(), roots(), Instant::now());
+        let mut bundle = ClusterTrustBundle::new(&ours, "a", None, NOW);
+        let (mut a, mut b) = (Tenure::default(), Tenure::default());
+        let mut writers = |stored: Option<&ClusterTrustBundle>, now| {
+            (a.may_write(stored, "a", &ours, now), b.may_write(stored, "b", &theirs, now))
+        };
+        assert_eq!(writers(Some(&bundle), now), (true, false));
+        assert_eq!(writers(None, now + RESTORE_PERIOD / 2), (true, false));
+        assert_eq!(writers(None, now + RESTORE_PERIOD), (true, true));
+        bundle.owner = None;
+        assert_eq!(writers(Some(&bundle), now + RESTORE_PERIOD), (true, false));
+    }
+
+    #[test]
+    fn the_time_of_publication_changes_with_the_roots() {
+        let (first, later) = (roots(), NOW + hours(1));
+        let stored = ClusterTrustBundle::new(&first, "a", None, NOW);
+        assert_eq!(ClusterTrustBundle::new(&first, "a", Some(&stored), later), stored);
+        assert_eq!(ClusterTrustBundle::new(&roots(), "a", Some(&stored), later).published, Some(later));
     }
 }

@@ -56,6 +56,8 @@ impl RolloverState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Readiness {
     pub missing: Vec<String>,
+    /// They do not delay the next phase.
+    pub warnings: Vec<String>,
 }
 
 impl Readiness {
@@ -116,8 +118,11 @@ fn enter_next(
     let refused = |reason| RootError::Refused { secret: options.secret_name(), reason };
     match material.rollover.phase() {
         Phase::Steady => {
-            let key = PrivateKey::generate(options.key)?;
-            let name = profile::organization_name(&options.trust_domain)?;
+            let key = PrivateKey::generate(options.next.key.unwrap_or(material.key.algorithm()))?;
+            let name = match &options.next.organization {
+                Some(organization) => profile::organization_name(organization)?,
+                None => material.certificate.subject.clone(),
+            };
             let next = self_sign(&key, &name, None, options, now)?;
             material.set_next(&next, &key, now);
         }
@@ -156,8 +161,8 @@ async fn missing<S: CaStore>(
     match &material.rollover {
         RolloverState::Steady => {}
         RolloverState::Trust { next, .. } => {
+            missing.extend(ledger::missing_root(store, &options.storage_namespace, next, settle, now).await?);
             missing.extend(maps_without(store, options, maps, &material.roots, next).await?);
-            missing.extend(ledger::missing_root(store, &options.storage_namespace, next).await?);
             missing.extend(
                 secrets
                     .iter()
@@ -183,7 +188,8 @@ async fn missing<S: CaStore>(
             missing.push(format!("callers of the CSR service may hold older certificates until {until}"));
         }
     }
-    Ok(Readiness { missing })
+    let warnings = Vec::from_iter(ledger::short_settle(store, &options.storage_namespace, settle).await?);
+    Ok(Readiness { missing, warnings })
 }
 
 async fn maps_without<S: CaStore>(
@@ -197,7 +203,8 @@ async fn maps_without<S: CaStore>(
     let existing = distribution::read_maps(store, maps).await?;
     let wanted = distribution::root_map_names(&namespaces, &options.storage_namespace, maps);
     let is_ready = |name: &portcullis_base::names::object::ObjectName| {
-        let Some(map) = existing.get(name) else { return false };
+        // The namespace may be outside the scope of the service, and no workload has old roots from there.
+        let Some(map) = existing.get(name) else { return true };
         let bundle = distribution::parse_bundle(map).unwrap_or_default();
         bundle.contains(next) || is_of_another_mesh(&map.labels, &bundle, &options.storage_namespace, roots)
     };

@@ -5,7 +5,7 @@ use portcullis_base::names::object::ObjectName;
 use super::directory::DirectoryStore;
 use super::kubernetes::{KubernetesStore, WatchOptions};
 use super::{Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret, StoreError};
-use crate::bundle::RootBundle;
+use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
 
 #[derive(Clone)]
 pub enum AnyStore {
@@ -81,7 +81,7 @@ impl CaStore for AnyStore {
         ask!(self, namespaces())
     }
 
-    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<RootBundle>, StoreError> {
+    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<ClusterTrustBundle>, StoreError> {
         ask!(self, cluster_trust_bundle(name))
     }
 }

@@ -28,7 +28,6 @@ use super::{
     Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
     ResourceVersion, StoreError, documents,
 };
-use crate::bundle::RootBundle;
 use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
 use crate::{accounts, distribution, hosts, plugged_in, roots};
 
@@ -299,12 +298,9 @@ impl CaStore for KubernetesStore {
         self.all(|mirrors| mirrors.namespaces.as_ref(), kinds::namespaces()).await
     }
 
-    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<RootBundle>, StoreError> {
+    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<ClusterTrustBundle>, StoreError> {
         match self.api.get(&kinds::trust_bundles().path_of(name)).await {
-            Ok(text) => {
-                let bundle = ClusterTrustBundle::decode(&ApiObject::parse(&text).map_err(refused)?);
-                Ok(Some(RootBundle::from_pem(bundle.pem.as_bytes()).unwrap_or_default()))
-            }
+            Ok(text) => Ok(Some(ClusterTrustBundle::decode(&ApiObject::parse(&text).map_err(refused)?))),
             Err(ApiError::Refused { code: 404, .. }) => Ok(None),
             Err(error) => Err(refused(error)),
         }

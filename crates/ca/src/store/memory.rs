@@ -9,8 +9,8 @@ use super::{
     Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
     ResourceVersion, StoreError,
 };
-use crate::bundle::RootBundle;
 use crate::hosts;
+use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
 
 #[derive(Default)]
 pub struct Contents {
@@ -19,7 +19,7 @@ pub struct Contents {
     pub accounts: Vec<Account>,
     pub namespaces: Vec<Namespace>,
     pub ingresses: Vec<IngressHosts>,
-    pub cluster_trust_bundles: BTreeMap<String, RootBundle>,
+    pub cluster_trust_bundles: BTreeMap<String, ClusterTrustBundle>,
     /// Returned by all reads, if set.
     pub fail_reads: Option<StoreError>,
     /// Returned by all writes, if set.
@@ -145,7 +145,7 @@ impl CaStore for MemoryStore {
         Ok(self.readable()?.namespaces.clone())
     }
 
-    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<RootBundle>, StoreError> {
+    async fn cluster_trust_bundle(&self, name: &str) -> Result<Option<ClusterTrustBundle>, StoreError> {
         Ok(self.readable()?.cluster_trust_bundles.get(name).cloned())
     }
 }

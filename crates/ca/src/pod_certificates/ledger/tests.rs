@@ -1,8 +1,8 @@
-use std::time::Duration;
-
 use super::*;
+use crate::bundle::RootBundle;
 use crate::distribution::RootConfigMaps;
-use crate::fixtures::{NOW, TestCa, ca_params, hours, self_signed};
+use crate::fixtures::{HOUR, NOW, TestCa, ca_params, hours, self_signed};
+use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
 use crate::roots::{RootOptions, rollover};
 use crate::store::RawConfigMap;
 use crate::store::memory::MemoryStore;
@@ -16,6 +16,11 @@ fn put(store: &MemoryStore, namespace: &str, ledger: &Ledger) {
     let data = ledger.merged(&Ledger::default(), &signer(), NOW).0;
     let map = RawConfigMap { name: name.clone(), labels: BTreeMap::new(), data, version: None };
     store.contents().config_maps.insert(name, map);
+}
+
+fn publish(store: &MemoryStore, roots: &RootBundle, now: OffsetDateTime) {
+    let bundle = ClusterTrustBundle::new(roots, "istio-system", None, now);
+    store.contents().cluster_trust_bundles.insert(signer().bundle_name(), bundle);
 }
 
 #[test]
@@ -45,13 +50,12 @@ async fn a_key_replacement_waits_for_the_bundle_and_for_certificates_of_the_old_
     let mut of_tenant = Ledger::default();
     of_tenant.extend(old.signer(), NOW + hours(999));
     put(&store, "a-tenant", &of_tenant);
-    let publish = |roots| store.contents().cluster_trust_bundles.insert(signer().bundle_name(), roots);
 
     let both = advance(NOW).await.unwrap().authority;
     assert!(refusal(NOW).await.contains("ClusterTrustBundle example.com:pods:roots does not hold"));
-    publish(old.roots().clone());
+    publish(&store, old.roots(), NOW);
     assert!(refusal(NOW).await.contains("ClusterTrustBundle"));
-    publish(both.roots().clone());
+    publish(&store, both.roots(), NOW);
 
     let new = advance(NOW).await.unwrap().authority;
     ledger.extend(new.signer(), NOW + hours(999));
@@ -62,4 +66,30 @@ async fn a_key_replacement_waits_for_the_bundle_and_for_certificates_of_the_old_
     assert!(refusal(NOW + hours(26)).await.ends_with("valid-until.0 is not a time"));
     put(&store, "istio-system", &ledger);
     assert_eq!(advance(NOW + hours(26)).await.unwrap().authority.roots().len(), 1);
+}
+
+#[tokio::test]
+async fn the_settle_time_starts_when_the_bundle_is_published() {
+    let (store, options, maps) = (MemoryStore::default(), RootOptions::default(), RootConfigMaps::default());
+    let readiness =
+        async |settle, now| rollover::readiness(&store, &options, &maps, settle, now).await.unwrap();
+    self_signed(&store).await;
+    let both = rollover::advance(&store, &options, &maps, HOUR, false, NOW).await.unwrap().authority;
+    assert!(readiness(Duration::ZERO, NOW).await.warnings.is_empty(), "no pod certificates");
+    put(&store, "istio-system", &Ledger::default());
+    publish(&store, both.roots(), NOW + hours(5));
+    assert!(readiness(HOUR, NOW + hours(5)).await.missing[0].ends_with("until 2026-03-01T18:00:00Z"));
+    assert_eq!(readiness(HOUR, NOW + hours(6)).await, rollover::Readiness::default());
+    assert_eq!(readiness(KUBELET_CACHE / 2, NOW + hours(6)).await.warnings.len(), 1);
+}
+
+#[tokio::test]
+async fn after_a_loss_of_the_record_the_longest_lifetime_must_pass() {
+    let (store, mut ledger) = (MemoryStore::default(), Ledger::default());
+    let root = self_signed(&store).await.authority;
+    ledger.assume_unknown(24 * HOUR, NOW);
+    put(&store, "istio-system", &ledger);
+    let reasons = async |now| outstanding(&store, "istio-system", root.signer(), now).await.unwrap();
+    assert!(reasons(NOW + hours(24)).await[0].contains("was lost"));
+    assert!(reasons(NOW + hours(26)).await.is_empty());
 }

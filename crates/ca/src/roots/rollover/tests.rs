@@ -3,10 +3,12 @@ use portcullis_base::names::object::ObjectName;
 use super::*;
 use crate::accounts::{AccountOptions, reconcile_all};
 use crate::authority::verify;
+use crate::distribution::Role;
 use crate::fixtures::{HOUR, NOW, account, hours, issue, namespace, openssl_verify, self_signed};
 use crate::hosts::HostOptions;
 use crate::key::KeyAlgorithm;
 use crate::renewal::GracePeriod;
+use crate::roots::{NextRoot, load_or_create};
 use crate::store::memory::MemoryStore;
 use crate::store::{CertificateRequest, IngressHosts};
 
@@ -38,9 +40,19 @@ impl Fixture {
 
     /// Performs the controller's steps of one reconciliation.
     async fn spread(&self, root: &SelfSignedRoot, now: OffsetDateTime) {
-        distribution::distribute(&self.store, &root.authority, "istio-system", &self.maps).await.unwrap();
+        distribution::distribute(
+            &self.store,
+            &root.authority,
+            "istio-system",
+            &self.maps,
+            Role::Service(None),
+        )
+        .await
+        .unwrap();
         let done =
-            reconcile_all(&self.store, &root.authority, &AccountOptions::default(), now).await.unwrap();
+            reconcile_all(&self.store, &root.authority, &AccountOptions::default(), &Default::default(), now)
+                .await
+                .unwrap();
         assert!(done.failed.is_empty(), "{done:?}");
         let (grace, key) = (GracePeriod::default(), KeyAlgorithm::default());
         let storage_namespace = "istio-system".to_owned();
@@ -137,4 +149,25 @@ async fn force_ignores_missing_workloads() {
     let options = RootOptions::default();
     let forced = advance(&fixture.store, &options, &fixture.maps, 24 * HOUR, true, NOW).await.unwrap();
     assert_eq!(forced.rollover.phase(), Phase::Sign);
+}
+
+#[tokio::test]
+async fn the_next_root_inherits_subject_and_algorithm_unless_they_are_given() {
+    let given = NextRoot { organization: Some("other.org".to_owned()), key: Some(KeyAlgorithm::EcdsaP256) };
+    let first = RootOptions {
+        trust_domain: "example.org".to_owned(),
+        key: KeyAlgorithm::Rsa2048,
+        ..Default::default()
+    };
+    for (next, expected) in [
+        (NextRoot::default(), ("O=example.org", KeyAlgorithm::Rsa2048)),
+        (given, ("O=other.org", KeyAlgorithm::EcdsaP256)),
+    ] {
+        let (store, maps) = (MemoryStore::default(), RootConfigMaps::default());
+        load_or_create(&store, &first, NOW).await.unwrap();
+        let options = RootOptions { next, ..Default::default() };
+        advance(&store, &options, &maps, HOUR, true, NOW).await.unwrap();
+        let new = advance(&store, &options, &maps, HOUR, true, NOW).await.unwrap().authority;
+        assert_eq!((new.signer().subject_text.as_str(), new.key_algorithm()), expected);
+    }
 }
