@@ -8,6 +8,7 @@ use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::header_rules::ResponseRule;
 use portcullis_settings::snippets::places::Place;
+use portcullis_settings::snippets::request_text::split_name;
 use portcullis_snapshot::external_auth::ExternalAuth;
 use portcullis_snapshot::limits::{Credential, LimitKey, LimitKind};
 use portcullis_snapshot::mirror::{Mirror, Mirrors};
@@ -173,6 +174,15 @@ fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) 
         return Err(Problem::closing("global-rate-limit", "InvalidAnnotation", &problem));
     }
     for limit in effects.limits.iter().flat_map(|limits| limits.rates()) {
+        let annotation = if limit.kind == LimitKind::Global { "global-rate-limit-key" } else { "limit-key" };
+        if let (LimitKey::Text(_, source), Some(stated)) = (limit.key, &effects.api_key) {
+            let variable = format!("http_{}", api_keys::fields(stated).0).replace('-', "_");
+            if source.split('$').skip(1).any(|part| split_name(part).0.eq_ignore_ascii_case(&variable)) {
+                let problem =
+                    format!("{annotation} cannot read the API key in ${variable}: use identity:api-key");
+                return Err(Problem::closing(annotation, "InvalidAnnotation", &problem));
+            }
+        }
         let LimitKey::Credential(credential) = limit.key else { continue };
         let (is_verified, rule) = match credential {
             Credential::Claim(_) => (effects.token.is_some(), "jwt-issuer"),
@@ -181,8 +191,6 @@ fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) 
             Credential::User => (effects.password.is_some(), "auth-secret"),
         };
         if !is_verified {
-            let annotation =
-                if limit.kind == LimitKind::Global { "global-rate-limit-key" } else { "limit-key" };
             let problem = format!("{annotation} counts for each {}, which requires {rule}", limit.key);
             return Err(Problem::closing(annotation, "InvalidAnnotation", &problem));
         }

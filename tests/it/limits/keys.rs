@@ -31,11 +31,16 @@ fn statuses<const N: usize>(gateway: &Gateway, name: &str, fields: [&str; N]) ->
 fn clients_count_by_a_header_or_by_their_address() {
     let backend = Backend::echo();
     let by_minute = [("limit-rpm", "1"), ("limit-burst-multiplier", "0"), ("limit-key", "$http_x_client")];
+    let with_page = [
+        ("global-rate-limit-ignored-cidrs", "10.0.0.0/8"),
+        ("custom-http-errors", "429"),
+        ("default-backend", "web"),
+    ];
     let gateway = start(
         &backend,
         &["use-forwarded-headers: true", "proxy-real-ip-cidr: [127.0.0.0/8]"],
         &[
-            once_a_day(ingress("a", &[("global-rate-limit-ignored-cidrs", "10.0.0.0/8")]), "$http_x_client"),
+            once_a_day(ingress("a", &with_page), "$http_x_client"),
             once_a_day(ingress("b", &[("limit-whitelist", "::/0")]), "$remote_addr-$http_x_client"),
             ingress("c", &by_minute),
         ],

@@ -49,3 +49,18 @@ fn a_limit_that_is_not_understood_closes_its_routes_and_one_that_is_not_shared_w
         assert!(reasons(&world).is_empty());
     }
 }
+
+#[test]
+fn a_key_that_reads_the_removed_api_key_is_reported() {
+    for (key, is_reported) in
+        [("$http_x_api_key", true), ("${http_x_api_key}a", true), ("$http_x_api_key_name", false)]
+    {
+        let limited = [("api-key-secret", "keys"), ("limit-rps", "9"), ("limit-key", key)]
+            .iter()
+            .fold(ingress("limited"), |it, (name, value)| {
+                it.annotation(&format!("portcullis.dev/{name}"), value)
+            });
+        let found = World::new([limited.path("a.test", "/", "web").object()]).diagnostics().concat();
+        assert_eq!(found.contains("use identity:api-key"), is_reported, "{key}: {found}");
+    }
+}

@@ -16,9 +16,11 @@ use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use portcullis_base::fair_queue::in_turns;
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::Settings;
+use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::limits::{LimitKind, Limits, RateLimit};
 use portcullis_telemetry::reasons::Reason;
 use serde::{Deserialize, Serialize};
@@ -66,6 +68,19 @@ pub enum ExceededLimit {
     Connections,
     /// With the time until the next request is allowed.
     Global(Duration),
+}
+
+/// The Ingress or route whose annotations state a limit.
+#[derive(Clone, Copy, Hash)]
+pub struct LimitedObject<'a> {
+    kind: Kind,
+    name: &'a ObjectName,
+}
+
+impl<'a> LimitedObject<'a> {
+    pub fn of(route: &'a Route) -> Self {
+        Self { kind: route.kind, name: &route.ingress }
+    }
 }
 
 /// Counts an in-flight request until dropped.
@@ -127,12 +142,12 @@ impl Limiter {
     pub fn admit(
         self: &Arc<Self>,
         limits: &Limits,
-        ingress: &ObjectName,
+        object: LimitedObject<'_>,
         client: IpAddr,
         now: Instant,
     ) -> Result<Option<Slot>, ExceededLimit> {
-        let slot = self.open(limits, ingress, client)?;
-        limits.rates().try_for_each(|limit| self.charge(limit, ingress, client, &[], now))?;
+        let slot = self.open(limits, object, client)?;
+        limits.rates().try_for_each(|limit| self.charge(limit, object, client, &[], now))?;
         Ok(slot)
     }
 
@@ -140,13 +155,13 @@ impl Limiter {
     pub fn open(
         self: &Arc<Self>,
         limits: &Limits,
-        ingress: &ObjectName,
+        object: LimitedObject<'_>,
         client: IpAddr,
     ) -> Result<Option<Slot>, ExceededLimit> {
         let Some(most) = limits.connections.filter(|_| !limits.exempt.contains(client)) else {
             return Ok(None);
         };
-        let key = self.keys.hash_one((ingress, network_of(client), LimitKind::Connections));
+        let key = self.keys.hash_one((object, network_of(client), LimitKind::Connections));
         self.enter(key, most.get()).map(Some).ok_or(ExceededLimit::Connections)
     }
 
@@ -154,7 +169,7 @@ impl Limiter {
     pub fn charge(
         &self,
         limit: RateLimit<'_>,
-        ingress: &ObjectName,
+        object: LimitedObject<'_>,
         client: IpAddr,
         value: &[u8],
         now: Instant,
@@ -164,21 +179,21 @@ impl Limiter {
         }
         let client = network_of(client);
         let digest =
-            (limit.is_shared || !value.is_empty()).then(|| Digest::new(limit, ingress, client, value));
+            (limit.is_shared || !value.is_empty()).then(|| Digest::new(limit, object, client, value));
         let key = match digest {
             Some(digest) => self.keys.hash_one(digest),
-            None => self.keys.hash_one((ingress, client, limit.kind)),
+            None => self.keys.hash_one((object, client, limit.kind)),
         };
         // `None` is impossible, because the table is not empty.
         let Some(mut set) = self.set_for(key).map(locked) else { return Ok(()) };
-        match set.charge(key, self.owner(&ingress.namespace), limit.rate, self.since_start(now)) {
+        match set.charge(key, self.owner(&object.name.namespace), limit.rate, self.since_start(now)) {
             Err(wait) if limit.kind == LimitKind::Global => return Err(ExceededLimit::Global(wait)),
             Err(_) => return Err(ExceededLimit::Requests),
             Ok(()) => {}
         }
         if let Some(digest) = digest.filter(|_| limit.is_shared) {
             // Under the lock of the set, so that `merge` sees the request in both places or in neither.
-            self.pending.add(&ingress.namespace, digest, limit.rate, now);
+            self.pending.add(&object.name.namespace, digest, limit.rate, now);
         }
         Ok(())
     }
@@ -276,6 +291,10 @@ mod tests {
         Limits::new(&StatedLimits { per_second, burst_multiplier, ..StatedLimits::default() }).unwrap()
     }
 
+    fn of_ingress(name: &ObjectName) -> LimitedObject<'_> {
+        LimitedObject { kind: Kind::Ingress, name }
+    }
+
     struct Fixture {
         limiter: Arc<Limiter>,
         now: Instant,
@@ -290,7 +309,8 @@ mod tests {
         fn admitted(&self, limits: &Limits, ingress: &str, client: &str, wanted: usize) -> usize {
             let ingress = ObjectName::new("shop", ingress);
             let client = client.parse().unwrap();
-            let admit = |_: &usize| self.limiter.admit(limits, &ingress, client, self.now).is_ok();
+            let admit =
+                |_: &usize| self.limiter.admit(limits, of_ingress(&ingress), client, self.now).is_ok();
             (0..wanted).filter(admit).count()
         }
     }
@@ -365,7 +385,10 @@ mod tests {
         let fixture = Fixture::new();
         let ingress = ObjectName::new("shop", "a");
         let admit = |client: &str| {
-            fixture.limiter.admit(&limits, &ingress, client.parse().unwrap(), fixture.now).map(Option::unwrap)
+            fixture
+                .limiter
+                .admit(&limits, of_ingress(&ingress), client.parse().unwrap(), fixture.now)
+                .map(Option::unwrap)
         };
         let (first, _second) = (admit("192.0.2.1").unwrap(), admit("192.0.2.1").unwrap());
         assert_eq!(admit("192.0.2.1").err(), Some(ExceededLimit::Connections));
@@ -389,8 +412,10 @@ mod tests {
         let fixture = Fixture::new();
         let (limits, ingress) = (global(4, 60), ObjectName::new("shop", "a"));
         assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 10), 4);
-        let refusal =
-            fixture.limiter.admit(&limits, &ingress, "192.0.2.1".parse().unwrap(), fixture.now).err();
+        let refusal = fixture
+            .limiter
+            .admit(&limits, of_ingress(&ingress), "192.0.2.1".parse().unwrap(), fixture.now)
+            .err();
         assert_eq!(refusal, Some(ExceededLimit::Global(Duration::from_secs(15))));
         assert_eq!(fixture.admitted(&global(5, 1), "a", "192.0.2.1", 10), 5);
     }
@@ -418,7 +443,7 @@ mod tests {
         let (limiter, now) = (Arc::new(Limiter::with_seeds([1, 2, 3, 4])), Instant::now());
         let (daily, greedy) = (global(1, 86_400), ObjectName::new("greedy", "a"));
         for client in (0..).take(MAX_SAVED_CLIENTS + 100).map(std::net::Ipv4Addr::from_bits) {
-            assert!(limiter.admit(&daily, &greedy, client.into(), now).is_ok());
+            assert!(limiter.admit(&daily, of_ingress(&greedy), client.into(), now).is_ok());
         }
         let mut fixture = Fixture { limiter, now };
         assert_eq!(fixture.admitted(&global(1, 3600), "a", "192.0.2.1", 2), 1);

@@ -16,6 +16,7 @@ use portcullis_telemetry::reasons::{Cause, Reason};
 
 use super::{Client, RelayTarget, relay};
 use crate::client::stream::ClientStream;
+use crate::exchange::limiter::LimitedObject;
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
 
@@ -70,7 +71,7 @@ pub fn admit<'a>(
         return Err((StatusCode::FORBIDDEN, Reason::SourceDenied));
     }
     if let Some(limits) = &route.policy.limits {
-        let slot = pipeline.limiter.admit(limits, &route.ingress, source, record.started());
+        let slot = pipeline.limiter.admit(limits, LimitedObject::of(route), source, record.started());
         record.slot = slot.map_err(|exceeded| (exceeded.status(&settings.settings), exceeded.reason()))?;
     }
     let route = match &route.action {

@@ -21,6 +21,19 @@ const NAMESPACES: &str = "portcullis:limits";
 const MAX_LOADED_NAMESPACES: usize = 1024;
 const MAX_LOADED_CLIENTS: usize = 65_536;
 
+const LACKS_RIGHT: &str = "it denies a command or key: give the user the rights in docs/rate-limits.md";
+/// Phrases in the errors of a server, and what they mean.
+const KNOWN_ERRORS: [(&str, &str); 8] = [
+    ("DB index", "it has no database with the number in rate-limit-server"),
+    ("unknown command", "it lacks a command, such as EVAL: use a server with scripts enabled"),
+    ("without any password", "it has no password: set one, or remove it from rate-limit-server-secret"),
+    ("NOPERM", LACKS_RIGHT),
+    ("ACL failure", LACKS_RIGHT),
+    ("executing the script can't", LACKS_RIGHT),
+    ("READONLY", "it is a read-only replica: name the primary in rate-limit-server"),
+    ("OOM ", "it is out of memory: raise its maxmemory"),
+];
+
 /// Messages contain no text of the server, which can repeat the arguments of a command.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
@@ -32,6 +45,8 @@ pub enum ServerError {
     Tls(#[from] ClientTlsError),
     #[error("it requires another password or user name in rate-limit-server-secret")]
     Password,
+    #[error("{0}")]
+    Known(&'static str),
     #[error("it responds with the error {0}")]
     Rejected(String),
     #[error("the connection was closed; check whether the server requires TLS or a client certificate")]
@@ -42,6 +57,10 @@ pub enum ServerError {
 
 impl From<RedisError> for ServerError {
     fn from(error: RedisError) -> Self {
+        let text = format!("{} {}", error.code().unwrap_or_default(), error.detail().unwrap_or_default());
+        if let Some((_, meaning)) = KNOWN_ERRORS.iter().find(|(phrase, _)| text.contains(phrase)) {
+            return Self::Known(meaning);
+        }
         match error.code() {
             Some("NOAUTH" | "WRONGPASS") => Self::Password,
             Some(code) => {

@@ -15,7 +15,9 @@ mod substitutions;
 use std::mem;
 use std::time::Instant;
 
-use http::header::{CACHE_CONTROL, EXPIRES, SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE};
+use http::header::{
+    CACHE_CONTROL, EXPIRES, RETRY_AFTER, SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
 use portcullis_settings::snippets::facts::Upstream;
@@ -199,6 +201,9 @@ pub async fn replace(
         for line in response.headers().get_all(WWW_AUTHENTICATE) {
             page.headers_mut().append(WWW_AUTHENTICATE, line.clone());
         }
+    }
+    if let Some(wait) = response.headers().get(RETRY_AFTER).filter(|_| !is_from_backend) {
+        page.headers_mut().insert(RETRY_AFTER, wait.clone());
     }
     page
 }

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use aws_lc_rs::digest::{Context, SHA256};
-use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::limits::{Rate, RateLimit};
+
+use super::LimitedObject;
 
 const SHARDS: usize = 16;
 /// These three count the clients in one shard.
@@ -54,19 +55,22 @@ pub struct Batch {
 impl Digest {
     /// Replicas of different releases must get the same result. The rate is part of it, because the arrival time of a
     /// slow rate would block clients long after the rate was raised.
-    pub fn new(limit: RateLimit<'_>, ingress: &ObjectName, client: IpAddr, value: &[u8]) -> Self {
+    pub fn new(limit: RateLimit<'_>, object: LimitedObject<'_>, client: IpAddr, value: &[u8]) -> Self {
         let address = match client {
             _ if !value.is_empty() => [0; 16],
             IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
             IpAddr::V6(address) => address.octets(),
         };
-        let (namespace, name, rate) = (ingress.namespace.as_bytes(), ingress.name.as_bytes(), limit.rate);
-        let numbers =
-            [limit.kind as u64, rate.interval, rate.burst, namespace.len() as u64, name.len() as u64];
         let mut context = Context::new(&SHA256);
-        for part in [numbers.map(u64::to_be_bytes).as_flattened(), &address, namespace, name, value] {
-            context.update(part);
+        context.update(
+            [limit.kind as u64, limit.rate.interval, limit.rate.burst].map(u64::to_be_bytes).as_flattened(),
+        );
+        context.update(&address);
+        for text in [object.kind.as_str(), &object.name.namespace, &object.name.name] {
+            context.update(&(text.len() as u64).to_be_bytes());
+            context.update(text.as_bytes());
         }
+        context.update(value);
         Self(context.finish().as_ref().first_chunk().copied().unwrap_or_default())
     }
 }
@@ -129,20 +133,27 @@ impl Batch {
 mod tests {
     use std::collections::HashSet;
 
+    use portcullis_base::names::kind::Kind;
+    use portcullis_base::names::object::ObjectName;
     use portcullis_snapshot::limits::{Limits, StatedLimits};
 
     use super::*;
 
     fn digest(namespace: &str, name: &str, client: &str, value: &str) -> Digest {
+        digest_of(Kind::Ingress, &ObjectName::new(namespace, name), client, value)
+    }
+
+    fn digest_of(kind: Kind, name: &ObjectName, client: &str, value: &str) -> Digest {
         let limits = Limits::new(&StatedLimits { per_second: 1, ..StatedLimits::default() }).unwrap();
         let limit = limits.rates().next().unwrap();
-        Digest::new(limit, &ObjectName::new(namespace, name), client.parse().unwrap(), value.as_bytes())
+        Digest::new(limit, LimitedObject { kind, name }, client.parse().unwrap(), value.as_bytes())
     }
 
     #[test]
     fn no_value_leads_to_the_count_of_another_object_or_of_an_address() {
         let all = [
             digest("a", "bc", "::", "d"),
+            digest_of(Kind::HttpRoute, &ObjectName::new("a", "bc"), "::", "d"),
             digest("ab", "c", "::", "d"),
             digest("a", "b", "::", "cd"),
             digest("a", "b", "::", ""),
@@ -152,7 +163,7 @@ mod tests {
         assert_eq!(HashSet::from(all).len(), all.len());
         assert_eq!(digest("a", "bc", "192.0.2.1", "d"), all[0]);
         // Another result splits the counts during a rolling update.
-        assert_eq!(u128::from_be_bytes(all[0].0), 0xaedf_aa87_59e1_9cb1_cb36_3541_d4ef_107c);
+        assert_eq!(u128::from_be_bytes(all[0].0), 0x2402_18ad_a3e9_0142_0c86_76c9_ff49_b9b8);
     }
 
     #[test]

@@ -6,6 +6,9 @@ use std::time::Duration;
 use portcullis_snapshot::limits::Rate;
 
 const WAYS: usize = 8;
+/// How many bursts a client can owe. A server that knows of more reports that again after the next request, and one that
+/// was wrong locks nobody out for long.
+const MAX_OWED_BURSTS: u64 = 16;
 
 /// A keyed hash of a namespace.
 pub type Owner = u16;
@@ -22,6 +25,8 @@ impl Set {
     /// If the request exceeds the burst, returns the time until one is allowed.
     pub fn charge(&mut self, key: u64, owner: Owner, rate: Rate, now: u64) -> Result<(), Duration> {
         let arrival = self.arrival(key, owner, now);
+        let most = rate.burst.saturating_add(rate.interval).saturating_mul(MAX_OWED_BURSTS);
+        *arrival = now.saturating_add(most).min(*arrival);
         let start = now.max(*arrival);
         if start - now > rate.burst {
             return Err(Duration::from_nanos(start - now - rate.burst));
@@ -73,6 +78,16 @@ mod tests {
 
     fn admitted(set: &mut Set, key: u64) -> usize {
         (0..100).filter(|_| set.charge(key, 1, RATE, 0).is_ok()).count()
+    }
+
+    #[test]
+    fn a_client_owes_the_bursts_of_ten_replicas_but_not_any_amount() {
+        for (ahead, wait) in [(110_000, 100_000), (u64::MAX, 166_000)] {
+            let mut set = Set::default();
+            set.advance(1, 1, ahead, 0);
+            assert_eq!(set.charge(1, 1, RATE, 0), Err(Duration::from_nanos(wait)));
+            assert_eq!(set.charge(1, 1, RATE, wait), Ok(()));
+        }
     }
 
     #[test]

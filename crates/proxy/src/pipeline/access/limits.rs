@@ -13,7 +13,7 @@ use portcullis_tokens::claims::Claims;
 
 use super::oidc::cache::OpenSession;
 use super::password;
-use crate::exchange::limiter::{ExceededLimit, Slot};
+use crate::exchange::limiter::{ExceededLimit, LimitedObject, Slot};
 use crate::exchange::record::Record;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
@@ -39,7 +39,7 @@ pub fn admit(
 ) -> Result<Option<Slot>, Box<Refusal>> {
     let Some(limits) = limits_of(request, route) else { return Ok(None) };
     let client = request.visitor().address.client;
-    let slot = context.connection.pipeline.limiter.open(limits, &route.ingress, client);
+    let slot = context.connection.pipeline.limiter.open(limits, LimitedObject::of(route), client);
     let slot = slot.map_err(|exceeded| refusal(exceeded, context))?;
     for limit in limits.rates() {
         let text;
@@ -104,7 +104,7 @@ fn charge(
 ) -> Result<(), Box<Refusal>> {
     let (limiter, client) = (&context.connection.pipeline.limiter, request.visitor().address.client);
     limiter
-        .charge(limit, &route.ingress, client, value, context.record.started())
+        .charge(limit, LimitedObject::of(route), client, value, context.record.started())
         .map_err(|exceeded| refusal(exceeded, context))
 }
 
