@@ -5,12 +5,15 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::kind::Kind;
 use portcullis_compile::report::Subject;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::endpoint_health::FailureKind;
 
 use super::Checks;
 use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{Problem, State, plural, sentence};
+
+/// Further ejected endpoints that a message names.
+const MAX_NAMED: usize = 20;
 
 impl Checks<'_> {
     pub(super) fn backend(&mut self, served: &ServedRoute, key: &Arc<ClusterKey>) -> Option<Problem> {
@@ -90,6 +93,9 @@ impl Checks<'_> {
             true => " None is for the zone of this replica, so requests go to other zones.",
             false => "",
         };
+        let ejected =
+            cluster.failing().filter(|(it, failure)| failure.kind == FailureKind::Ejected && *it != endpoint);
+        let others = also_ejected(ejected.map(|(it, _)| it));
         let repair = match failure.kind {
             FailureKind::Connect | FailureKind::Check => self.repairs.backend(service, endpoint),
             FailureKind::Ejected => self.repairs.ejected(service, endpoint),
@@ -99,9 +105,31 @@ impl Checks<'_> {
             reason: "EndpointUnhealthy",
             symptom,
             object: Some(ObjectRef::new(Kind::Service, service)),
-            message: format!("Endpoint {endpoint} of Service {service} {fault}.{rest}{zone}"),
+            message: format!("Endpoint {endpoint} of Service {service} {fault}.{others}{rest}{zone}"),
             repair,
             since: failure.since,
         })
+    }
+}
+
+fn also_ejected<'a>(mut endpoints: impl Iterator<Item = &'a Endpoint>) -> String {
+    let named = endpoints.by_ref().take(MAX_NAMED).map(Endpoint::to_string).collect::<Vec<_>>().join(", ");
+    match endpoints.count() {
+        _ if named.is_empty() => named,
+        0 => format!(" Also ejected: {named}."),
+        more => format!(" Also ejected: {named} and {more} more."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn further_ejected_endpoints_are_named() {
+        let all: Vec<_> = (1..=23_u8).map(|at| Endpoint::Address(([192, 0, 2, at], 80).into())).collect();
+        assert_eq!(also_ejected(all.iter().take(0)), "");
+        assert_eq!(also_ejected(all.iter().take(2)), " Also ejected: 192.0.2.1:80, 192.0.2.2:80.");
+        assert!(also_ejected(all.iter()).ends_with(", 192.0.2.20:80 and 3 more."));
     }
 }
