@@ -227,10 +227,12 @@ impl Cluster {
         all.filter(move |(_, health)| health.start.share(duration, now) < 1.0).map(|(at, _)| at)
     }
 
-    /// Whether hints are followed, but no endpoint for the zone is healthy.
+    /// Whether hints are followed, but each endpoint for the zone is unhealthy or [spared](Self::is_spared).
     pub fn has_lost_zone(&self) -> bool {
         let is_healthy = |at: &usize| self.health(*at).is_some_and(|health| health.is_healthy());
-        self.balancing.local().is_some_and(|local| !local.iter().any(is_healthy))
+        self.balancing
+            .local()
+            .is_some_and(|local| local.iter().all(|at| !is_healthy(at) || self.is_spared(*at)))
     }
 
     /// Whether any endpoint is healthy or due for a retry.

@@ -32,6 +32,11 @@ const MIN_CLIENTS: u32 = 5;
 const FAILURES: Score = Score { gain: 4, loss: 14, limit: 48 };
 const SUCCESSES: Score = Score { gain: 2, loss: 3, limit: 24 };
 
+/// Failed samples and successful controls that suffice while no comparison of the backend has a contrary result.
+const UNOPPOSED: (i8, i8) = (5, 4);
+/// A contrary result counts this long, so a client gets one try at the short comparison in this time.
+const OPPOSITION: Duration = Duration::from_secs(600);
+
 /// Weights of a sequential test. The suspect is ejected when both scores are at their limit, and cleared when their
 /// sum is negative.
 struct Score {
@@ -64,6 +69,8 @@ pub enum Role {
     },
     /// The only request to an ejected endpoint.
     Probe,
+    /// An ejected endpoint keeps the request because it has no trusted peer. A failure does not extend the pause.
+    StandIn,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +89,8 @@ pub struct Ejection {
     standing: AtomicU64,
     /// The [`Moment`] at which the last comparison is [`INTERVAL`] old.
     interval_end: AtomicU64,
+    /// The [`Moment`] at which the last result that spoke for this endpoint as a suspect is [`OPPOSITION`] old.
+    opposition_end: AtomicU64,
     /// Level of the last ejection, which counts until the [`Moment`] `memory_end`.
     last_level: AtomicU8,
     memory_end: AtomicU64,
@@ -196,8 +205,26 @@ impl Ejection {
         claimed.is_some()
     }
 
+    /// Whether a suspect has the results that suffice if no endpoint of its backend [is opposed](Self::is_opposed).
+    pub(super) fn has_lost_short_comparison(&self) -> bool {
+        matches!(self.standing(), Standing::Suspect { failures, successes, .. }
+            if failures >= UNOPPOSED.0 * FAILURES.gain && successes >= UNOPPOSED.1 * SUCCESSES.gain)
+    }
+
+    /// Whether a recent comparison had a result in favor of this endpoint.
+    pub(super) fn is_opposed(&self, now: Moment) -> bool {
+        now.0 < self.opposition_end.load(Relaxed)
+    }
+
+    fn oppose(&self, now: Moment) {
+        if matches!(self.standing(), Standing::Suspect { .. }) {
+            self.opposition_end.store(now.after(OPPOSITION).0, Relaxed);
+        }
+    }
+
     /// Returns whether this ends an ejection.
     pub(super) fn succeeded(&self, role: Role, now: Moment) -> bool {
+        self.oppose(now);
         let change = self.update(|standing| match standing {
             Standing::InUse { strikes, .. } => {
                 Some(Standing::InUse { strikes: strikes.checked_sub(1)?, clients: 0 })
@@ -205,7 +232,7 @@ impl Ejection {
             Standing::Suspect { failures, successes, .. } => {
                 Some(Standing::scored(failures, SUCCESSES.lower(successes), 0))
             }
-            Standing::Ejected { .. } if role != Role::Probe => None,
+            Standing::Ejected { .. } if !matches!(role, Role::Probe | Role::StandIn) => None,
             Standing::Ejected { passed, .. } if passed + 1 >= PROBES => Some(Standing::CLEAR),
             Standing::Ejected { level, passed, .. } => {
                 Some(Standing::Ejected { level, passed: passed + 1, probe_at: now })
@@ -232,9 +259,11 @@ impl Ejection {
                 let failures = if role == Role::Sample { FAILURES.raise(failures) } else { failures };
                 Some(Standing::scored(failures, successes, clients | client))
             }
-            Standing::Ejected { level, .. } => {
-                (role == Role::Probe).then(|| Standing::paused(level + 1, 0, now))
-            }
+            Standing::Ejected { level, probe_at, .. } => match role {
+                Role::Probe => Some(Standing::paused(level + 1, 0, now)),
+                Role::StandIn => Some(Standing::Ejected { level, passed: 0, probe_at }),
+                _ => None,
+            },
         });
         let Some((before, Standing::Suspect { failures, successes, .. })) = change else { return false };
         if matches!(before, Standing::InUse { .. }) {
@@ -244,7 +273,10 @@ impl Ejection {
     }
 
     /// Records the outcome of a request that a peer got in place of this endpoint.
-    pub(super) fn controlled(&self, outcome: Outcome) {
+    pub(super) fn controlled(&self, outcome: Outcome, now: Moment) {
+        if outcome != Outcome::Success {
+            self.oppose(now);
+        }
         self.update(|standing| {
             let Standing::Suspect { failures, successes, clients } = standing else { return None };
             Some(match outcome {
@@ -341,8 +373,8 @@ mod tests {
         let fails = |role, count| (0..count).any(|_| ejection.failed(role, 0, now));
         suspect(&ejection, now);
         assert!(!fails(Role::Sample, 100));
-        (0..12).for_each(|_| ejection.controlled(Outcome::Success));
-        ejection.controlled(Outcome::ServerError);
+        (0..12).for_each(|_| ejection.controlled(Outcome::Success, now));
+        ejection.controlled(Outcome::ServerError, now);
         assert!(!fails(Role::Ordinary, 100) && !fails(Role::Sample, 3) && fails(Role::Sample, 1));
     }
 
@@ -351,7 +383,7 @@ mod tests {
         let ejection = Ejection::default();
         suspect(&ejection, Moment(0));
         assert!(!ejection.is_trusted());
-        ejection.controlled(Outcome::Failure);
+        ejection.controlled(Outcome::Failure, Moment(0));
         assert!(ejection.is_clear());
         suspect(&ejection, Moment(999));
         assert!(ejection.is_trusted());

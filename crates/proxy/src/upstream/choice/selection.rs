@@ -3,6 +3,9 @@
 //! The algorithm of the route proposes one, from the zone of the gateway if possible. An endpoint that is unhealthy, in
 //! slow start or a suspect of ejection can then pass the request on. Each step leaves the [`Preference`] with the
 //! endpoint that it returns, because a session cookie names the last one chosen.
+//!
+//! A suspect gets no request that another endpoint passes on, and no preference for its zone if it cannot be ejected.
+//! So it never keeps more than its share of a round robin over all endpoints.
 
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::endpoint_ejection::Role;
@@ -98,11 +101,16 @@ impl Selection<'_> {
     #[cold]
     fn reconsider(&self, proposed: usize) -> (usize, Trial, Role) {
         let now = (self.clock)();
+        let proposed = self.ignore_zone_of_spared(proposed);
         let healthy = if self.is_healthy(proposed) {
             proposed
         } else if let Some((trial, role)) = self.claim(proposed, now) {
             return (proposed, trial, role);
-        } else if let Some(other) = self.replacement() {
+        } else if let Some(other) = self.replacement(&|at| self.is_reliable(at, now)) {
+            other
+        } else if let Some(trial) = self.stand_in(proposed, now) {
+            return (proposed, trial, Role::StandIn);
+        } else if let Some(other) = self.replacement(&|at| self.is_healthy(at)) {
             other
         } else {
             return (proposed, Trial::WITHOUT_CHOICE, Role::Ordinary);
@@ -112,6 +120,16 @@ impl Selection<'_> {
             false => (healthy, Role::Ordinary),
         };
         (at, Trial::HEALTHY, role)
+    }
+
+    /// Draws among all endpoints in place of one that only the limit on ejections keeps.
+    fn ignore_zone_of_spared(&self, at: usize) -> usize {
+        let is_for_zone = self.cluster.balancing.local().is_some_and(|local| local.contains(&at));
+        if !is_for_zone || !self.is_first() || self.is_pinned() || !self.cluster.is_spared(at) {
+            return at;
+        }
+        let any = fastrand::usize(..self.cluster.endpoints.len());
+        self.any_of(&|other| other == any).unwrap_or(at)
     }
 
     /// Takes the one attempt that an unhealthy endpoint gets after a pause.
@@ -124,10 +142,26 @@ impl Selection<'_> {
         Some((health.claim(now)?, role))
     }
 
-    fn replacement(&self) -> Option<usize> {
+    /// Permission for an ejected endpoint to keep a request during its pause.
+    fn stand_in(&self, at: usize, now: Moment) -> Option<Trial> {
+        let health = self.cluster.health(at).filter(|health| health.ejection.is_ejected())?;
+        if self.is_first() && !self.tried.is_relayed { health.claim(now) } else { None }
+    }
+
+    fn replacement(&self, is_fit: &dyn Fn(usize) -> bool) -> Option<usize> {
         let may_repeat = self.tried.next != NextEndpoint::Other;
-        self.nearest_of(&|at| self.is_healthy(at) && !self.tried.contains(at))
-            .or_else(|| self.nearest_of(&|at| may_repeat && self.is_healthy(at)))
+        self.nearest_of(&|at| is_fit(at) && !self.tried.contains(at))
+            .or_else(|| self.nearest_of(&|at| may_repeat && is_fit(at)))
+    }
+
+    /// Healthy, and no suspect for this request. A retry takes any healthy endpoint.
+    fn is_reliable(&self, at: usize, now: Moment) -> bool {
+        let is_suspect = |health: &EndpointHealth| {
+            !health.ejection.is_trusted()
+                && self.is_first()
+                && health.ejection.compares(self.is_pinned(), now)
+        };
+        self.is(at, |health| health.is_healthy() && !is_suspect(health))
     }
 
     fn start_slowly(&self, mut at: usize, now: Moment) -> usize {
@@ -138,7 +172,7 @@ impl Selection<'_> {
             && declined.len() < MAX_DECLINED
         {
             declined.push(at);
-            let is_left = |other| self.is_healthy(other) && !declined.contains(&other);
+            let is_left = |other| self.is_reliable(other, now) && !declined.contains(&other);
             let Some(other) = self.nearest_of(&is_left) else { break };
             at = other;
         }

@@ -39,7 +39,15 @@ const UNPINNED: [Mode; 4] = [
     Mode::NewSessions,
 ];
 
+#[derive(Clone, Copy, Debug)]
+enum Load {
+    PerSecond(u64),
+    /// This many clients, each of which waits for its response and then for 50 ms.
+    Clients(usize),
+}
+
 struct Simulation {
+    load: Load,
     cluster: Cluster,
     mode: Mode,
     now: u64,
@@ -98,14 +106,20 @@ impl Simulation {
     fn new(count: usize, balancing: Balancing, mode: Mode, seed: u64) -> Self {
         fastrand::seed(seed);
         let cluster = cluster(&(0..count).map(address).collect::<Vec<_>>()).with_balancing(balancing);
-        Self { cluster, mode, now: 0, requests: 0, open: BTreeMap::new() }
+        Self { load: Load::PerSecond(50), cluster, mode, now: 0, requests: 0, open: BTreeMap::new() }
     }
 
-    /// Sends 50 requests per second. `reply` gets the position of the endpoint and the number of the request.
+    /// `reply` gets the position of the endpoint and the number of the request.
     fn run(&mut self, seconds: u64, reply: impl Fn(usize, u64) -> Reply) -> Counts {
         let mut counts = Counts::default();
-        for _ in 0..seconds * 50 {
-            (self.now, self.requests) = (self.now + 20, self.requests + 1);
+        let end = self.now + seconds * 1000;
+        while self.now < end {
+            self.now = match self.load {
+                Load::PerSecond(rate) => self.now + 1000 / rate,
+                Load::Clients(count) if self.open.len() < count => self.now,
+                Load::Clients(_) => self.open.keys().next().unwrap().0,
+            };
+            self.requests += 1;
             self.deliver_replies();
             let preference: Option<Box<dyn Preference>> = match self.mode {
                 Mode::RoundRobin => None,
@@ -120,7 +134,8 @@ impl Simulation {
             counts.served[at] += 1;
             counts.failed += u32::from(outcome != Outcome::Success);
             let open = Open { at, role, outcome, _preference: preference };
-            self.open.insert((self.now + duration, self.requests), open);
+            let pause = if matches!(self.load, Load::Clients(_)) { 50 } else { 0 };
+            self.open.insert((self.now + duration + pause, self.requests), open);
         }
         counts
     }
@@ -156,6 +171,100 @@ fn with_one_of_four_broken_less_than_one_percent_fail_from_the_tenth_second() {
             assert!(failed * 100 < 30 * 50, "{mode:?} {reply:?} {seed}: {failed}");
         }
     }
+}
+
+/// The table in docs/backends.md. Each row has the mean of 40 runs.
+#[test]
+fn a_light_load_delays_the_verdict() {
+    let least = Mode::ByLoad(LoadBalance::LeastConnections);
+    let rows = [
+        (Load::PerSecond(20), Mode::RoundRobin),
+        (Load::PerSecond(20), least),
+        (Load::PerSecond(10), Mode::RoundRobin),
+        (Load::Clients(2), Mode::RoundRobin),
+        (Load::Clients(1), Mode::RoundRobin),
+        (Load::PerSecond(8), Mode::RoundRobin),
+        (Load::PerSecond(5), Mode::RoundRobin),
+        (Load::PerSecond(2), Mode::RoundRobin),
+    ];
+    let measured = rows.map(|(load, mode)| {
+        let (mut seconds, mut failed, mut sent) = (0_u64, 0_u32, 0_u32);
+        for seed in 0..40 {
+            let mut simulation = Simulation { load, ..Simulation::new(4, ejecting(), mode, seed) };
+            let mut verdict = None;
+            while simulation.now < 70_000 {
+                let is_counted = simulation.now >= 10_000;
+                let counts = simulation.run(1, first(1, HANGS));
+                if is_counted {
+                    failed += counts.failed;
+                    sent += counts.served.iter().sum::<u32>();
+                }
+                verdict = verdict.or((simulation.ejected() == [0]).then_some(simulation.now));
+            }
+            seconds += verdict.unwrap_or(simulation.now) / 1000;
+        }
+        (seconds.div_ceil(40), (failed * 1000).div_ceil(sent))
+    });
+    // Seconds to the verdict, and failures per thousand requests in the minute after the tenth second.
+    let stated = [(7, 3), (16, 5), (9, 5), (9, 3), (17, 6), (11, 8), (16, 17), (35, 70)];
+    let holds = measured.iter().zip(stated).all(|(is, stated)| is.0 <= stated.0 && is.1 <= stated.1);
+    assert!(holds, "{measured:?}");
+}
+
+#[test]
+fn a_contrary_result_rules_out_the_short_comparison_for_ten_minutes() {
+    for (later, expected) in [(599_000, false), (600_000, true)] {
+        let cluster = Simulation::new(4, ejecting(), Mode::RoundRobin, 0).cluster;
+        let record = |count, at, role, outcome, now| {
+            (0..count).any(|_| cluster.record(at, role, outcome, || 0, Moment(now)).is_some())
+        };
+        record(3, 1, Role::Ordinary, Outcome::Failure, 0);
+        record(1, 2, Role::Control { suspect: 1 }, Outcome::Failure, 0);
+        record(3, 0, Role::Ordinary, Outcome::Failure, later);
+        record(4, 3, Role::Control { suspect: 0 }, Outcome::Success, later);
+        assert!(!record(4, 0, Role::Sample, Outcome::Failure, later));
+        assert_eq!(record(1, 0, Role::Sample, Outcome::Failure, later), expected);
+    }
+}
+
+#[test]
+fn an_endpoint_that_the_limit_spares_does_not_hold_its_zone() {
+    for mode in [Mode::RoundRobin, Mode::ByLoad(LoadBalance::LeastConnections), Mode::NewSessions] {
+        for (all, local, reply) in [(5, 3, HANGS), (5, 3, FAILS), (3, 2, HANGS)] {
+            let local = &[0, 1, 2][..local];
+            let mut simulation = Simulation::new(all, in_zone(local), mode, 0);
+            simulation.run(20, first(local.len(), reply));
+            let Counts { failed, .. } = simulation.run(20, first(local.len(), reply));
+            assert!(failed as usize <= 1000 / all + 50, "{mode:?} {all} {reply:?}: {failed}");
+            assert!(simulation.cluster.has_lost_zone(), "{mode:?} {all} {reply:?}");
+            simulation.run(90, |_, _| WORKS);
+            assert_eq!(simulation.run(2, |_, _| WORKS).served[local.len()..all].iter().sum::<u32>(), 0);
+        }
+    }
+}
+
+#[test]
+fn a_recovered_endpoint_returns_at_once_if_its_last_peer_fails() {
+    for mode in
+        [Mode::RoundRobin, Mode::ByLoad(LoadBalance::LeastConnections), Mode::NewSessions, Mode::Pinned(31)]
+    {
+        for balancing in [ejecting(), in_zone(&[0]), in_zone(&[1])] {
+            let mut simulation = Simulation::new(2, ejecting(), mode, 0);
+            simulation.run(38, first(1, FAILS));
+            assert_eq!(simulation.ejected(), [0], "{mode:?}");
+            simulation.cluster.balancing = balancing;
+            let Counts { failed, .. } = simulation.run(10, |at, _| if at == 1 { FAILS } else { WORKS });
+            assert!(failed < 250 && !simulation.ejected().contains(&0), "{mode:?}: {failed}");
+        }
+    }
+}
+
+#[test]
+fn a_spared_endpoint_gets_no_requests_of_ejected_ones() {
+    let mut simulation = Simulation::new(4, ejecting(), Mode::RoundRobin, 0);
+    simulation.run(38, first(2, FAILS));
+    let Counts { failed, .. } = simulation.run(10, |at, _| if at == 2 { FAILS } else { WORKS });
+    assert!(failed <= 500 / 4 + 3, "{failed}");
 }
 
 #[test]
