@@ -83,11 +83,12 @@ fn requests_stay_in_the_zone_of_the_gateway() {
         text if text.contains("UnknownZone") && text.contains("Node edge has no label") => Ok(()),
         text => Err(text),
     });
+    // Before the Node has the label, because the API server copies that to new pods.
+    expect(&start("by-label", &format!("{ZONE}: b")), &["b"], Some("followed"));
     plane.kubectl(&["label", "node", "edge", &format!("{ZONE}=a")]);
     expect(&gateway, &["a"], Some("followed"));
     let explained = gateway.admin(&format!("/api/v1/explain?url=http://{HOST}/")).unwrap().body;
     assert!(explained.contains("the 1 endpoint for zone a"), "{explained}");
-    expect(&start("by-label", &format!("{ZONE}: b")), &["b"], Some("followed"));
 
     set_ready("a", "False");
     expect(&gateway, &["b"], Some("none_for_zone"));
