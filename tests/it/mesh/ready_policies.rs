@@ -87,7 +87,9 @@ async fn missing_policies_deny_until_they_exist() {
     assert_eq!(mesh.plain().get("a.example", "/").status, 200);
 
     mesh.policy(&strict_but_for(9));
-    let denied = mesh.waits_for("STRICT for this port", 403, || mesh.plain());
+    // A request that is open during the change gets another text.
+    mesh.waits_for("STRICT for this port", 403, || mesh.plain());
+    let denied = mesh.plain().get("a.example", "/");
     assert!(denied.text().contains("access denied by a policy"), "{}", denied.text());
     assert!(has_metric(&mesh, "portcullis_policies_rejected 0"));
     assert_eq!(mesh.as_(&web).get("a.example", "/").status, 200);
