@@ -11,6 +11,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
 use super::accounts::AccountOptions;
 use super::identity::is_dns_name;
 
@@ -62,6 +65,11 @@ impl fmt::Display for SignerName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
+}
+
+/// In whole seconds, as Kubernetes stores it.
+fn timestamp(time: OffsetDateTime) -> String {
+    time.replace_nanosecond(0).unwrap_or(time).format(&Rfc3339).unwrap_or_default()
 }
 
 #[cfg(test)]

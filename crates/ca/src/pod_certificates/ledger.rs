@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::SignerName;
-use super::request::timestamp;
+use super::timestamp;
 use crate::certificate::Certificate;
 use crate::store::{CaStore, StoreError};
 

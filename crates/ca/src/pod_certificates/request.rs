@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use super::timestamp;
 use crate::accounts::{self, AccountOptions};
 use crate::authority::{Authority, BACKDATE, IssueError};
 use crate::certificate::{Certificate, CertificateError};
@@ -176,11 +177,6 @@ impl Answer {
             }),
         }
     }
-}
-
-/// In whole seconds, as Kubernetes stores it.
-pub(super) fn timestamp(time: OffsetDateTime) -> String {
-    time.replace_nanosecond(0).unwrap_or(time).format(&Rfc3339).unwrap_or_default()
 }
 
 #[cfg(test)]

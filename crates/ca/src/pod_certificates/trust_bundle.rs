@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::SignerName;
-use super::request::timestamp;
+use super::{SignerName, timestamp};
 use crate::bundle::RootBundle;
 
 /// Installations with the same storage namespace share root and leader, so it identifies the writer.

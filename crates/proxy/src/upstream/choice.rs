@@ -6,7 +6,7 @@
 pub mod outcome;
 mod selection;
 #[cfg(test)]
-mod simulation;
+mod tests;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
