@@ -8,6 +8,7 @@ use portcullis::ca::accounts::{AccountOptions, reconcile_all};
 use portcullis::ca::csr::{self, PublicKey};
 use portcullis::ca::identity::WorkloadNames;
 use portcullis::ca::key::{KeyAlgorithm, PrivateKey};
+use portcullis::ca::ownership::Claims;
 use portcullis::ca::roots::{RootOptions, load_or_create};
 use portcullis::ca::store::Account;
 use portcullis::ca::store::directory::DirectoryStore;
@@ -51,8 +52,8 @@ fn accounts(criterion: &mut Criterion) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let now = OffsetDateTime::now_utc();
     let root = runtime.block_on(load_or_create(&store, &RootOptions::default(), now)).unwrap();
-    let options = AccountOptions::default();
-    let pass = || runtime.block_on(reconcile_all(&store, &root.authority, &options, now)).unwrap();
+    let (options, claims) = (AccountOptions::default(), Claims::default());
+    let pass = || runtime.block_on(reconcile_all(&store, &root.authority, &options, &claims, now)).unwrap();
     let mut group = criterion.benchmark_group("10,000 accounts");
     group.sample_size(10);
     group.bench_function("all Secrets made", |bencher| {

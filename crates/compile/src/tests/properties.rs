@@ -21,7 +21,7 @@ use super::objects::{IngressBuilder, class, metadata};
 /// A random event. There are few names, so that events collide.
 #[derive(Clone, Debug)]
 enum Step {
-    Apply(Object),
+    Apply(Box<Object>),
     Delete(Kind, ObjectName),
     Settings(usize),
     Compile,
@@ -263,7 +263,7 @@ fn secret() -> impl Strategy<Value = Secret> {
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        10 => object().prop_map(Step::Apply),
+        10 => object().prop_map(|object| Step::Apply(Box::new(object))),
         4 => object().prop_map(|object| Step::Delete(object.kind(), object.metadata().name.clone())),
         1 => (0..6_usize).prop_map(Step::Settings),
         4 => Just(Step::Compile),
@@ -272,7 +272,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn event(step: &Step) -> Option<Event> {
     match step.clone() {
-        Step::Apply(object) => Some(Event::Apply(object)),
+        Step::Apply(object) => Some(Event::Apply(*object)),
         Step::Delete(kind, name) => Some(Event::Delete(kind, name)),
         Step::Settings(_) | Step::Compile => None,
     }
