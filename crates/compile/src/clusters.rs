@@ -76,7 +76,11 @@ pub(super) fn compile_cluster(
     }
     let (check, mut diagnostics) = health_check(store, settings, key, users.peek().copied());
     let service = store.service(&key.service);
-    diagnostics.extend(service.into_iter().flat_map(|it| annotations::balancing(&it.metadata, settings).1));
+    diagnostics.extend(
+        service
+            .into_iter()
+            .flat_map(|it| annotations::balancing(&it.metadata.name, &it.metadata.annotations, settings).1),
+    );
     match build(store, settings, key, PortProtocol::Tcp, check, previous) {
         (cluster, None) => (Some(cluster), diagnostics),
         (cluster, Some(problem)) => {
@@ -200,7 +204,10 @@ fn build(
     let balancing = store.service(&key.service).map_or_else(Balancing::default, |service| {
         let port = find_port(service, &key.port, protocol).filter(|_| !endpoints.is_empty());
         let hints = port.and_then(|port| zones::hints(store, settings, &key.service, &port, &endpoints));
-        Balancing { hints, ..annotations::balancing(&service.metadata, settings).0 }
+        Balancing {
+            hints,
+            ..annotations::balancing(&service.metadata.name, &service.metadata.annotations, settings).0
+        }
     });
     let is_unchanged = |previous: &Cluster| {
         previous.endpoints.iter().map(|endpoint| &**endpoint).eq(&endpoints)

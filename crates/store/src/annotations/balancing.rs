@@ -1,13 +1,15 @@
 //! Ejection and slow start. These annotations belong to Services, because several routes can use the same endpoints.
 
+use std::collections::BTreeMap;
+
 use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::balancing::Balancing;
 
 use super::readers;
 use super::row::Invalid;
 use super::service_row::{ServiceAnnotation, problem};
-use crate::objects::Metadata;
 
 pub(super) const ROWS: [ServiceAnnotation; 2] = [
     ServiceAnnotation {
@@ -27,11 +29,16 @@ pub(super) const ROWS: [ServiceAnnotation; 2] = [
 ];
 
 /// The options of a Service, without zone hints, and diagnostics about invalid values.
-pub fn balancing(service: &Metadata, settings: &Settings) -> (Balancing, Vec<Diagnostic>) {
+pub fn balancing(
+    service: &ObjectName,
+    annotations: &BTreeMap<String, String>,
+    settings: &Settings,
+) -> (Balancing, Vec<Diagnostic>) {
     let ([ejects, slow_start], mut problems) = (&ROWS, Vec::new());
     let balancing = Balancing {
-        ejects: read(ejects, readers::boolean, service, &mut problems).unwrap_or(settings.eject_endpoints),
-        slow_start: read(slow_start, readers::seconds, service, &mut problems),
+        ejects: read(ejects, readers::boolean, service, annotations, &mut problems)
+            .unwrap_or(settings.eject_endpoints),
+        slow_start: read(slow_start, readers::seconds, service, annotations, &mut problems),
         hints: None,
     };
     (balancing, problems)
@@ -40,13 +47,14 @@ pub fn balancing(service: &Metadata, settings: &Settings) -> (Balancing, Vec<Dia
 fn read<T>(
     row: &ServiceAnnotation,
     reader: fn(&str) -> Result<T, Invalid>,
-    service: &Metadata,
+    service: &ObjectName,
+    annotations: &BTreeMap<String, String>,
     problems: &mut Vec<Diagnostic>,
 ) -> Option<T> {
-    let value = row.find(&service.annotations).filter(|value| !value.is_empty())?;
+    let value = row.find(annotations).filter(|value| !value.is_empty())?;
     let report = |_: &Invalid| {
         let message = row.invalid(value, "It is ignored");
-        problems.push(problem(&service.name, Severity::Error, row.name, "InvalidAnnotation", message));
+        problems.push(problem(service, Severity::Error, row.name, "InvalidAnnotation", message));
     };
     reader(value).inspect_err(report).ok()
 }
