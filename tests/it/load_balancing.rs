@@ -26,7 +26,8 @@ fn gateway(backends: &[&Backend], annotations: &[(&str, &str)]) -> Gateway {
     let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
     let ingress = annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value));
     let addresses: Vec<_> = backends.iter().map(|backend| backend.address()).collect();
-    Setup::new().service("web", &addresses).ingress(&ingress).start()
+    // Ejection would send some requests past a failing endpoint, at random.
+    Setup::new().setting("eject-endpoints: false").service("web", &addresses).ingress(&ingress).start()
 }
 
 #[test]

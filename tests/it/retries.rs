@@ -29,7 +29,8 @@ const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0
 fn gateway(addresses: &[SocketAddr], annotations: &[(&str, &str)]) -> Gateway {
     let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
     let ingress = annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value));
-    Setup::new().service("web", addresses).ingress(&ingress).start()
+    // Ejection would send some requests past a failing endpoint, at random.
+    Setup::new().setting("eject-endpoints: false").service("web", addresses).ingress(&ingress).start()
 }
 
 /// Text in which missing, repeated or reordered parts are detected.
