@@ -270,7 +270,11 @@ fn buffers_small_frames_for_slow_backends() {
     client.find(|frame| frame.kind == PING && frame.flags & ACK != 0).unwrap();
     client.headers(1, &fields, 0);
     let message = frames::frame(DATA, 0, 1, b"x").repeat(1000);
-    for _ in 0..BODY / 1000 {
+    for sent in 0..BODY / 1000 {
+        // The window grows when the gateway has reached the backend and starts to read.
+        if sent == 65 {
+            client.find(|frame| frame.kind == WINDOW_UPDATE && frame.stream == 1).unwrap();
+        }
         client.wire.send(&message).unwrap();
     }
     client.send(PING, 0, 0, [7; 8]);
