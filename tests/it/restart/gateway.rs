@@ -158,7 +158,7 @@ impl Gateway {
             last = status.or(last);
             sleep(Duration::from_millis(20));
         }
-        panic!("not within {TEST_TIMEOUT:?}: {what}; status {last:?}; log:\n{}", self.log());
+        panic!("not within {TEST_TIMEOUT:?}: {what}; status {last:?}");
     }
 
     /// Returns the number of the only generation.
@@ -224,6 +224,9 @@ impl Drop for Gateway {
         if matches!(self.process.try_wait(), Ok(None)) {
             let _ = self.process.kill();
             let _ = self.process.wait();
+        }
+        if std::thread::panicking() {
+            eprintln!("log of the gateway:\n{}", self.log());
         }
     }
 }
