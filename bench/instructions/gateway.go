@@ -38,8 +38,35 @@ type gateway struct {
 	profile []byte
 }
 
-// startGateway appends `more` to the metadata of the Ingress.
-func startGateway(program string, http3 bool, more string) (*gateway, error) {
+// setup is the configuration of a gateway.
+type setup struct {
+	http3     bool
+	accessLog bool
+	// Appended to the metadata of the Ingress.
+	metadata string
+}
+
+// gateways starts each gateway when an operation first needs it.
+type gateways map[setup]*gateway
+
+func (running gateways) get(setup setup) (*gateway, error) {
+	if running[setup] == nil {
+		g, err := startGateway(*program, setup)
+		if err != nil {
+			return nil, err
+		}
+		running[setup] = g
+	}
+	return running[setup], nil
+}
+
+func (running gateways) stop() {
+	for _, g := range running {
+		g.stop()
+	}
+}
+
+func startGateway(program string, setup setup) (*gateway, error) {
 	program, err := filepath.Abs(program)
 	if err != nil {
 		return nil, err
@@ -57,7 +84,7 @@ func startGateway(program string, http3 bool, more string) (*gateway, error) {
 		return nil, err
 	}
 	g := &gateway{folder: folder, roots: x509.NewCertPool(), issuer: issuer}
-	if err := g.start(program, backend, http3, more); err != nil {
+	if err := g.start(program, backend, setup); err != nil {
 		log, _ := os.ReadFile(filepath.Join(folder, "log"))
 		g.stop()
 		return nil, fmt.Errorf("%w; log of the gateway:\n%s", err, log)
@@ -65,7 +92,7 @@ func startGateway(program string, http3 bool, more string) (*gateway, error) {
 	return g, nil
 }
 
-func (g *gateway) start(program string, backend int, http3 bool, more string) error {
+func (g *gateway) start(program string, backend int, setup setup) error {
 	manifests := filepath.Join(g.folder, "manifests")
 	if err := os.Mkdir(manifests, 0o755); err != nil {
 		return err
@@ -73,7 +100,7 @@ func (g *gateway) start(program string, backend int, http3 bool, more string) er
 	if err := g.writeCertificate(manifests); err != nil {
 		return err
 	}
-	site := fmt.Sprintf(site, backend, host) + more + g.issuer.ingress()
+	site := fmt.Sprintf(site, backend, host) + setup.metadata + g.issuer.ingress()
 	if err := os.WriteFile(filepath.Join(manifests, "site.yaml"), []byte(site), 0o644); err != nil {
 		return err
 	}
@@ -90,8 +117,8 @@ func (g *gateway) start(program string, backend int, http3 bool, more string) er
 		"--instr-atstart=no", "--callgrind-out-file="+filepath.Join(g.folder, "callgrind.%p"),
 		program, "serve", "--manifests", manifests, "--bind-address", "127.0.0.1", "--workers", "1",
 		"--http-port", ports[0], "--https-port", ports[1], "--admin-port", ports[2])
-	g.process.Env = append(os.Environ(), "PORTCULLIS_ACCESS_LOG=false", "PORTCULLIS_WORKER_SHUTDOWN_TIMEOUT=1s",
-		"PORTCULLIS_USE_HTTP3="+strconv.FormatBool(http3))
+	g.process.Env = append(os.Environ(), "PORTCULLIS_WORKER_SHUTDOWN_TIMEOUT=1s",
+		"PORTCULLIS_ACCESS_LOG="+strconv.FormatBool(setup.accessLog), "PORTCULLIS_USE_HTTP3="+strconv.FormatBool(setup.http3))
 	g.process.Stdout, g.process.Stderr = log, log
 	if err := g.process.Start(); err != nil {
 		return fmt.Errorf("callgrind is part of valgrind: %w", err)

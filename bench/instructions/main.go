@@ -19,6 +19,11 @@ const (
 	limitHTTP1     = 41_700
 	limitHTTP2     = 37_100
 	limitHandshake = 1_128_000
+	// A browser's request, without and with the default access log. The thread that writes the log is not counted.
+	limitBrowserHTTP1       = 90_000
+	limitBrowserHTTP1Logged = 90_000
+	limitBrowserHTTP2       = 90_000
+	limitBrowserHTTP2Logged = 90_000
 	// These two are 15 % above the count of the same request to an open route, which is the row before.
 	limitToken   = 51_700
 	limitSession = 49_700
@@ -34,9 +39,9 @@ const (
 const measurements = 3
 
 type operation struct {
-	gateway *gateway
-	name    string
-	limit   int
+	setup setup
+	name  string
+	limit int
 	// Operations in each measurement, and before the first.
 	count int
 	// Runs right before the measurement, because the gateway closes connections that wait.
@@ -48,10 +53,9 @@ type (
 	connector func(*gateway) (traffic, error)
 )
 
-// always is for traffic that opens its own connections.
-func always(run traffic) connector {
-	return func(*gateway) (traffic, error) { return run, nil }
-}
+func handshakes(g *gateway) (traffic, error)    { return g.handshakes, nil }
+func http3Requests(g *gateway) (traffic, error) { return newHTTP3(g).requests, nil }
+func http3Streams(g *gateway) (traffic, error)  { return (&quicStreams{gateway: g}).requests, nil }
 
 // requestsWith uses HTTP/1.1 and adds the lines in `fields`.
 func requestsWith(host, fields string) connector {
@@ -61,20 +65,26 @@ func requestsWith(host, fields string) connector {
 	}
 }
 
-// sessionRequests sends the cookie of a login at `origin`.
-func sessionRequests(origin *gateway) connector {
+// tokenRequests sends the token of the gateway's issuer.
+func tokenRequests(host string) connector {
 	return func(g *gateway) (traffic, error) {
+		return requestsWith(host, "Authorization: Bearer "+g.issuer.token+"\r\n")(g)
+	}
+}
+
+// sessionRequests sends the cookie of a login at the gateway with the setup `login`.
+func sessionRequests(running gateways, login setup) connector {
+	return func(g *gateway) (traffic, error) {
+		origin, err := running.get(login)
+		if err != nil {
+			return nil, err
+		}
 		cookie, err := logIn(origin)
 		if err != nil {
 			return nil, err
 		}
 		return requestsWith(host, cookie)(g)
 	}
-}
-
-func http2Requests(g *gateway) (traffic, error) {
-	client, err := newHTTP2(g)
-	return client.requests, err
 }
 
 var (
@@ -85,7 +95,7 @@ var (
 
 func main() {
 	flag.Parse()
-	withinLimits, err := measure(*program)
+	withinLimits, err := measure()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
 		os.Exit(2)
@@ -95,39 +105,30 @@ func main() {
 	}
 }
 
-func measure(program string) (bool, error) {
-	gateway, err := startGateway(program, false, "")
-	if err != nil {
-		return false, err
-	}
-	defer gateway.stop()
-	// The other counts are those of a gateway without HTTP/3.
-	quicGateway, err := startGateway(program, true, "")
-	if err != nil {
-		return false, err
-	}
-	defer quicGateway.stop()
+func measure() (bool, error) {
 	provider, err := startProvider()
 	if err != nil {
 		return false, err
 	}
 	defer provider.Close()
-	loginGateway, err := startGateway(program, false, fmt.Sprintf(loginSite, provider.URL))
-	if err != nil {
-		return false, err
-	}
-	defer loginGateway.stop()
-	bearer := "Authorization: Bearer " + gateway.issuer.token + "\r\n"
+	running := gateways{}
+	defer running.stop()
+	plain, logged, quic := setup{}, setup{accessLog: true}, setup{http3: true}
+	login := setup{metadata: fmt.Sprintf(loginSite, provider.URL)}
 	operations := []operation{
-		{gateway, "HTTP/1.1 request", limitHTTP1, 500, requestsWith(host, "")},
-		{gateway, "HTTP/1.1, token not checked", limitToken, 500, requestsWith(host, bearer)},
-		{gateway, "HTTP/1.1, cached token", limitToken, 500, requestsWith(tokenHost, bearer)},
-		{gateway, "HTTP/1.1, session not checked", limitSession, 500, sessionRequests(loginGateway)},
-		{loginGateway, "HTTP/1.1, cached session", limitSession, 500, sessionRequests(loginGateway)},
-		{gateway, "HTTP/2 request, 10 streams", limitHTTP2, 1000, http2Requests},
-		{gateway, "full handshake and GET", limitHandshake, 40, always(gateway.handshakes)},
-		{quicGateway, "HTTP/3 request, 1 stream", limitHTTP3, 500, always(newHTTP3(quicGateway).requests)},
-		{quicGateway, "HTTP/3 request, 10 streams", limitHTTP3Streams, 1000, always((&quicStreams{gateway: quicGateway}).requests)},
+		{plain, "HTTP/1.1 request", limitHTTP1, 500, requestsWith(host, "")},
+		{plain, "HTTP/1.1, token not checked", limitToken, 500, tokenRequests(host)},
+		{plain, "HTTP/1.1, cached token", limitToken, 500, tokenRequests(tokenHost)},
+		{plain, "HTTP/1.1, session not checked", limitSession, 500, sessionRequests(running, login)},
+		{login, "HTTP/1.1, cached session", limitSession, 500, sessionRequests(running, login)},
+		{plain, "HTTP/2 request, 10 streams", limitHTTP2, 1000, http2Requests},
+		{plain, "browser, HTTP/1.1, no log", limitBrowserHTTP1, 500, browserHTTP1},
+		{logged, "browser, HTTP/1.1, access log", limitBrowserHTTP1Logged, 500, browserHTTP1},
+		{plain, "browser, HTTP/2, no log", limitBrowserHTTP2, 1000, browserHTTP2},
+		{logged, "browser, HTTP/2, access log", limitBrowserHTTP2Logged, 1000, browserHTTP2},
+		{plain, "full handshake and GET", limitHandshake, 40, handshakes},
+		{quic, "HTTP/3 request, 1 stream", limitHTTP3, 500, http3Requests},
+		{quic, "HTTP/3 request, 10 streams", limitHTTP3Streams, 1000, http3Streams},
 	}
 	withinLimits := true
 	fmt.Printf("%-30s %12s %12s\n", "instructions", "count", "limit")
@@ -135,7 +136,7 @@ func measure(program string) (bool, error) {
 		if !strings.Contains(operation.name, *only) {
 			continue
 		}
-		count, err := operation.lowestCount()
+		count, err := operation.lowestCount(running)
 		if err != nil {
 			return false, fmt.Errorf("%s: %w", operation.name, err)
 		}
@@ -148,8 +149,12 @@ func measure(program string) (bool, error) {
 	return withinLimits, nil
 }
 
-func (o operation) lowestCount() (int, error) {
-	run, err := o.connect(o.gateway)
+func (o operation) lowestCount(running gateways) (int, error) {
+	g, err := running.get(o.setup)
+	if err != nil {
+		return 0, err
+	}
+	run, err := o.connect(g)
 	if err != nil {
 		return 0, err
 	}
@@ -158,14 +163,14 @@ func (o operation) lowestCount() (int, error) {
 	}
 	lowest := math.MaxInt
 	for range measurements {
-		total, err := o.gateway.count(func() error { return run(o.count) })
+		total, err := g.count(func() error { return run(o.count) })
 		if err != nil {
 			return 0, err
 		}
 		lowest = min(lowest, total/o.count)
 	}
 	if *profiles != "" {
-		err = os.WriteFile(filepath.Join(*profiles, strings.ReplaceAll(o.name, "/", "")), o.gateway.profile, 0o644)
+		err = os.WriteFile(filepath.Join(*profiles, strings.ReplaceAll(o.name, "/", "")), g.profile, 0o644)
 	}
 	return lowest, err
 }

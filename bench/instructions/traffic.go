@@ -28,28 +28,37 @@ func startBackend() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	response := fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nServer: b\r\nContent-Type: application/octet-stream\r\n"+
-		"Content-Length: %d\r\n\r\n%s", len(body), body)
 	go func() {
 		for {
 			connection, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			go answer(connection, response)
+			go answer(connection)
 		}
 	}()
 	return listener.Addr().(*net.TCPAddr).Port, nil
 }
 
-func answer(connection net.Conn, response []byte) {
+func responseWith(fields string) []byte {
+	return fmt.Appendf(nil, "HTTP/1.1 200 OK\r\n%sContent-Length: %d\r\n\r\n%s", fields, len(body), body)
+}
+
+// responses has the response for each request target.
+var responses = map[string][]byte{
+	path:        responseWith("Server: b\r\nContent-Type: application/octet-stream\r\n"),
+	browserPath: responseWith(browserResponseFields),
+}
+
+func answer(connection net.Conn) {
 	defer connection.Close()
 	reader := bufio.NewReader(connection)
 	for {
-		if _, err := http.ReadRequest(reader); err != nil {
+		request, err := http.ReadRequest(reader)
+		if err != nil || responses[request.RequestURI] == nil {
 			return
 		}
-		if _, err := connection.Write(response); err != nil {
+		if _, err := connection.Write(responses[request.RequestURI]); err != nil {
 			return
 		}
 	}
@@ -108,7 +117,10 @@ func (c *http1) requests(count int, host, fields string) error {
 }
 
 func (c *http1) request(host, fields string) error {
-	request := "GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\nUser-Agent: test\r\n" + fields + "\r\n"
+	return c.send("GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\nUser-Agent: test\r\n" + fields + "\r\n")
+}
+
+func (c *http1) send(request string) error {
 	if _, err := io.WriteString(c.connection, request); err != nil {
 		return err
 	}
@@ -153,7 +165,7 @@ const (
 	flagEndHeaders = 4
 )
 
-func newHTTP2(g *gateway) (*http2, error) {
+func openHTTP2(g *gateway) (*http2, error) {
 	connection, err := g.connect(host, "h2")
 	if err != nil {
 		return nil, err
@@ -162,25 +174,32 @@ func newHTTP2(g *gateway) (*http2, error) {
 	hello := []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
 	hello = appendFrame(hello, frameSettings, 0, 0, nil)
 	hello = appendFrame(hello, frameWindowUpdate, 0, 0, binary.BigEndian.AppendUint32(nil, 1<<30))
-	if _, err := connection.Write(hello); err != nil {
+	_, err = connection.Write(hello)
+	return c, err
+}
+
+func http2Requests(g *gateway) (traffic, error) {
+	c, err := openHTTP2(g)
+	if err != nil {
 		return nil, err
 	}
 	// The first request puts authority and user agent into the dynamic table, to which all others refer.
 	first := slices.Concat([]byte{0x82, 0x87, 0x41, byte(len(host))}, []byte(host), huffmanPath, []byte("\x7a\x04test"))
-	return c, c.round(1, first)
+	return c.repeat(slices.Concat([]byte{0x82, 0x87, 0xbf}, huffmanPath, []byte{0xbe})), c.round(1, first)
 }
 
 // huffmanPath is the field `:path: /1k`, which is not indexed and Huffman-encoded as most clients do it.
 var huffmanPath = []byte{0x04, 0x83, 0x60, 0x3d, 0x7f}
 
-func (c *http2) requests(count int) error {
-	fields := slices.Concat([]byte{0x82, 0x87, 0xbf}, huffmanPath, []byte{0xbe})
-	for range count / streams {
-		if err := c.round(streams, fields); err != nil {
-			return err
+func (c *http2) repeat(fields []byte) traffic {
+	return func(count int) error {
+		for range count / streams {
+			if err := c.round(streams, fields); err != nil {
+				return err
+			}
 		}
+		return nil
 	}
-	return nil
 }
 
 // round sends requests on new streams at once and reads all responses.
