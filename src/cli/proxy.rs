@@ -33,7 +33,7 @@ use site::Site;
   portcullis proxy app.localhost 3000 api.localhost http://127.0.0.1:4000
   portcullis proxy shop.example.com 3000 --acme-email you@example.com")]
 pub struct ProxyArgs {
-    /// Pairs of a host name and its target: a local port, HOST:PORT or a URL
+    /// Pairs of a host name and its target: a local port, HOST:PORT, a URL or unix:/PATH
     #[arg(required = true, value_name = "HOST TARGET")]
     sites: Vec<String>,
     /// HTTP port, which redirects to HTTPS [default: the first free one from 8080; 80 with --acme-email]

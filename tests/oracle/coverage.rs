@@ -28,6 +28,7 @@ const WITHOUT_CASE: &[&str] = &[
     // Only Portcullis has these.
     "api-key-",
     "backend-mtls",
+    "fixed-response-",
     "issue-certificate",
     "jwt-",
     "limit-key",

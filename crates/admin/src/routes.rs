@@ -113,7 +113,7 @@ impl<'a> RouteJson<'a> {
             }
             RouteAction::NotFound => Some("resource backends are not supported".into()),
             RouteAction::Fail => Some("the route has no valid backend".into()),
-            RouteAction::Redirect(_) | RouteAction::Split(_) => None,
+            RouteAction::Redirect(_) | RouteAction::Respond(_) | RouteAction::Split(_) => None,
         };
         let classes = || served.counters().map(|counters| counters.by_class());
         Self {

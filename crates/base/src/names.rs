@@ -7,6 +7,7 @@ pub mod domains;
 pub mod kind;
 pub mod object;
 pub mod responder;
+pub mod socket;
 
 use std::borrow::{Borrow, Cow};
 use std::fmt;

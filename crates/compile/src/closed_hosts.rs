@@ -11,7 +11,7 @@ use imbl::OrdSet;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::clusters::{Cluster, ClusterKey};
 use portcullis_snapshot::hosts::{Route, RouteAction};
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{Changes, Store};
@@ -107,12 +107,8 @@ impl ClosedBackends {
     }
 }
 
-/// Names of ExternalName Services count as addresses without a pod.
 fn addresses(cluster: &Cluster) -> impl Iterator<Item = SocketAddr> {
-    cluster.endpoints.iter().map(|endpoint| match **endpoint {
-        Endpoint::Address(address) => address,
-        Endpoint::Name { port, .. } => SocketAddr::from(([0; 4], port)),
-    })
+    cluster.endpoints.iter().map(|endpoint| endpoint.policy_address())
 }
 
 fn is_closed(store: &Store, policies: &Policies, strict: &ObjectName, cluster: &Cluster) -> bool {

@@ -82,7 +82,16 @@ pub(super) fn compile_cluster(
             .flat_map(|it| annotations::balancing(&it.metadata.name, &it.metadata.annotations, settings).1),
     );
     match build(store, settings, key, PortProtocol::Tcp, check, previous) {
-        (cluster, None) => (Some(cluster), diagnostics),
+        (cluster, None) => {
+            if let Some(problem) = cluster.endpoints.first().and_then(|it| tls_to_socket(it)) {
+                let has_tls = |set: &&Arc<RouteSet>| {
+                    matches!(set.effects.backend.protocol(), BackendProtocol::Https | BackendProtocol::Grpcs)
+                };
+                let affected = users.filter(has_tls).take(MAX_DIAGNOSTICS);
+                diagnostics.extend(affected.filter_map(|set| problem_of(set, key, settings, &problem)));
+            }
+            (Some(cluster), diagnostics)
+        }
         (cluster, Some(problem)) => {
             let first = users.by_ref().take(MAX_DIAGNOSTICS);
             diagnostics.extend(first.filter_map(|set| problem_of(set, key, settings, &problem)));
@@ -100,6 +109,15 @@ pub(super) fn compile_cluster(
             (Some(cluster), diagnostics)
         }
     }
+}
+
+/// The problem of routes that use TLS, if `endpoint` is a Unix socket.
+fn tls_to_socket(endpoint: &Endpoint) -> Option<BackendProblem> {
+    let Endpoint::Unix(_) = endpoint else { return None };
+    let message = format!(
+        "TLS to {endpoint} is not supported, so requests get 502. Set backend-protocol to HTTP or GRPC."
+    );
+    Some(BackendProblem::error("UnsupportedProtocol", "TLS to a Unix socket is not supported", message))
 }
 
 /// The backends that settings name, each with its setting.
@@ -251,7 +269,13 @@ fn find_endpoints(
     match &service.kind {
         ServiceKind::ExternalName(target) => {
             let port = port.number_of_external_name();
-            let endpoint = external_names::endpoint(target, port, settings).map_err(|error| {
+            let endpoint = match external_names::endpoint(target, port, settings) {
+                Ok(Endpoint::Unix(_)) if protocol == PortProtocol::Udp => {
+                    Err(external_names::ExternalNameError::SocketForDatagrams)
+                }
+                other => other,
+            };
+            let endpoint = endpoint.map_err(|error| {
                 let message = format!(
                     "The externalName {} of Service {} is not allowed: {error}.",
                     quoted(target),

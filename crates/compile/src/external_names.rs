@@ -7,6 +7,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use portcullis_base::names::socket::{SocketPathError, socket_path};
 use portcullis_base::names::{HostName, HostNameError};
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::Endpoint;
@@ -25,11 +26,23 @@ pub(super) enum ExternalNameError {
     Local,
     #[error("the port is missing")]
     Port,
+    #[error("a Unix socket can only be a backend in a folder of manifests; use a Service with endpoints")]
+    SocketInCluster,
+    #[error("a Unix socket cannot be the backend of a UDP service")]
+    SocketForDatagrams,
+    #[error("{0}")]
+    SocketPath(#[from] SocketPathError),
 }
 
 pub(super) fn endpoint(target: &str, port: u16, settings: &Settings) -> Result<Endpoint, ExternalNameError> {
     if !settings.allow_external_name {
         return Err(ExternalNameError::Off);
+    }
+    if let Some(path) = socket_path(target) {
+        if settings.source.capabilities().shared {
+            return Err(ExternalNameError::SocketInCluster);
+        }
+        return Ok(Endpoint::Unix(path?.into()));
     }
     if port == 0 {
         return Err(ExternalNameError::Port);
@@ -110,6 +123,8 @@ mod tests {
             ("fe80::1", ExternalNameError::Local),
             ("metadata.google.internal", ExternalNameError::Local),
             ("kubernetes.default.svc.cluster.local", ExternalNameError::Local),
+            ("unix:/run/app.sock", ExternalNameError::SocketInCluster),
+            ("unix:///run/app.sock", ExternalNameError::SocketInCluster),
             ("127.1", ExternalNameError::Number),
             ("2130706433", ExternalNameError::Number),
             ("0x7f000001", ExternalNameError::Number),
@@ -136,7 +151,9 @@ mod tests {
         assert_eq!(endpoint("127.0.0.1", 80, &settings), Ok(address));
         let name = Endpoint::Name { host: "localhost".into(), port: 80 };
         assert_eq!(endpoint("localhost", 80, &settings), Ok(name));
+        assert_eq!(endpoint("unix:/a.sock", 80, &settings), Ok(Endpoint::Unix("/a.sock".into())));
         settings.allow_external_name = false;
+        assert_eq!(endpoint("unix:/a.sock", 80, &settings), Err(ExternalNameError::Off));
         assert_eq!(endpoint("localhost", 80, &settings), Err(ExternalNameError::Off));
     }
 }

@@ -130,9 +130,9 @@ const MAX_WORK: u64 = 8 * work::LIMIT;
 impl Check<'_> {
     fn host(&mut self, site: SiteKey, host: &Host) {
         let routes = host.routes.iter().flat_map(Route::with_alternatives);
-        for route in
-            routes.filter(|route| matches!(route.action, RouteAction::Forward(_) | RouteAction::Split(_)))
-        {
+        for route in routes.filter(|route| {
+            matches!(route.action, RouteAction::Forward(_) | RouteAction::Split(_) | RouteAction::Respond(_))
+        }) {
             let visit = Visit { site, host: example_name(&route.host), route: route.clone() };
             if let Some(auth) = &route.policy.external_auth {
                 self.subrequest(&visit, Purpose::Login(&auth.url), &auth.server, &auth.method);
@@ -322,8 +322,20 @@ fn finding(
             let message = format!("No route serves the URL. {consequence} Add a rule for its path.");
             (Severity::Error, "SubrequestWithoutRoute", message)
         }
+        (_, Ok(_), Some(route), _) if matches!(purpose, Purpose::Login(_)) && has_fixed_success(route) => {
+            let message = format!(
+                "The URL leads to {}, whose fixed response would allow every client. {consequence} Point the URL \
+                 to the authentication service.",
+                describe(route)
+            );
+            (Severity::Error, "SubrequestToFixedResponse", message)
+        }
         (_, Ok(_), ..) => return None,
     })
+}
+
+fn has_fixed_success(route: &Route) -> bool {
+    matches!(&route.action, RouteAction::Respond(response) if response.status.is_success())
 }
 
 /// The addresses of `publish-status-address` and of `publish-service`.

@@ -1,4 +1,4 @@
-//! TCP connections to backends and workloads.
+//! Connections to backends and workloads.
 //!
 //! Those that lead back to the admin port are recorded, because neither relayed bytes nor a request whose header fields
 //! a route has removed show that they passed the gateway. The record is global, as the sockets of a process are.
@@ -8,8 +8,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
 use crate::buffers::size_queue;
 
@@ -29,6 +30,20 @@ pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         }
     }
     Ok(stream)
+}
+
+/// Waits while the backlog of the socket is full, as TCP does. The caller applies a timeout.
+pub async fn connect_unix(path: &str) -> io::Result<UnixStream> {
+    const MAX_PAUSE: Duration = Duration::from_millis(100);
+    let mut pause = Duration::from_millis(1);
+    loop {
+        match UnixStream::connect(path).await {
+            // No event tells a non-blocking socket that there is room again.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => tokio::time::sleep(pause).await,
+            connected => return connected,
+        }
+        pause = MAX_PAUSE.min(pause * 2);
+    }
 }
 
 /// Starts to record the connections to this port of the own machine.
@@ -62,4 +77,27 @@ fn sources() -> MutexGuard<'static, BTreeSet<SocketAddr>> {
 
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::UnixSocket;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_for_room_in_the_backlog_of_a_unix_socket() {
+        let path = format!("{}/portcullis-backlog-{}", std::env::temp_dir().display(), std::process::id());
+        let socket = UnixSocket::new_stream().unwrap();
+        socket.bind(&path).unwrap();
+        let listener = socket.listen(0).unwrap();
+        let _first = connect_unix(&path).await.unwrap();
+        let mut second = std::pin::pin!(connect_unix(&path));
+        assert!(timeout(Duration::from_secs(1), &mut second).await.is_err());
+        let _accepted = listener.accept().await.unwrap();
+        let connected = second.await;
+        std::fs::remove_file(&path).unwrap();
+        connected.unwrap();
+    }
 }

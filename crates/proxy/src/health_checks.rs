@@ -16,6 +16,7 @@ use http_body_util::Full;
 use portcullis_base::clock;
 use portcullis_base::counter::Counter;
 use portcullis_base::http_exchange::{self, ExchangeError};
+use portcullis_net::connect::connect_unix;
 use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
 use portcullis_snapshot::endpoint_health::{EndpointHealth, HealthCheck};
 use portcullis_snapshot::shared::Shared;
@@ -40,6 +41,8 @@ enum CheckError {
     Connect(#[from] io::Error),
     #[error("TLS: {0}")]
     Tls(#[from] ClientTlsError),
+    #[error("TLS to a Unix socket is not supported")]
+    TlsToSocket,
     #[error(transparent)]
     Http(#[from] ExchangeError),
     #[error("HTTP status {0}")]
@@ -164,25 +167,36 @@ impl Checked {
     }
 
     async fn check(&self) -> Result<(), CheckError> {
-        let tcp = match &*self.endpoint {
-            Endpoint::Address(address) => TcpStream::connect(address).await?,
-            Endpoint::Name { host, port } => TcpStream::connect((&**host, *port)).await?,
+        let status = match &*self.endpoint {
+            Endpoint::Address(address) => self.over_tcp(TcpStream::connect(address).await?).await?,
+            Endpoint::Name { host, port } => {
+                self.over_tcp(TcpStream::connect((&**host, *port)).await?).await?
+            }
+            Endpoint::Unix(_) if self.check.tls => return Err(CheckError::TlsToSocket),
+            Endpoint::Unix(path) => {
+                http_exchange::status(connect_unix(path).await?, self.request("localhost")?).await?
+            }
         };
-        let authority = self.endpoint.to_string();
-        let mut request = Request::new(Full::<Bytes>::default());
+        if status.is_success() || status.is_redirection() { Ok(()) } else { Err(CheckError::Status(status)) }
+    }
+
+    async fn over_tcp(&self, tcp: TcpStream) -> Result<StatusCode, CheckError> {
+        let request = self.request(&self.endpoint.to_string())?;
+        if !self.check.tls {
+            return Ok(http_exchange::status(tcp, request).await?);
+        }
+        let address = tcp.peer_addr()?.ip();
+        let tls = ClientTls::unverified().connect(tcp, &address.to_string(), address, Alpn::Http1).await?;
+        Ok(http_exchange::status(tls, request).await?)
+    }
+
+    fn request(&self, authority: &str) -> Result<Request<Full<Bytes>>, ExchangeError> {
+        let mut request = Request::new(Full::default());
         *request.uri_mut() = self.check.path.clone().into();
         let fields = request.headers_mut();
         fields.insert(HOST, authority.parse().map_err(|_| ExchangeError::Http)?);
         fields.insert(USER_AGENT, http::HeaderValue::from_static("portcullis-health-check"));
         fields.insert(CONNECTION, http::HeaderValue::from_static("close"));
-        let status = if self.check.tls {
-            let address = tcp.peer_addr()?.ip();
-            let tls =
-                ClientTls::unverified().connect(tcp, &address.to_string(), address, Alpn::Http1).await?;
-            http_exchange::status(tls, request).await?
-        } else {
-            http_exchange::status(tcp, request).await?
-        };
-        if status.is_success() || status.is_redirection() { Ok(()) } else { Err(CheckError::Status(status)) }
+        Ok(request)
     }
 }

@@ -273,6 +273,7 @@ impl Upstream {
     ) -> Result<Rc<[SocketAddr]>, UpstreamError> {
         match endpoint {
             Endpoint::Address(address) => Ok([*address].into()),
+            Endpoint::Unix(_) => Ok([].into()),
             Endpoint::Name { host, port } => {
                 let host = host.clone().of_operator();
                 let found =

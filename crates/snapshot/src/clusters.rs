@@ -4,7 +4,7 @@ pub mod balancing;
 pub mod outcomes;
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -263,14 +263,26 @@ pub enum Endpoint {
         host: EndpointHost,
         port: u16,
     },
+    /// Absolute path of a Unix socket. Only with the directory source.
+    Unix(Box<str>),
 }
 
 impl Endpoint {
+    /// The address that mesh policies judge. Names and Unix sockets count as addresses without a pod.
+    #[inline]
+    pub fn policy_address(&self) -> SocketAddr {
+        match self {
+            Self::Address(address) => *address,
+            Self::Name { port, .. } => (Ipv4Addr::UNSPECIFIED, *port).into(),
+            Self::Unix(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        }
+    }
+
     /// Marks an endpoint from the settings, to which the address rule does not apply.
     #[must_use]
     pub fn of_operator(self) -> Self {
         match self {
-            Self::Address(_) => self,
+            Self::Address(_) | Self::Unix(_) => self,
             Self::Name { host, port } => Self::Name { host: host.of_operator(), port },
         }
     }
@@ -282,6 +294,7 @@ impl fmt::Display for Endpoint {
             Self::Address(address) => address.fmt(f),
             Self::Name { host, port } if host.contains(':') => write!(f, "[{}]:{port}", &**host),
             Self::Name { host, port } => write!(f, "{}:{port}", &**host),
+            Self::Unix(path) => write!(f, "unix:{path}"),
         }
     }
 }

@@ -22,6 +22,7 @@ use super::canary::CanaryRules;
 use super::client_auth::ClientAuth;
 use super::clusters::ClusterKey;
 use super::conditions::{Conditions, Head};
+use super::fixed_response::FixedResponse;
 use super::paths::PathMap;
 use super::redirects::Redirect;
 use super::rewrites::Rewrite;
@@ -382,6 +383,8 @@ pub enum RouteAction {
     NotFound,
     /// Takes precedence over the redirect to HTTPS.
     Redirect(Arc<Redirect>),
+    /// Sent in place of the response of a backend, so after all access rules.
+    Respond(Arc<FixedResponse>),
     /// 503: this annotation restricts access and cannot be enforced.
     Refuse(&'static str),
 }

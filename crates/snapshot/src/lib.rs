@@ -24,6 +24,7 @@ pub mod endpoint_host;
 pub mod endpoint_load;
 pub mod error_pages;
 pub mod external_auth;
+pub mod fixed_response;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod gateways;

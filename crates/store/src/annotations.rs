@@ -15,6 +15,7 @@ mod cors;
 mod documentation;
 mod error_pages;
 mod external_auth;
+mod fixed_response;
 mod health_check;
 mod limits;
 mod mirror;
@@ -69,14 +70,20 @@ const ISSUE_CERTIFICATE: &str = "issue-certificate";
 const MAX_SUGGESTIONS: usize = 20;
 
 /// The start of the names of some access rules, and what stands for an unknown one.
-const FAMILIES: [(&str, &str); 3] = [("api-key", "api-key-*"), ("jwt-", "jwt-*"), ("oidc-", "oidc-*")];
+const FAMILIES: [(&str, &str); 4] = [
+    ("api-key", "api-key-*"),
+    ("fixed-response", "fixed-response-*"),
+    ("jwt-", "jwt-*"),
+    ("oidc-", "oidc-*"),
+];
 
 /// Heading and rows.
 type Topic = (&'static str, &'static [Annotation]);
 
 /// In the order of the documentation. If two annotations set the same option, the later one takes precedence.
-pub const TOPICS: [Topic; 20] = [
+pub const TOPICS: [Topic; 21] = [
     ("Redirects", redirects::ROWS),
+    ("Fixed responses", fixed_response::ROWS),
     ("Paths, hosts and rewriting", rewrites::ROWS),
     ("Redirects and cookies of backends", replacements::ROWS),
     ("Access control", access::ROWS),

@@ -64,7 +64,7 @@ pub(crate) fn translate_with(
         Arc::new(host_effects)
     };
 
-    let answer = |backend: &objects::IngressBackend| answer(backend, &metadata.name);
+    let answer = |backend: &objects::IngressBackend| answer(backend, &metadata.name, &effects);
     let rule = |(rule, path): &(usize, &IngressPath)| Rule {
         field: RuleField::Path { rule: *rule, path: path.index },
         path: if path.path.is_empty() { "/".into() } else { path.path.as_str().into() },
@@ -110,6 +110,9 @@ pub(crate) fn translate_with(
         patterns: Default::default(),
     };
     diagnostics.extend(about_rules(ingress, &set));
+    if !responds(&set.effects) {
+        diagnostics.extend(missing_backends(ingress, &set));
+    }
     if !set.is_canary() {
         diagnostics.extend(about_tls(ingress, &set));
     }
@@ -131,15 +134,33 @@ pub(crate) fn class(ingress: &Ingress) -> Class {
     }
 }
 
-fn answer(backend: &objects::IngressBackend, owner: &ObjectName) -> RuleAction {
+fn answer(backend: &objects::IngressBackend, owner: &ObjectName, effects: &Effects) -> RuleAction {
     match backend {
         objects::IngressBackend::Service { name, port } => RuleAction::Forward(ServiceBackend {
             service: ObjectName::new(owner.namespace.clone(), name.as_str()),
             port: port.clone(),
         }),
         objects::IngressBackend::Resource => RuleAction::NotFound,
-        objects::IngressBackend::Invalid => RuleAction::Refuse,
+        objects::IngressBackend::Missing if responds(effects) => RuleAction::NotFound,
+        objects::IngressBackend::Missing | objects::IngressBackend::Invalid => RuleAction::Refuse,
     }
+}
+
+/// Whether the rules need no backend.
+fn responds(effects: &Effects) -> bool {
+    effects.redirect.is_some() || effects.response.is_some()
+}
+
+fn missing_backends(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    let paths = ingress.rules.iter().flat_map(|rule| rule.paths.iter().map(|path| (rule.index, path)));
+    let missing = paths.filter(|(_, path)| path.backend == objects::IngressBackend::Missing);
+    let report = |(rule, path): (usize, &IngressPath)| {
+        let field = RuleField::Path { rule, path: path.index }.to_string();
+        let message = "The path has no backend, so its requests get 503. Add backend.service, or an annotation \
+                       such as permanent-redirect or fixed-response-status.";
+        Diagnostic::new(Severity::Error, set.object(), field, "MissingField", message)
+    };
+    missing.take(MAX_EMPTY_RULES).map(report).collect()
 }
 
 fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
@@ -167,13 +188,14 @@ fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     let empty = ingress.rules.iter().filter(|rule| rule.paths.is_empty() && set.default.is_none());
     for rule in empty.take(MAX_EMPTY_RULES) {
         let field = format!("spec.rules[{}].http.paths", rule.index);
-        warn(
-            field,
-            "EmptyRule",
-            "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend.",
-        );
+        let message = if responds(&set.effects) {
+            "The rule has no paths. For the redirect or fixed response to cover the host, add the path / with pathType Prefix."
+        } else {
+            "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend."
+        };
+        warn(field, "EmptyRule", message);
     }
-    for rule in set.rules().filter(|rule| rule.answer == RuleAction::NotFound) {
+    for rule in set.rules().filter(|rule| rule.answer == RuleAction::NotFound && !responds(&rule.effects)) {
         let field = match rule.field {
             RuleField::Path { .. } => format!("{}.backend.resource", rule.field),
             RuleField::DefaultBackend => format!("{}.resource", rule.field),

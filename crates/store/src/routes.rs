@@ -120,7 +120,7 @@ pub enum RuleField {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleAction {
     Forward(ServiceBackend),
-    /// A `resource` backend, which is not supported: 404.
+    /// No backend, or a `resource`: 404, unless an annotation responds.
     NotFound,
     /// The rule is invalid. It needs a route that rejects its requests: otherwise a shorter path would serve them.
     Refuse,

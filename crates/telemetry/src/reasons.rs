@@ -90,6 +90,10 @@ reasons! {
     ClientCertificateSubject: "client_certificate_subject", FORBIDDEN,
         "The client certificate does not match auth-tls-match-cn.";
     ConnectionsLimited: "connections_limited", SERVICE_UNAVAILABLE, "The client exceeded limit-connections.";
+    FixedResponse: "fixed_response", OK, "The route has a fixed response.";
+    FixedResponseToAuth: "fixed_response_to_auth", INTERNAL_SERVER_ERROR,
+        "An auth-url leads to a route with a fixed 2xx response, which would allow every client.",
+        "Point auth-url to the authentication service, or remove fixed-response-* from its route.";
     Forbidden: "forbidden", FORBIDDEN, "The authentication service denied the request.";
     HealthCheck: "health_check", OK, "The gateway answers this path for health checks of load balancers.";
     HttpsRedirect: "https_redirect", PERMANENT_REDIRECT, "Plain HTTP is redirected to HTTPS.";

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use http::Uri;
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::domains::{is_address, is_within};
+use portcullis_base::names::socket::socket_path;
 use portcullis_base::names::{HostName, HostPattern};
 use serde_json::json;
 
@@ -19,6 +20,8 @@ pub struct ProxyTarget {
     https: bool,
     host: HostName,
     pub port: u16,
+    /// The path of a Unix socket, which replaces host and port.
+    socket: Option<String>,
 }
 
 /// Parses `HOST TARGET…`.
@@ -34,7 +37,11 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
     for [host, target] in pairs {
         let host = parse_host(host).map_err(|reason| format!("host {}: {reason}", quoted(host)))?;
         // Not quoted, because a URL can contain a password.
-        let target = ProxyTarget::parse(target).map_err(|reason| format!("target of {host}: {reason}"))?;
+        let target = match socket_path(target) {
+            Some(path) => path.map_err(|error| error.to_string()).and_then(ProxyTarget::of_socket),
+            None => ProxyTarget::parse(target).map_err(str::to_owned),
+        };
+        let target = target.map_err(|reason| format!("target of {host}: {reason}"))?;
         if sites.iter().any(|site| site.host == host) {
             return Err(format!("{host} has two targets: list each host once"));
         }
@@ -59,7 +66,8 @@ fn parse_host(text: &str) -> Result<HostPattern, String> {
 
 impl ProxyTarget {
     fn parse(text: &str) -> Result<Self, &'static str> {
-        const EXPECTED: &str = "expected a port from 1 to 65535, HOST:PORT, or an http:// or https:// URL";
+        const EXPECTED: &str =
+            "expected a port from 1 to 65535, HOST:PORT, an http:// or https:// URL, or unix:/PATH";
         let url = match text.strip_prefix(':').unwrap_or(text) {
             // A name, because development servers listen on either 127.0.0.1 or ::1.
             port if port.bytes().all(|byte| byte.is_ascii_digit()) => format!("http://localhost:0{port}"),
@@ -79,7 +87,11 @@ impl ProxyTarget {
         }
         let port = if authority.as_str() == host { Some(default_port) } else { url.port_u16() };
         let port = port.filter(|port| *port != 0).ok_or(EXPECTED)?;
-        Ok(Self { https, host: HostName::new(host).map_err(|_| EXPECTED)?, port })
+        Ok(Self { https, host: HostName::new(host).map_err(|_| EXPECTED)?, port, socket: None })
+    }
+
+    fn of_socket(path: &str) -> Result<Self, String> {
+        Ok(Self { socket: Some(path.to_owned()), ..Self::parse("80")? })
     }
 
     fn bare_host(&self) -> &str {
@@ -88,10 +100,18 @@ impl ProxyTarget {
 
     pub fn is_local(&self) -> bool {
         let is_own = |address: IpAddr| address.is_loopback() || address.is_unspecified();
-        is_within(self.bare_host(), "localhost") || self.bare_host().parse().is_ok_and(is_own)
+        self.socket.is_none()
+            && (is_within(self.bare_host(), "localhost") || self.bare_host().parse().is_ok_and(is_own))
+    }
+
+    fn external_name(&self) -> String {
+        if self.socket.is_some() { self.url() } else { self.bare_host().to_owned() }
     }
 
     pub fn url(&self) -> String {
+        if let Some(path) = &self.socket {
+            return format!("unix:{path}");
+        }
         format!("{}://{}:{}", if self.https { "https" } else { "http" }, self.host, self.port)
     }
 
@@ -115,7 +135,7 @@ pub fn manifests(sites: &[Site], login: Option<&Login>) -> String {
 
 impl Site {
     fn manifest(&self, number: usize, login: Option<&Login>) -> String {
-        let (host, target, port) = (&self.host, self.target.bare_host(), self.target.port);
+        let (host, target, port) = (&self.host, json!(self.target.external_name()), self.target.port);
         // The number keeps names unique that differ only in punctuation or after the length limit.
         let label = host.to_string().replace('*', "wildcard").replace(['.', '_'], "-");
         let name = format!("site-{label:.50}-{number}");
@@ -146,7 +166,7 @@ metadata:
   name: {name}
 spec:
   type: ExternalName
-  externalName: "{target}"
+  externalName: {target}
 "#
         )
     }
@@ -174,11 +194,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_unix_socket_becomes_an_external_name() {
+        let manifest = |target: &str| parse(&["a.test".into(), target.into()]).map(|it| manifests(&it, None));
+        assert!(
+            manifest("unix:/run/a\"b.sock").unwrap().ends_with("externalName: \"unix:/run/a\\\"b.sock\"\n")
+        );
+        assert!(manifest("unix:a.sock").unwrap_err().contains("must be absolute"));
+    }
+
     proptest! {
         #[test]
         fn accepted_arguments_give_valid_manifests(
             host in r#"(\*\.)?[a-zA-Z0-9_.\-"]{0,70}"#,
-            target in r#"(https?://)?[a-z0-9.@"\[\]]{0,6}:?[0-9]{0,5}"#,
+            target in r#"(https?://|unix:/)?[a-z0-9.@"\[\]]{0,6}:?[0-9]{0,5}"#,
         ) {
             if let Ok(sites) = parse(&[host, target]) {
                 let content = decode_manifest(manifests(&sites, None).as_bytes(), &ahash::RandomState::new());

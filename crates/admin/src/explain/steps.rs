@@ -8,8 +8,8 @@ use portcullis_base::names::HostPattern;
 use portcullis_certs::map::Certificate;
 use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
 use portcullis_snapshot::auth_filter::AuthService;
-use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::clusters::balancing::ZoneHints;
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::endpoint_health::FailureKind;
 use portcullis_snapshot::gateways::Listener;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
@@ -142,8 +142,12 @@ impl<'a> Steps<'a> {
         match outcome {
             Ok(forwarding) => self.forwarded(route.as_deref(), &shares, forwarding),
             Err(response) => {
+                let responding = route.as_deref().filter(|_| response.reason == Reason::FixedResponse);
+                if let Some(status) = responding.and_then(|route| self.challenge_of(route)) {
+                    return Some(status);
+                }
                 let redirecting = route.as_deref().filter(|_| response.reason == Reason::Redirect);
-                if let Some(status) = self.filters_of_rule(redirecting) {
+                if let Some(status) = self.filters_of_rule(redirecting.or(responding)) {
                     return Some(status);
                 }
                 self.local_response(&shares, response);
@@ -198,6 +202,15 @@ impl<'a> Steps<'a> {
         self.add(Stage::Route, state, text);
     }
 
+    /// The access rules in front of a fixed response. Returns a status if the request lacks credentials.
+    fn challenge_of(&mut self, route: &Route) -> Option<StatusCode> {
+        let (policy, client) = (&route.policy, self.question.client);
+        let is_listed = policy.either_suffices && policy.sources.as_ref().is_some_and(|it| it.admit(client));
+        let challenge = self.access(route, policy.authenticates() && !is_listed)?;
+        self.add(Stage::Response, State::Works, format!("401 Unauthorized. {challenge}"));
+        Some(StatusCode::UNAUTHORIZED)
+    }
+
     fn local_response(
         &mut self,
         shares: &[&ServedRoute],
@@ -221,7 +234,8 @@ impl<'a> Steps<'a> {
         }
         let location = location.as_ref().and_then(|location| location.to_str().ok());
         let location = location.map(|location| format!(" to {location}")).unwrap_or_default();
-        let state = if status.as_u16() < 400 || *reason == Reason::Unauthorized {
+        let state = if status.as_u16() < 400 || matches!(reason, Reason::Unauthorized | Reason::FixedResponse)
+        {
             State::Works
         } else {
             State::Fails
@@ -382,7 +396,10 @@ impl<'a> Steps<'a> {
             return Some(StatusCode::FORBIDDEN);
         }
         let problem = self.checks.unhealthy(cluster);
-        let ready = format!("The backend has {}.", plural(cluster.endpoints.len(), "ready endpoint"));
+        let ready = match cluster.endpoints.first().map(|endpoint| &**endpoint) {
+            Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
+            _ => format!("The backend has {}.", plural(cluster.endpoints.len(), "ready endpoint")),
+        };
         let ready = problem.is_none().then_some(ready);
         self.add_problem(Stage::Backend, problem);
         for text in [ready, describe_zones(cluster), describe_slow_start(cluster)].into_iter().flatten() {

@@ -66,7 +66,7 @@ impl<'a> Checks<'a> {
             RouteAction::Refuse(annotation) => Some(self.closed(served, annotation)),
             RouteAction::Fail => Some(self.without_backend(served, "500 response")),
             RouteAction::NotFound => Some(self.without_backend(served, "404 response")),
-            RouteAction::Redirect(_) | RouteAction::Split(_) => None,
+            RouteAction::Redirect(_) | RouteAction::Respond(_) | RouteAction::Split(_) => None,
         }
     }
 

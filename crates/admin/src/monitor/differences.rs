@@ -171,6 +171,7 @@ fn destination(route: &ServedRoute) -> String {
     match &route.route.action {
         RouteAction::Forward(key) => key.to_string(),
         RouteAction::Redirect(_) => "a redirect".into(),
+        RouteAction::Respond(_) => "a fixed response".into(),
         _ => "no backend".into(),
     }
 }

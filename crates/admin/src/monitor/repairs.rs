@@ -83,6 +83,15 @@ impl Repairs<'_> {
 
     pub fn backend(self, service: &ObjectName, endpoint: &Endpoint) -> Repair {
         let code = match endpoint {
+            Endpoint::Unix(path) => {
+                return Repair {
+                    text: format!(
+                        "Start the backend at {endpoint}, and let the user of the gateway write to that socket. \
+                         To check it"
+                    ),
+                    code: format!("curl --verbose --unix-socket {} http://localhost/", quote(path)),
+                };
+            }
             Endpoint::Address(address) if self.is_cluster() => {
                 let (namespace, ip) = (quote(&service.namespace), address.ip());
                 format!("kubectl -n {namespace} get pods -o wide --field-selector status.podIP={ip}")

@@ -117,7 +117,10 @@ impl<'a> RouteBuilder<'a> {
             (Some(annotation), _) => Route { action: RouteAction::Refuse(annotation), ..built },
             _ if rule.unsupported.is_some() || lacks_service || target.listener.closed_by.is_some() => built,
             (None, Some(redirect)) => Route { action: RouteAction::Redirect(redirect), ..built },
-            (None, None) => self.forward(built, target, candidate),
+            (None, None) => match effects.response.clone() {
+                Some(response) => Route { action: RouteAction::Respond(response), ..built },
+                None => self.forward(built, target, candidate),
+            },
         }
     }
 

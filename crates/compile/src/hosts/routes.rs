@@ -76,6 +76,10 @@ impl<'a> Hosts<'a> {
         };
         let claim = PathClaim { set, claimed: Claimed::Rule(&rule) };
         let mut route = self.route(&(PathMatch::Prefix, "/".into()), &claim, None, common);
+        // A fixed response covers only the paths of its rules.
+        if let RouteAction::Respond(_) = route.action {
+            route.action = RouteAction::NotFound;
+        }
         let derived = &self.policies.derived;
         if let (RouteAction::NotFound, Some(service)) =
             (&route.action, &self.settings.default_backend_service)
@@ -190,6 +194,9 @@ impl<'a> Hosts<'a> {
         };
         if let Some(redirect) = &rule.effects.redirect {
             return RouteAction::Redirect(redirect.clone());
+        }
+        if let Some(response) = rule.effects.response.as_ref().filter(|_| *answer != RuleAction::Refuse) {
+            return RouteAction::Respond(response.clone());
         }
         match answer {
             RuleAction::Forward(backend) => {

@@ -334,8 +334,10 @@ fn fields() -> BTreeSet<&'static str> {
         Namespace { metadata, terminating }
     });
     let _ = |backend: &IngressBackend| match backend {
-        IngressBackend::Service { name: _, port: _ } | IngressBackend::Resource | IngressBackend::Invalid => {
-        }
+        IngressBackend::Service { name: _, port: _ }
+        | IngressBackend::Resource
+        | IngressBackend::Missing
+        | IngressBackend::Invalid => {}
     };
     all.extend(["Backend.name", "Backend.port"]);
     // Their own fields are listed.

@@ -29,7 +29,7 @@ use std::rc::Rc;
 use portcullis_snapshot::hosts::RoutePolicy;
 
 use self::addresses::Listing;
-pub use self::external::check_login_route;
+pub use self::external::{check_login_route, may_seek_approval};
 use self::limits::Accepted;
 use self::oidc::cache::OpenSession;
 use self::outcome::{Identity, RuleOutcome, Tally};

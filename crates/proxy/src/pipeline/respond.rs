@@ -42,7 +42,12 @@ type Unfinished = Response<ResponseBody<RequestBody>>;
 /// A response of the gateway itself. `headers` are those of the request.
 #[cold]
 pub fn refuse(refusal: Refusal, headers: &HeaderMap, context: &mut RequestContext<'_>) -> Unfinished {
-    counts::count_refusal(&context.record, context.client, &refusal);
+    if refusal.reason == Reason::FixedResponse {
+        // Its status is intended, and its body is the page.
+        context.error_page = None;
+    } else {
+        counts::count_refusal(&context.record, context.client, &refusal);
+    }
     context.record.set_reason(refusal.reason.name());
     if let Some(id) = request_id::sent(headers) {
         context.record.set_request_id(id);

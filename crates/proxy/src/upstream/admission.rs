@@ -1,6 +1,6 @@
 //! Authorizes the client for an endpoint, counts the exchange at its backend, and selects the transport.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::{Cluster, Endpoint};
@@ -20,10 +20,7 @@ pub fn admit(
     mtls: bool,
     endpoint: &Endpoint,
 ) -> Result<Transport, UpstreamError> {
-    let address = match endpoint {
-        Endpoint::Address(address) => *address,
-        Endpoint::Name { port, .. } => SocketAddr::from((Ipv4Addr::UNSPECIFIED, *port)),
-    };
+    let address = endpoint.policy_address();
     let denied = |denial: Denial| {
         tracing::debug!(%endpoint, ?denial, "denied by policy");
         FailureReason::Denied(denial.reason)

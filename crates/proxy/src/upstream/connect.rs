@@ -1,10 +1,12 @@
 //! Opens connections to backends: resolves ExternalName Services, connects, and performs TLS handshakes. The caller
 //! applies the connect timeout.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use portcullis_net::buffers::limit_unsent;
+use portcullis_net::connect::connect_unix;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::clusters::Endpoint;
 use portcullis_snapshot::endpoint_host::EndpointHost;
@@ -45,7 +47,7 @@ impl Connector {
     /// opened.
     pub fn may_use(&self, endpoint: &Endpoint, peer: impl FnOnce() -> Option<IpAddr>) -> bool {
         match endpoint {
-            Endpoint::Address(_) => true,
+            Endpoint::Address(_) | Endpoint::Unix(_) => true,
             Endpoint::Name { .. } => peer().is_some_and(|address| !(self.is_protected)(address)),
         }
     }
@@ -57,6 +59,10 @@ impl Connector {
             return tunnel
                 .map(|tunnel| BackendStream::Tunnel(Box::new(tunnel)))
                 .map_err(|error| error.retry(Retry::Safe));
+        }
+        if let (Endpoint::Unix(path), None) = (&key.endpoint, &key.tls) {
+            // Boxed, to keep the future of TCP connections small.
+            return Box::pin(open_unix(path)).await;
         }
         let (tcp, address) =
             self.connect_tcp(&key.endpoint, namespace).await.map_err(|error| error.retry(Retry::Safe))?;
@@ -82,6 +88,7 @@ impl Connector {
     ) -> Result<(TcpStream, SocketAddr), UpstreamError> {
         match endpoint {
             Endpoint::Address(address) => connect_address(*address).await,
+            Endpoint::Unix(_) => Err(needs_address("TLS")),
             Endpoint::Name { host, port } => {
                 let (mut last, mut is_protected) = (UpstreamError::new(FailureReason::NameNotFound), false);
                 for address in self.resolver.resolve(host, *port, namespace).await?.iter() {
@@ -111,6 +118,7 @@ impl Connector {
     ) -> Result<SocketAddr, UpstreamError> {
         match endpoint {
             Endpoint::Address(address) => Ok(*address),
+            Endpoint::Unix(_) => Err(needs_address("UDP")),
             Endpoint::Name { host, port } => {
                 let addresses = self.unprotected_addresses(host, *port, namespace).await?;
                 addresses.first().copied().ok_or_else(|| FailureReason::NameNotFound.into())
@@ -133,4 +141,20 @@ impl Connector {
             Ok(addresses)
         }
     }
+}
+
+async fn open_unix(path: &str) -> Result<BackendStream, UpstreamError> {
+    connect_unix(path).await.map(BackendStream::Unix).map_err(|error| {
+        let reason = match error.kind() {
+            // A server that has exited either removed its socket or left it behind.
+            ErrorKind::NotFound | ErrorKind::ConnectionRefused => FailureReason::ConnectRefused,
+            _ => FailureReason::ConnectFailed,
+        };
+        UpstreamError::new(reason).caused_by(error).retry(Retry::Safe)
+    })
+}
+
+fn needs_address(protocol: &str) -> UpstreamError {
+    UpstreamError::new(FailureReason::ConnectFailed)
+        .caused_by(format!("{protocol} to a Unix socket is not supported"))
 }

@@ -1,7 +1,8 @@
-//! Connection to a backend: TCP, TLS or an HBONE tunnel.
+//! Connection to a backend: TCP, TLS, a Unix socket or an HBONE tunnel.
 
 use std::io::{self, IoSlice};
 use std::net::IpAddr;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -12,13 +13,14 @@ use portcullis_tls::client::BackendTlsStream;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
 use super::tunnel::BackendTunnel;
 
 pub enum BackendStream {
     Tcp(TcpStream),
     Tls(Box<BackendTlsStream>),
+    Unix(UnixStream),
     /// HBONE tunnel.
     Tunnel(Box<BackendTunnel>),
 }
@@ -39,6 +41,7 @@ impl BackendStream {
         match self {
             Self::Tcp(tcp) => send_queue::time_left(tcp, timeout),
             Self::Tls(tls) => send_queue::time_left(tls.get_ref().0, timeout),
+            Self::Unix(_) => Duration::ZERO,
             Self::Tunnel(tunnel) => tunnel.time_left(timeout),
         }
     }
@@ -65,9 +68,14 @@ impl BackendStream {
         if !matches!(self, Self::Tcp(_)) && !self.is_quiet() {
             return false;
         }
-        // The socket of a tunnel is shared with others.
-        let Some(tcp) = self.socket() else { return true };
-        let peeked = recv(tcp, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        let socket = match &*self {
+            Self::Tcp(tcp) => tcp.as_fd(),
+            Self::Tls(tls) => tls.get_ref().0.as_fd(),
+            Self::Unix(unix) => unix.as_fd(),
+            // Its socket is shared with others.
+            Self::Tunnel(_) => return true,
+        };
+        let peeked = recv(socket, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT);
         matches!(peeked, Err(Errno::AGAIN | Errno::INTR))
     }
 }
@@ -91,7 +99,7 @@ impl RelayStream for BackendStream {
         match self {
             Self::Tcp(tcp) => Some(tcp),
             Self::Tls(tls) => Some(tls.get_ref().0),
-            Self::Tunnel(_) => None,
+            Self::Unix(_) | Self::Tunnel(_) => None,
         }
     }
 }
@@ -105,6 +113,7 @@ impl AsyncRead for BackendStream {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_read(cx, buffer),
             Self::Tls(tls) => Pin::new(tls).poll_read(cx, buffer),
+            Self::Unix(unix) => Pin::new(unix).poll_read(cx, buffer),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_read(cx, buffer),
         }
     }
@@ -115,6 +124,7 @@ impl AsyncWrite for BackendStream {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_write(cx, data),
             Self::Tls(tls) => Pin::new(tls).poll_write(cx, data),
+            Self::Unix(unix) => Pin::new(unix).poll_write(cx, data),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_write(cx, data),
         }
     }
@@ -127,6 +137,7 @@ impl AsyncWrite for BackendStream {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_write_vectored(cx, slices),
             Self::Tls(tls) => Pin::new(tls).poll_write_vectored(cx, slices),
+            Self::Unix(unix) => Pin::new(unix).poll_write_vectored(cx, slices),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_write_vectored(cx, slices),
         }
     }
@@ -138,7 +149,7 @@ impl AsyncWrite for BackendStream {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             // Plain sockets have no write buffer.
-            Self::Tcp(_) => Poll::Ready(Ok(())),
+            Self::Tcp(_) | Self::Unix(_) => Poll::Ready(Ok(())),
             Self::Tls(tls) => Pin::new(tls).poll_flush(cx),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_flush(cx),
         }
@@ -148,6 +159,7 @@ impl AsyncWrite for BackendStream {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_shutdown(cx),
             Self::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
+            Self::Unix(unix) => Pin::new(unix).poll_shutdown(cx),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_shutdown(cx),
         }
     }

@@ -2,6 +2,7 @@
 
 mod canary;
 mod cors;
+mod fixed_response;
 mod login;
 mod mirror;
 mod password;
@@ -15,6 +16,7 @@ use portcullis_tls::policy::CipherPreference;
 
 use self::canary::StatedCanary;
 use self::cors::StatedCors;
+use self::fixed_response::StatedResponse;
 pub use self::login::Lifetimes;
 use self::login::StatedLogin;
 use self::mirror::Mirroring;
@@ -31,6 +33,7 @@ pub struct Stated {
     pub route: Effects,
     pub host: HostEffects,
     pub redirects: Redirects,
+    pub response: StatedResponse,
     pub replacements: StatedReplacements,
     pub auth: Auth,
     pub login: StatedLogin,
@@ -49,6 +52,7 @@ impl Stated {
     pub fn finish(self, hosts: &[&HostPattern]) -> (Role, Effects, HostEffects) {
         let effects = Effects {
             redirect: self.redirects.of_all(),
+            response: self.response.finish(),
             replacements: self.replacements.finish(),
             password: self.auth.finish(),
             login: self.login.finish(),

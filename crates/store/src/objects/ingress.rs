@@ -74,8 +74,10 @@ pub enum IngressBackend {
         name: String,
         port: ServicePortRef,
     },
-    /// A `resource` backend, which is not supported.
+    /// A `resource` backend, which only stands for a redirect or a fixed response.
     Resource,
+    /// The path has no backend, which is valid in a folder if an annotation responds in its place.
+    Missing,
     /// The path, its type or its backend is invalid. Its requests must be rejected: otherwise a shorter path would
     /// serve them.
     Invalid,
@@ -265,10 +267,7 @@ impl IngressPath {
         };
         let backend = match item.get("backend") {
             Some(backend) => IngressBackend::decode(&backend, diagnostics),
-            None => {
-                diagnostics.error(item, "MissingField", "the path has no backend");
-                None
-            }
+            None => Some(IngressBackend::Missing),
         };
         let backend = backend.filter(|_| is_valid).unwrap_or(IngressBackend::Invalid);
         Some(Self { index: item.index(), path: path.to_owned(), kind, backend })

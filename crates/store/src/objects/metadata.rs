@@ -89,13 +89,17 @@ fn decode_name(
     }
 }
 
-/// Lists and mappings become JSON text, which is an invalid value: a restriction then closes what it covers.
+/// Lists and mappings become JSON text, which is an invalid value: a restriction then closes what it covers. A status
+/// without quotes is kept too, because ignoring it would expose the backend that it hides.
 fn structured_annotations<'a>(metadata: &Field<'a>) -> impl Iterator<Item = (String, String)> + use<'a> {
     let entries = match metadata.element().get("annotations") {
         Some(Element::Map(entries)) => &entries[..],
         _ => &[],
     };
-    let structured = entries.iter().filter(|(_, value)| matches!(value, Element::List(_) | Element::Map(_)));
+    let structured = entries.iter().filter(|(key, value)| match value {
+        Element::Integer(_) => key.ends_with("/fixed-response-status"),
+        other => matches!(other, Element::List(_) | Element::Map(_)),
+    });
     structured.filter_map(|(key, value)| Some((key.to_string(), serde_json::to_string(value).ok()?)))
 }
 

@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use portcullis_base::names::canonical_host;
+use portcullis_base::names::socket::socket_path;
 
 use super::field::quoted;
 use super::ingress::decode_port_ref;
@@ -22,7 +23,7 @@ pub struct Service {
 pub enum ServiceKind {
     /// All other types, including headless Services.
     Cluster,
-    /// `type: ExternalName` with its host name.
+    /// `type: ExternalName` with its host name, or with `unix:` and a path.
     ExternalName(String),
 }
 
@@ -107,6 +108,10 @@ fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Opti
         return None;
     };
     let name = field.text(diagnostics)?;
+    if let Some(path) = socket_path(name) {
+        let report = |error| diagnostics.error(&field, "InvalidHost", format!("{}: {error}", quoted(name)));
+        return path.map_err(report).ok().map(|_| name.to_owned());
+    }
     match canonical_host(name) {
         Ok(host) if !name.contains(':') || name.starts_with('[') => Some(host.into_owned()),
         // An IPv6 address without brackets.

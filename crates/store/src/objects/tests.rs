@@ -209,8 +209,10 @@ fn invalid_parts_of_an_ingress_are_ignored() {
     }));
     let ingress = ingress.unwrap();
     assert_eq!(ingress.rules.len(), 1);
-    let (valid, invalid): (Vec<_>, Vec<_>) =
-        ingress.rules[0].paths.iter().partition(|path| path.backend != IngressBackend::Invalid);
+    let (valid, invalid): (Vec<_>, Vec<_>) = ingress.rules[0]
+        .paths
+        .iter()
+        .partition(|path| matches!(path.backend, IngressBackend::Service { .. }));
     assert_eq!((valid.len(), invalid.len()), (1, 12), "{invalid:?}");
     let hosts = vec![TlsHost { index: 0, host: "good.test".into() }];
     let unusable = |index, hosts| IngressTls { index, hosts, secret: TlsSecretName::Unusable };

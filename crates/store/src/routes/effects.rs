@@ -24,6 +24,7 @@ use portcullis_snapshot::clusters::{ClusterKey, Endpoint};
 use portcullis_snapshot::cors::Cors;
 use portcullis_snapshot::error_pages::ErrorPages;
 use portcullis_snapshot::external_auth::AuthCache;
+use portcullis_snapshot::fixed_response::FixedResponse;
 use portcullis_snapshot::limits::{DownloadRate, Limits};
 use portcullis_snapshot::providers::KeySource;
 use portcullis_snapshot::redirects::{Location, Redirect};
@@ -51,6 +52,8 @@ pub struct Effects {
     pub refusal: Option<&'static str>,
     /// Redirects all requests.
     pub redirect: Option<Arc<Redirect>>,
+    /// Replaces the backends, unless `redirect` does.
+    pub response: Option<Arc<FixedResponse>>,
     pub https: HttpsEffects,
     pub rewriting: Rewriting,
     pub replacements: Replacements,

@@ -34,7 +34,7 @@ pub(super) fn convert(
 ) -> Result<Vec<Value>, String> {
     let paths = paths(siblings, kind, &route.path);
     let matches: Value = paths.iter().map(|path| json!({ "path": path })).collect();
-    if let RouteAction::Redirect(_) = route.action {
+    if let RouteAction::Redirect(_) | RouteAction::Respond(_) = route.action {
         return Ok(vec![json!({ "matches": matches })]);
     }
     let mut main = backend(store, route)?;

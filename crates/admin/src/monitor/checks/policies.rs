@@ -1,6 +1,6 @@
 //! Authorization policies that close a backend to clients without a mesh identity, such as browsers.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::kind::Kind;
@@ -71,10 +71,7 @@ pub fn denial<'a>(
     if workloads.is_empty() {
         return None;
     }
-    let address = match endpoint {
-        Endpoint::Address(address) => *address,
-        Endpoint::Name { port, .. } => SocketAddr::from((Ipv4Addr::UNSPECIFIED, *port)),
-    };
+    let address = endpoint.policy_address();
     let (destination, port) = (address.ip(), address.port());
     if workloads.is_undecidable(destination, &snapshot.settings.mesh_root_namespace) {
         return Some(Decision { allowed: false, policy: None, reason: Reason::Undecidable });

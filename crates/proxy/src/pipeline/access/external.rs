@@ -133,9 +133,7 @@ async fn response_for(
     if let Some(known) = key.as_ref().and_then(|key| cache.get(key, request.headers(), deadlines.now())) {
         return Ok(known);
     }
-    // Through a load balancer, a subrequest comes back as the request of a visitor.
-    let is_returned = request.headers().get(X_SENT_FROM).is_some_and(|sender| sender == SENDER);
-    if is_returned && is_same_resource(&url, &request.url()) {
+    if is_returned(request) && is_same_resource(&url, &request.url()) {
         return Err(misconfigured(Fault::Loop));
     }
     let (receiver, outgoing) = subrequest_for(request, matched, auth, &url, &values)?;
@@ -154,6 +152,16 @@ async fn response_for(
         cache.put(key, rules, &response, request.headers(), deadlines.now());
     }
     Ok(response)
+}
+
+/// Through a load balancer, a subrequest comes back as the request of a visitor.
+fn is_returned(request: &ClientRequest<'_>) -> bool {
+    request.headers().get(X_SENT_FROM).is_some_and(|sender| sender == SENDER)
+}
+
+/// Whether `request` is a subrequest, for which a 2xx status could allow another request.
+pub fn may_seek_approval(request: &ClientRequest<'_>) -> bool {
+    request.visitor().connection.subrequest.is_some() || is_returned(request)
 }
 
 /// The name of the API key, and the token. The service may decide by them, although `auth-cache-key` names only

@@ -6,6 +6,7 @@ use http::header::SET_COOKIE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::{Cluster, hash};
+use portcullis_snapshot::fixed_response::FixedResponse;
 use portcullis_snapshot::hosts::{Route, RouteAction};
 use portcullis_telemetry::reasons::Reason;
 
@@ -13,6 +14,7 @@ use super::affinity::Session;
 use super::balancing::ByLoad;
 use super::canary;
 use crate::exchange::record::Record;
+use crate::pipeline::access::may_seek_approval;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted::{self, Scripted};
@@ -94,6 +96,9 @@ pub fn choose(
         Some(service) => (main, service),
         None => visitor.connection.pipeline.worker.with_snapshot(|snapshot| {
             let route = share(main, headers, snapshot, record);
+            if let RouteAction::Respond(response) = &route.action {
+                return Err(fixed_response(request, response));
+            }
             // The default backend must not answer in place of an authentication service.
             let cluster = cluster(snapshot, &route, visitor.connection.subrequest.is_none())?.clone();
             Ok::<_, Box<Refusal>>((route, cluster))
@@ -108,6 +113,15 @@ pub fn choose(
     });
     let by_load = ByLoad::new(route.policy.balance);
     Ok(Destination { route, cluster, session, hash, by_load })
+}
+
+/// A 2xx status must not pass for the decision of an authentication service.
+#[cold]
+fn fixed_response(request: &ClientRequest<'_>, fixed: &FixedResponse) -> Box<Refusal> {
+    if fixed.status.is_success() && may_seek_approval(request) {
+        return Refusal::new(Reason::FixedResponseToAuth, "a fixed response cannot approve a subrequest");
+    }
+    Refusal::ready(fixed.response(), Reason::FixedResponse)
 }
 
 /// The route of the canary or of the weighted backend that gets this request.
@@ -132,7 +146,9 @@ fn cluster<'s>(
 ) -> Result<&'s Arc<Cluster>, Box<Refusal>> {
     let own = match &route.action {
         RouteAction::Forward(key) => snapshot.clusters.get(key),
-        RouteAction::NotFound | RouteAction::Redirect(_) => return Err(Refusal::no_route()),
+        RouteAction::NotFound | RouteAction::Redirect(_) | RouteAction::Respond(_) => {
+            return Err(Refusal::no_route());
+        }
         RouteAction::Split(_) | RouteAction::Fail | RouteAction::Refuse(_) => {
             return Err(Refusal::new(Reason::InvalidBackend, "the route has no valid backend"));
         }

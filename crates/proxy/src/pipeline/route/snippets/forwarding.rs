@@ -39,7 +39,7 @@ pub fn route_for(
     let backend = server.map(|(service, _)| service).or(scripted.course.backend.as_ref());
     match (&base.action, backend) {
         (RouteAction::Refuse(_) | RouteAction::Fail, _) => {}
-        (RouteAction::Redirect(_), _) if !is_in_location => {}
+        (RouteAction::Redirect(_) | RouteAction::Respond(_), _) if !is_in_location => {}
         // nginx would look for a file.
         _ if is_in_location && pass.is_none() => route.action = RouteAction::NotFound,
         (_, Some(ServicePort { service, port })) => {

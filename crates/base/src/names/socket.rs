@@ -1,0 +1,48 @@
+//! Unix sockets as backends, written as `unix:/path`.
+
+/// The size of `sun_path`, without the terminating zero.
+const MAX_PATH: usize = 107;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SocketPathError {
+    #[error("the path of a Unix socket must be absolute, as in unix:/run/app.sock")]
+    Relative,
+    #[error("the path of a Unix socket can have at most 107 bytes: move the socket")]
+    TooLong,
+    #[error("the path of a Unix socket must not contain control characters")]
+    Control,
+}
+
+/// The path of `unix:/path` or `unix:///path`. `None` if `target` does not start with `unix:`.
+pub fn socket_path(target: &str) -> Option<Result<&str, SocketPathError>> {
+    let path = target.strip_prefix("unix:")?;
+    Some(match path.strip_prefix("//").unwrap_or(path) {
+        path if !path.starts_with('/') => Err(SocketPathError::Relative),
+        path if path.len() > MAX_PATH => Err(SocketPathError::TooLong),
+        path if path.contains(char::is_control) => Err(SocketPathError::Control),
+        path => Ok(path),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepts_the_absolute_paths_that_the_kernel_does() {
+        let longest = format!("/{}", "a".repeat(MAX_PATH - 1));
+        for (target, expected) in [
+            ("unix:/run/a.sock", Ok("/run/a.sock")),
+            ("unix:///run/a.sock", Ok("/run/a.sock")),
+            (&format!("unix:{longest}"), Ok(&*longest)),
+            (&format!("unix:{longest}a"), Err(SocketPathError::TooLong)),
+            ("unix://run/a.sock", Err(SocketPathError::Relative)),
+            ("unix:@abstract", Err(SocketPathError::Relative)),
+            ("unix:", Err(SocketPathError::Relative)),
+            ("unix:/a\0b", Err(SocketPathError::Control)),
+        ] {
+            assert_eq!(socket_path(target), Some(expected), "{target}");
+        }
+        assert_eq!(socket_path("unix.example"), None);
+    }
+}

@@ -1,0 +1,49 @@
+//! Responses that need no backend. They often hide one, so an invalid value closes the routes.
+
+use http::{HeaderValue, StatusCode};
+
+use super::readers;
+use super::row::{Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
+
+/// In bytes.
+const MAX_BODY: usize = 64 << 10;
+
+const STATUS: Reader<StatusCode> = Reader {
+    expects: "a status code from 200 to 299 or from 400 to 599 (for 3xx, use `temporal-redirect`)",
+    read: |value| {
+        let is_allowed = |status: &StatusCode| matches!(status.as_u16(), 200..=299 | 400..=599);
+        value.text.parse().ok().filter(is_allowed).ok_or(Invalid::Value)
+    },
+};
+
+const BODY: Reader<String> = Reader {
+    expects: "text of at most 64 KiB",
+    read: |value| (value.text.len() <= MAX_BODY).then(|| value.text.to_owned()).ok_or(Invalid::Value),
+};
+
+const MEDIA_TYPE: Reader<HeaderValue> = Reader {
+    expects: "a media type, optionally with parameters",
+    read: |value| {
+        let essence = readers::field_value(value.text)?.split(';').next().unwrap_or_default();
+        let (kind, subtype) = essence.trim_end().split_once('/').ok_or(Invalid::Value)?;
+        readers::token(kind).and(readers::token(subtype))?;
+        value.text.parse().map_err(|_| Invalid::Value)
+    },
+};
+
+pub const ROWS: &[Annotation] = annotations! {
+    /// The gateway responds with this status instead of forwarding requests, for example with a maintenance page. The
+    /// rules [need no backend](backends.md#rules-without-a-backend). Access control applies first, and
+    /// `permanent-redirect` and `temporal-redirect` take precedence. A request for `auth-url` never gets a 2xx status
+    /// from it.
+    "fixed-response-status": STATUS => |stated, status| stated.response.status = Some(status),
+        Closes, "200 if `fixed-response-body` is set, otherwise requests are forwarded", "503";
+
+    /// Body of the fixed response, without white space at its start and end. Variables are not replaced.
+    "fixed-response-body": BODY => |stated, body| stated.response.body = Some(body),
+        Closes, "empty", "<h1>Back soon</h1>";
+
+    /// `Content-Type` of the fixed response.
+    "fixed-response-content-type": MEDIA_TYPE => |stated, value| stated.response.content_type = Some(value),
+        Closes, "`text/html` if the body starts with `<`, otherwise `text/plain`, both in UTF-8", "application/json";
+};
