@@ -100,7 +100,10 @@ fn invalid_arguments_exit_with_2() {
 fn check_reports_the_same_settings_problems_as_serve() {
     let settings = "log-level: info\nuse-forwarded-headers: true\nwatch-namespace: shop\nmap-hash-bucket-size: 4\n\
                     ssl-ciphers: DHE-RSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256\n";
-    let folder = folder(&[("settings.txt", settings)]);
+    let folder = folder(&[
+        ("settings.txt", settings),
+        ("a.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: a}}"),
+    ]);
     let output = run(folder.path(), &["check", ".", "--settings", "settings.txt", "--output", "json"]);
     assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
     let found: Value = serde_json::from_slice(&output.stdout).unwrap();

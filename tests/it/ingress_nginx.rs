@@ -34,7 +34,9 @@ fn differences(config_map: &str) -> Vec<(String, String)> {
     check.arg("check").arg(manifests).arg("--settings").arg(&settings).args(["--output", "json"]);
     let output = check.output().unwrap();
     let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
-    let differs = |it: &&Value| it["severity"] != "info" && it["reason"] != "UnknownSetting";
+    let differs = |it: &&Value| {
+        it["severity"] != "info" && it["reason"] != "UnknownSetting" && it["reason"] != "NoManifests"
+    };
     let line = |it: &Value| {
         let [reason, field, message] = ["reason", "field", "message"].map(|key| it[key].as_str().unwrap());
         (reason.to_owned(), format!("{field}: {message}"))

@@ -61,6 +61,7 @@ mod mesh;
 mod metrics;
 mod migrate;
 mod mirror;
+mod mistakes;
 mod monitoring;
 mod network;
 mod nginx_class;

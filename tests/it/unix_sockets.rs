@@ -62,7 +62,7 @@ impl Socket {
 }
 
 #[test]
-fn forwards_http_on_one_connection_and_logs_the_path() {
+fn forwards_http_on_one_connection_and_names_the_path() {
     let backend = Backend::echo();
     let socket = Socket::before(backend.address());
     let gateway = socket.gateway("HTTP", "");

@@ -1,6 +1,8 @@
 //! Diagnostics about objects, settings and files, for `check`, the admin API, metrics and Events. They never contain
 //! the value of a Secret.
 
+#[cfg(test)]
+mod catalog;
 mod set;
 
 use std::fmt;
@@ -35,7 +37,7 @@ pub struct Diagnostic {
     pub object: Option<ObjectRef>,
     /// Such as `spec.rules[0].http.paths[1].path`. Empty for the whole object.
     pub field: String,
-    /// A CamelCase word for scripts, such as `KeyMismatch` or `SecretNotFound`.
+    /// A CamelCase word for scripts, such as `KeyMismatch` or `SecretNotFound`. Each has a row in `catalog`.
     pub reason: &'static str,
     /// A sentence for users, which also says how to fix the problem if possible.
     pub message: String,

@@ -10,6 +10,7 @@
 use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_settings::Settings;
 use portcullis_store::Store;
+use portcullis_store::near_misses::words::nearest;
 use portcullis_store::routes::{Class, RouteSet};
 
 pub(super) struct Classes<'a> {
@@ -72,7 +73,11 @@ impl<'a> Classes<'a> {
             Class::None => String::new(),
         };
         let ours = &self.settings.ingress_class;
-        let (reason, message) = match self.refusal(set)? {
+        let refusal = self.refusal(set)?;
+        let is_mistake = refusal == NotServed::Unknown
+            && !self.settings.source.capabilities().shared
+            && matches!(&set.class, Class::Named(class) if is_copied_or_misspelled(class, ours));
+        let (reason, mut message) = match refusal {
             NotServed::Foreign if !self.settings.source.capabilities().shared => (
                 "OtherIngressClass",
                 "The Ingress is not served: its class belongs to another controller.".into(),
@@ -89,6 +94,16 @@ impl<'a> Classes<'a> {
                 format!("The Ingress is not served: it has no class. The class of this gateway is {ours}."),
             ),
         };
-        Some(Diagnostic::new(Severity::Info, set.object(), "spec.ingressClassName", reason, message))
+        if is_mistake {
+            message += " Use that name, or remove the field.";
+        }
+        let severity = if is_mistake { Severity::Warning } else { Severity::Info };
+        Some(Diagnostic::new(severity, set.object(), "spec.ingressClassName", reason, message))
     }
+}
+
+/// Other names may be those of a second gateway that reads the same folder.
+fn is_copied_or_misspelled(class: &str, ours: &str) -> bool {
+    const OF_EXAMPLES: [&str; 7] = ["alb", "contour", "haproxy", "istio", "kong", "nginx", "traefik"];
+    OF_EXAMPLES.contains(&class) || nearest(class, [ours]).is_some()
 }

@@ -3,6 +3,7 @@
 //! A backend without endpoints is kept as an empty cluster with the reason, so that requests get 503 with an
 //! explanation. Each Ingress that uses it gets a diagnostic.
 
+mod doubts;
 pub mod not_ready;
 mod zones;
 
@@ -83,11 +84,8 @@ pub(super) fn compile_cluster(
     );
     match build(store, settings, key, PortProtocol::Tcp, check, previous) {
         (cluster, None) => {
-            if let Some(problem) = cluster.endpoints.first().and_then(|it| tls_to_socket(it)) {
-                let has_tls = |set: &&Arc<RouteSet>| {
-                    matches!(set.effects.backend.protocol(), BackendProtocol::Https | BackendProtocol::Grpcs)
-                };
-                let affected = users.filter(has_tls).take(MAX_DIAGNOSTICS);
+            if let Some((problem, affects)) = doubts::about(&cluster, settings) {
+                let affected = users.filter(|set| affects(set)).take(MAX_DIAGNOSTICS);
                 diagnostics.extend(affected.filter_map(|set| problem_of(set, key, settings, &problem)));
             }
             (Some(cluster), diagnostics)
@@ -109,15 +107,6 @@ pub(super) fn compile_cluster(
             (Some(cluster), diagnostics)
         }
     }
-}
-
-/// The problem of routes that use TLS, if `endpoint` is a Unix socket.
-fn tls_to_socket(endpoint: &Endpoint) -> Option<BackendProblem> {
-    let Endpoint::Unix(_) = endpoint else { return None };
-    let message = format!(
-        "TLS to {endpoint} is not supported, so requests get 502. Set backend-protocol to HTTP or GRPC."
-    );
-    Some(BackendProblem::error("UnsupportedProtocol", "TLS to a Unix socket is not supported", message))
 }
 
 /// The backends that settings name, each with its setting.
@@ -252,8 +241,12 @@ fn find_endpoints(
 ) -> Result<Vec<Endpoint>, BackendProblem> {
     let name = || quoted(&key.service.name);
     let Some(service) = store.service(&key.service) else {
-        let message =
-            format!("Service {} does not exist in namespace {}.", name(), quoted(&key.service.namespace));
+        let message = format!(
+            "Service {} does not exist in namespace {}.{}",
+            name(),
+            quoted(&key.service.namespace),
+            if settings.source.capabilities().shared { "" } else { doubts::DEFINE_SERVICE }
+        );
         return Err(BackendProblem::error("ServiceNotFound", "the Service does not exist", message));
     };
     let port = find_port(service, &key.port, protocol).ok_or_else(|| {
@@ -304,7 +297,7 @@ fn find_endpoints(
                     severity: Severity::Warning,
                     reason: "NoEndpoints",
                     unavailable: "the Service has no ready endpoint",
-                    message: no_endpoints(store, &key.service, &port),
+                    message: no_endpoints(store, &key.service, &port, guarded),
                 });
             }
             Ok(found.into_iter().map(Endpoint::Address).collect())
@@ -430,11 +423,12 @@ fn is_pod_address(address: &IpAddr) -> bool {
     !external_names::is_local(address)
 }
 
-fn no_endpoints(store: &Store, service: &ObjectName, port: &Port) -> String {
+fn no_endpoints(store: &Store, service: &ObjectName, port: &Port, in_cluster: bool) -> String {
     let name = quoted(&service.name);
     let mut slices = store.endpoint_slices_of(service).peekable();
     if slices.peek().is_none() {
-        return format!("Service {name} has no EndpointSlice.");
+        let advice = if in_cluster { "" } else { doubts::DEFINE_ENDPOINTS };
+        return format!("Service {name} has no EndpointSlice.{advice}");
     }
     if slices.all(|slice| slice_ports(slice, port).is_empty()) {
         return match port {

@@ -105,6 +105,7 @@ impl World {
     fn serves(&self, host: &str, path: &str) -> String {
         match self.route(host, path).map(|route| &route.action) {
             Some(RouteAction::Forward(cluster)) => cluster.to_string(),
+            Some(RouteAction::Respond(response)) => response.status.as_str().into(),
             Some(RouteAction::NotFound) | None => "404".into(),
             Some(RouteAction::Fail) => "500".into(),
             Some(RouteAction::Split(split)) => format!("{split:?}"),

@@ -13,6 +13,7 @@ mod halves;
 mod read;
 mod roots;
 mod schedule;
+mod strays;
 #[cfg(test)]
 mod tests;
 mod tree;

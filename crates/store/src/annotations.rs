@@ -16,6 +16,7 @@ mod documentation;
 mod error_pages;
 mod external_auth;
 mod fixed_response;
+pub mod foreign;
 mod health_check;
 mod limits;
 mod mirror;

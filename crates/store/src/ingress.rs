@@ -43,6 +43,12 @@ pub(crate) fn translate_with(
     let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
         annotations::read(&object, &metadata.annotations, options, shared);
     diagnostics.extend(annotations::misplaced::wrong_prefix(&object, &metadata.annotations, &options.prefix));
+    diagnostics.extend(annotations::foreign::unread(
+        &object,
+        &metadata.annotations,
+        &options.prefix,
+        &diagnostics,
+    ));
 
     let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
     for (position, rule) in ingress.rules.iter().enumerate() {

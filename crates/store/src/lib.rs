@@ -12,6 +12,7 @@ pub mod gateways;
 mod index;
 pub mod ingress;
 pub mod manifest;
+pub mod near_misses;
 pub mod objects;
 mod policies;
 mod references;

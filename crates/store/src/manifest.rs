@@ -3,6 +3,7 @@
 //! Messages of the YAML parser can quote Secrets, so errors have texts of their own.
 
 mod expansion;
+mod mistakes;
 
 use std::path::Path;
 
@@ -11,6 +12,7 @@ use serde_saphyr::Error;
 use serde_saphyr::budget::BudgetBreach;
 
 pub use expansion::Expansion;
+use mistakes::{missing_separator, mistake_near};
 
 /// A document with its first line, starting at 1.
 pub struct Document<'a> {
@@ -134,8 +136,17 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
     }
     let (reason, problem) = match inner {
         Error::Eof { .. } => ("InvalidYaml", "unexpected end of the YAML text"),
-        Error::DuplicateMappingKey { .. } => ("DuplicateKey", "duplicate key in a mapping"),
-        Error::UnknownAnchor { .. } => ("InvalidYaml", "an alias refers to an unknown anchor"),
+        Error::DuplicateMappingKey { .. } => match missing_separator(chunk) {
+            Some((line, problem)) => {
+                return ManifestError { line: first + line - 1, reason: "DuplicateKey", problem };
+            }
+            None => {
+                ("DuplicateKey", "duplicate key in a mapping: remove one, or start a list item with a dash")
+            }
+        },
+        Error::UnknownAnchor { .. } => {
+            ("InvalidYaml", "an alias refers to an unknown anchor: put a value that starts with * in quotes")
+        }
         Error::Budget { breach: BudgetBreach::Depth { .. }, .. }
         | Error::AliasReplayStackDepthExceeded { .. } => ("TooComplex", expansion::TOO_DEEP),
         Error::Budget { breach: BudgetBreach::RecordedAnchorEvents { .. }, .. } => {
@@ -154,20 +165,6 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
         },
     };
     ManifestError { line: first + within - 1, reason, problem }
-}
-
-/// Typical results of copying. The parser reports them in their own line or in one next to it.
-fn mistake_near(chunk: &str, reported: u64) -> Option<(u64, &'static str)> {
-    let problem = |line: &str| match line.trim_start_matches(' ') {
-        line if line.starts_with('\t') => Some("the line is indented with a tab: YAML requires spaces"),
-        line if line.starts_with('\u{a0}') || line.contains(":\u{a0}") => {
-            Some("the line has a no-break space (U+00A0): replace it with a space")
-        }
-        line if line.starts_with("```") => Some("the line is a Markdown code fence: remove it"),
-        _ => None,
-    };
-    let mut near = (1..=reported + 1).zip(chunk.lines()).skip_while(|(number, _)| number + 1 < reported);
-    near.find_map(|(number, line)| Some((number, problem(line)?)))
 }
 
 #[cfg(test)]

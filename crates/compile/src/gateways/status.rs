@@ -112,11 +112,30 @@ impl Compiled {
             diagnostics.extend(about_route(&object, assessment));
             diagnostics.extend(self.about_annotations(store, route));
             diagnostics.extend(store.refusal(key));
+        } else if !self.snapshot.settings.source.capabilities().shared {
+            diagnostics.extend(route.and_then(|route| self.without_parent(&object, route)));
         }
         self.report.set(Subject::Object(object), diagnostics);
         if differs(&self.gateways.assessments.routes, key, assessment.as_ref()) {
             state::set(&mut self.assessments().routes, key, assessment);
         }
+    }
+
+    /// In a cluster, such a route belongs to another controller.
+    fn without_parent(&self, object: &ObjectRef, route: &GatewayRoute) -> Option<Diagnostic> {
+        let (kind, name) = route.parents.iter().find_map(|parent| route.parent_key(parent))?;
+        let message = format!(
+            "The route is not served: {kind} {name} does not exist, or lacks a GatewayClass with the controllerName \
+             {}. Correct the name, or add these objects.",
+            self.snapshot.settings.gateway_controller
+        );
+        Some(Diagnostic::new(
+            Severity::Warning,
+            object.clone(),
+            "spec.parentRefs",
+            "ParentNotServed",
+            message,
+        ))
     }
 
     fn about_annotations(&self, store: &Store, route: &GatewayRoute) -> Vec<Diagnostic> {

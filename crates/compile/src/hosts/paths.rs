@@ -9,6 +9,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::hosts::Host;
 use portcullis_snapshot::paths::patterns::PathPattern;
 use portcullis_snapshot::paths::{PathMatch, canonical_path, covering_path};
+use portcullis_store::near_misses::words::literal_path;
 use portcullis_store::objects::PathType;
 use portcullis_store::routes::path_patterns::Parsed;
 use portcullis_store::routes::{RouteSet, Rule, RuleAction, RuleField};
@@ -110,6 +111,11 @@ fn literal(set: &RouteSet, rule: &Rule, is_nginx: bool, found: &mut Vec<Diagnost
     };
     match canonical_path(path) {
         Ok(canonical) => {
+            if let Some(message) =
+                literal_path(path, "set the annotation use-regex").filter(|_| !set.is_canary())
+            {
+                report(Severity::Warning, "LiteralPath", message);
+            }
             if canonical != path {
                 let message = format!(
                     "{} is not in canonical form and is used as {}.",

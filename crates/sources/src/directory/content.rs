@@ -10,6 +10,7 @@ use portcullis_base::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::Part;
 use portcullis_store::manifest::documents_if;
+use portcullis_store::near_misses;
 use portcullis_store::objects::{
     Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields, ReadyPolicy, Secret,
     Unknown,
@@ -242,7 +243,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         let kind = element.get_str("kind").or(list.map(|(_, kind)| kind).filter(|kind| !kind.is_empty()));
         let (Some(api_version), Some(kind)) = (api_version, kind) else {
             let message = match element {
-                Element::Map(_) => format!("line {line}: the document has no apiVersion and kind"),
+                Element::Map(_) => format!("line {line}: {}", near_misses::untyped(element)),
                 other => format!("line {line}: an object is expected here, not {}", other.shape()),
             };
             return self.reject("NotAnObject", message);
@@ -289,8 +290,15 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         {
             return self.diagnostics.push(warning);
         }
+        if let Decoded::Unknown(_) = decoded
+            && let Some(message) = near_misses::intended_kind(api_version, kind)
+        {
+            let error = file_error("UnknownKind", format!("line {line}: {message}"));
+            return self.diagnostics.push(Diagnostic { severity: Severity::Warning, ..error });
+        }
         match decoded {
             Decoded::Object(mut object) => {
+                diagnostics.extend(near_misses::of_object(&object, element));
                 if let Object::Pod(pod) = &mut object {
                     pod.read_listed(element, &mut diagnostics);
                 }

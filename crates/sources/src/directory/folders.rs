@@ -20,6 +20,7 @@ use portcullis_base::diagnostics::{Diagnostic, Severity};
 use super::diagnostics::file_error;
 use super::read::{UNREADABLE, found};
 use super::roots::holders;
+use super::strays::misnamed;
 use super::unit::{Place, Unit, is_hidden};
 use super::watch::{WatchError, Watcher};
 
@@ -153,6 +154,7 @@ impl Folders {
                     for gone in self.children_besides(&folder, &listing.folders) {
                         units.extend(self.drop(&gone));
                     }
+                    listing.strays.into_iter().for_each(|(file, warning)| self.problem(&file, warning));
                     pending.extend(listing.folders.into_iter().rev());
                 }
                 Ok(None) => units.extend(self.drop(&folder)),
@@ -367,6 +369,8 @@ impl Folders {
                 listing.folders.insert(path);
             } else if let Some(unit) = unit {
                 listing.units.insert(unit);
+            } else if let Some(warning) = misnamed(&path) {
+                listing.strays.push((path, warning));
             }
         }
         Ok(listing)
@@ -410,4 +414,5 @@ fn is_still(path: &Path, identity: Identity) -> bool {
 struct Listing {
     units: BTreeSet<Unit>,
     folders: BTreeSet<PathBuf>,
+    strays: Vec<(PathBuf, Diagnostic)>,
 }

@@ -126,8 +126,10 @@ impl Fixture {
         map.data.get("value").map(String::as_str)
     }
 
+    /// Without the warning that the folder has no objects.
     fn reasons(&self) -> Vec<&str> {
-        self.diagnostics.values().flatten().map(|diagnostic| diagnostic.reason).collect()
+        let all = self.diagnostics.values().flatten().map(|diagnostic| diagnostic.reason);
+        all.filter(|reason| *reason != "NoManifests").collect()
     }
 
     /// Waits until all earlier changes are processed, with a sentinel object.

@@ -35,6 +35,7 @@ use super::halves::Halves;
 use super::read::{self, Stamps, found};
 use super::roots::Roots;
 use super::schedule::Schedule;
+use super::strays::misnamed;
 use super::unit::{Place, Unit, is_hidden, is_volume};
 use super::watch::{Touched, WatchError, Watcher};
 use crate::origins::ObjectOrigin;
@@ -261,6 +262,9 @@ impl Tree {
                 self.check_all(&places, Check::IfChanged, now);
             }
             Ok(_) => {}
+        }
+        if let Some(warning) = misnamed(path).filter(|_| path.is_file()) {
+            self.folders.problem(path, warning);
         }
         self.check_all(place.as_slice(), Check::Touched, now);
     }

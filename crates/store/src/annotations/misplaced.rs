@@ -103,6 +103,10 @@ pub fn wrong_object(object: &ObjectRef, annotations: &BTreeMap<String, String>) 
         .collect()
 }
 
+pub(super) fn is_restriction(name: &str) -> bool {
+    RESTRICTIONS.contains(&name)
+}
+
 /// The keys that look like a restriction, each with its name.
 fn restrictions(annotations: &BTreeMap<String, String>) -> impl Iterator<Item = (&str, &'static str)> {
     let is_off = |value: &str| matches!(value.trim(), "" | "0" | "false" | "none" | "off");

@@ -9,6 +9,7 @@ use std::fmt;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 
 use super::{Element, Kind, ObjectName};
+use crate::near_misses::words::field_advice;
 pub(super) use portcullis_base::diagnostics::{Short, quoted};
 
 /// A value in a document, with its path.
@@ -43,7 +44,7 @@ impl<'a> Field<'a> {
     }
 
     /// For fields with several allowed types.
-    pub(super) fn element(&self) -> &'a Element<'a> {
+    pub(crate) fn element(&self) -> &'a Element<'a> {
         self.element
     }
 
@@ -194,6 +195,8 @@ impl<'a> Field<'a> {
     pub fn only(&'a self, known: &[&str], diagnostics: &mut Diagnostics) {
         for (key, field) in self.entries(diagnostics) {
             if !known.contains(&key) {
+                let advice =
+                    (!diagnostics.is_strict && diagnostics.has_room()).then(|| field_advice(key, known));
                 let known = known.join(", ");
                 if diagnostics.is_strict {
                     diagnostics.error(
@@ -202,10 +205,11 @@ impl<'a> Field<'a> {
                         format!("unknown field; expected one of {known}"),
                     )
                 } else {
+                    let advice = advice.flatten().unwrap_or_else(|| format!("expected one of {known}"));
                     diagnostics.warning(
                         &field,
                         "UnknownField",
-                        format!("unknown field, which is ignored; expected one of {known}"),
+                        format!("unknown field, which is ignored; {advice}"),
                     )
                 }
             }
@@ -287,14 +291,27 @@ impl Diagnostics {
     }
 
     fn wrong_type(&mut self, field: &Field<'_>, expected: &str) {
-        let message = format!("expected {expected}, found {}", field.element.shape());
+        let advice = match (field.element, expected) {
+            (Element::String(text), _) if expected.starts_with("a number") && text.parse::<u16>().is_ok() => {
+                ": remove the quotes"
+            }
+            (Element::Bool(_) | Element::Number(_), "a string") => ": put the value in quotes",
+            (Element::Map(_) | Element::String(_), "a list") => ": start each item with a dash and a space",
+            (Element::List(_), "a mapping") => ": remove the dashes in front of its entries",
+            _ => "",
+        };
+        let message = format!("expected {expected}, found {}{advice}", field.element.shape());
         let reason = if self.is_strict { "InvalidValue" } else { "WrongType" };
         self.error(field, reason, message);
     }
 
+    /// A malicious document could cause millions of errors.
+    fn has_room(&self) -> bool {
+        self.list.len() < MAX_PER_DOCUMENT
+    }
+
     fn add(&mut self, severity: Severity, field: &Field<'_>, reason: &'static str, message: String) {
-        // A malicious document could cause millions of errors.
-        if self.list.len() < MAX_PER_DOCUMENT {
+        if self.has_room() {
             let object = self.object.clone();
             let field = field.to_string();
             self.list.push(Diagnostic { severity, file: None, object, field, reason, message });

@@ -17,6 +17,7 @@ use portcullis_snapshot::paths::PathMatch;
 use super::gateway::{decode_host, generation};
 use super::gateway_fields::{self as fields, check, check_object};
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName};
+use crate::near_misses::words::literal_path;
 use crate::routes::Owner;
 use crate::routes::gateway::{GatewayRoute, GatewayRule, ParentRef, RuleMatch};
 use filters::{FilterContext, decode_backend, decode_filters};
@@ -129,6 +130,16 @@ fn decode_rule(
     let listed = item.member("matches");
     rule.matches =
         list(&listed).map(|item| matches::decode(kind, &item, patterns, &mut rule.unsupported)).collect();
+    for matched in list(&listed) {
+        let path = matched.member("path");
+        let text = path
+            .element()
+            .get_str("value")
+            .filter(|_| path.element().get_str("type") != Some("RegularExpression"));
+        if let Some(message) = text.and_then(|text| literal_path(text, "use the type RegularExpression")) {
+            diagnostics.warning(&path, "LiteralPath", message);
+        }
+    }
     if rule.matches.is_empty() {
         rule.matches = all_paths();
     }

@@ -117,7 +117,11 @@ impl Ingress {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let Some(spec) = object.get("spec") else {
-            diagnostics.error(object, "MissingField", "the Ingress has no spec");
+            diagnostics.error(
+                object,
+                "MissingField",
+                "the Ingress has no spec: check its spelling and indentation",
+            );
             return None;
         };
         spec.only(&["ingressClassName", "defaultBackend", "tls", "rules"], diagnostics);
@@ -234,7 +238,10 @@ impl IngressRule {
 fn decode_host<'a>(field: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&'a str> {
     let host = field.text(diagnostics)?;
     let problem = match HostPattern::parse(host) {
-        Ok(_) if !host.starts_with('[') && host.contains(':') => "a port is not allowed here".to_owned(),
+        Ok(_) if !host.starts_with('[') && host.contains(':') => {
+            "a port is not allowed here: remove it, the settings http-port and https-port select the ports"
+                .to_owned()
+        }
         Ok(_) => return Some(host),
         Err(_) if host.contains('/') => {
             "write only the host name, without http://, https:// or a path".to_owned()
@@ -334,7 +341,11 @@ impl IngressBackend {
             if field.get("resource").is_some() {
                 return Some(Self::Resource);
             }
-            diagnostics.error(field, "MissingField", "the backend has no service");
+            diagnostics.error(
+                field,
+                "MissingField",
+                "the backend has no service: write service: { name: NAME, port: { number: PORT } }",
+            );
             return None;
         };
         service.only(&["name", "port"], diagnostics);
@@ -342,7 +353,10 @@ impl IngressBackend {
             Some(field) => {
                 let name = field.text(diagnostics)?;
                 if !is_subdomain(name) {
-                    let message = format!("{} is not a valid name of a Service", quoted(name));
+                    let message = format!(
+                        "{} is not a valid name of a Service: for a host or a URL, name a Service of type ExternalName",
+                        quoted(name)
+                    );
                     diagnostics.error(&field, "InvalidName", message);
                     return None;
                 }
@@ -360,9 +374,18 @@ impl IngressBackend {
 
 fn decode_backend_port(service: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ServicePortRef> {
     let Some(port) = service.get("port") else {
-        diagnostics.error(service, "MissingField", "the backend service has no port");
+        diagnostics.error(
+            service,
+            "MissingField",
+            "the backend service has no port: add port: { number: PORT } beside its name",
+        );
         return None;
     };
+    if !matches!(port.element(), Element::Map(_)) {
+        let message = "the port must be a mapping: write port: { number: PORT } or port: { name: NAME }";
+        diagnostics.error(&port, "WrongType", message);
+        return None;
+    }
     port.only(&["name", "number"], diagnostics);
     if let Some(number) = port.get("number") {
         return number.port(diagnostics).map(ServicePortRef::Number);

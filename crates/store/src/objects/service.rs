@@ -117,7 +117,14 @@ fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Opti
         // An IPv6 address without brackets.
         _ if name.parse::<IpAddr>().is_ok() => Some(name.to_owned()),
         _ => {
-            let message = format!("{} is not a host name or IP address", quoted(name));
+            let advice = match name {
+                _ if name.starts_with('/') => ": for a Unix socket, write unix: in front of the path",
+                _ if name.contains([':', '/']) => {
+                    ": write only the host here, and the port in the backend of the rule"
+                }
+                _ => "",
+            };
+            let message = format!("{} is not a host name or IP address{advice}", quoted(name));
             diagnostics.error(&field, "InvalidHost", message);
             None
         }

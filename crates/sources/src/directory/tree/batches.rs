@@ -8,6 +8,7 @@ use portcullis_base::diagnostics::{DUPLICATE, Diagnostic, Severity, quoted};
 
 use super::super::content::MIN_REFUSED_TEXT;
 use super::super::diagnostics::{Capped, file_error};
+use super::super::strays::no_manifests;
 use super::super::unit::Unit;
 use super::{Place, Tree, object_ref};
 use crate::{Batch, FileDiagnostics, Health, LastGood};
@@ -75,7 +76,20 @@ impl Tree {
                 files.entry(file).or_default().push(diagnostic);
             }
         }
+        for root in self.roots.paths().iter().filter(|root| self.folders.contains(root)) {
+            let found = files.entry(root.clone()).or_insert_with(|| self.folders.diagnostics_about(root));
+            if found.is_empty() && self.has_nothing() {
+                found.push(no_manifests());
+            }
+        }
         files.into_iter().filter_map(|(path, diagnostics)| self.reported.update(path, diagnostics)).collect()
+    }
+
+    /// Whether there is neither an object nor a file whose diagnostics explain that.
+    fn has_nothing(&self) -> bool {
+        self.synced
+            && self.served.is_empty()
+            && self.units.values().all(|unit| unit.diagnostics.is_empty() && unit.unknown.is_empty())
     }
 
     fn diagnostics_of(&self, place: &Arc<Place>) -> Vec<Diagnostic> {

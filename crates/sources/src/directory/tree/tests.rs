@@ -177,7 +177,7 @@ fn a_refusal_ends_when_the_file_is_deleted() {
     fs::remove_file(&path).unwrap();
     tree.touch(&path, now);
     tree.tick(now + Duration::from_secs(1));
-    assert_eq!(outcome(&mut tree), (None, vec![]));
+    assert_eq!(outcome(&mut tree), (None, vec!["NoManifests"]));
     fs::write(&path, object.to_string()).unwrap();
     tree.touch(&path, now);
     assert_eq!(outcome(&mut tree), (Some(true), vec![]));

@@ -16,6 +16,7 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
     // Those have their own hints.
     others.retain(|key, _| key.split_once('/').is_none_or(|(prefix, _)| prefix != NGINX_PREFIX));
     let mut ignored = annotations::misplaced::wrong_prefix(&object, &others, OWN_PREFIX);
+    ignored.extend(annotations::foreign::unread(&object, &others, OWN_PREFIX, &ignored));
     let mut supported = metadata.annotations.clone();
     supported.retain(|key, _| {
         let hint = match key.split_once('/').map(|(prefix, name)| (prefix, alternative_to(name))) {

@@ -1,0 +1,60 @@
+//! Mistakes in the backends of a folder of manifests.
+
+use std::net::IpAddr;
+
+use portcullis_base::diagnostics::Severity;
+use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::hosts::BackendProtocol;
+use portcullis_store::routes::RouteSet;
+
+use super::BackendProblem;
+
+pub const DEFINE_SERVICE: &str = " Correct the name, or add the Service; for a local server, with type: ExternalName and externalName: localhost.";
+
+pub const DEFINE_ENDPOINTS: &str = " In a folder, a selector finds no pods: add an EndpointSlice, or set \
+                                    type: ExternalName with the host in externalName.";
+
+type Affects = fn(&RouteSet) -> bool;
+
+/// A problem of a backend that has endpoints, and the test for the route sets that it affects.
+pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, Affects)> {
+    if settings.source.capabilities().shared {
+        return None;
+    }
+    if let socket @ Endpoint::Unix(_) = &**cluster.endpoints.first()? {
+        let message = format!(
+            "TLS to {socket} is not supported, so requests get 502. Set backend-protocol to HTTP or GRPC."
+        );
+        let has_tls: Affects =
+            |set| matches!(set.effects.backend.protocol(), BackendProtocol::Https | BackendProtocol::Grpcs);
+        return Some((
+            BackendProblem::error("UnsupportedProtocol", "TLS is not supported", message),
+            has_tls,
+        ));
+    }
+    let (endpoint, setting) = cluster.endpoints.iter().find_map(|it| Some((it, own_port(it, settings)?)))?;
+    let message = format!(
+        "With these settings, {endpoint} is the gateway itself, so requests come back to it. Correct the port of \
+         the backend, or change the setting {setting}."
+    );
+    let problem = BackendProblem::error("BackendIsGateway", "the backend is the gateway", message);
+    // With another Host, a request reaches another route.
+    let keeps_host: Affects = |set| set.effects.rewriting.host.is_none();
+    Some((BackendProblem { severity: Severity::Warning, ..problem }, keeps_host))
+}
+
+/// The setting that makes the gateway listen at a loopback `endpoint`.
+fn own_port(endpoint: &Endpoint, settings: &Settings) -> Option<&'static str> {
+    let port = endpoint.policy_address().port();
+    let ports = [("http-port", settings.http_port), ("https-port", settings.https_port)];
+    let (setting, _) = ports.into_iter().find(|(_, own)| *own == port)?;
+    let is_reached = |own: &IpAddr| match endpoint {
+        Endpoint::Address(address) => {
+            address.ip().is_loopback() && (own.is_unspecified() || *own == address.ip())
+        }
+        Endpoint::Name { host, .. } => &**host == "localhost" && (own.is_unspecified() || own.is_loopback()),
+        Endpoint::Unix(_) => false,
+    };
+    settings.bind_address.iter().any(is_reached).then_some(setting)
+}

@@ -1,0 +1,33 @@
+//! Warnings about files that are not read because of their name, and about folders without any that are.
+
+use std::path::Path;
+
+use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+
+use super::diagnostics::file_error;
+use super::unit::Unit;
+
+/// For a file that is not a unit. Backups and disabled files, such as `app.yaml.bak`, are no mistake.
+pub fn misnamed(file: &Path) -> Option<Diagnostic> {
+    let (stem, extension) = file.file_name()?.to_str()?.rsplit_once('.')?;
+    let meant = match &*extension.to_ascii_lowercase() {
+        // Editors and browsers append it.
+        "txt" if Unit::of(Path::new(stem)).is_some() => stem.to_owned(),
+        "yam" | "ymal" | "yalm" | "yamll" | "ylm" | "yaml " | "yml " => format!("{stem}.yaml"),
+        _ => return None,
+    };
+    Some(warning(
+        "MisnamedFile",
+        format!("the file is not read because of its name: rename it to {}", quoted(&meant)),
+    ))
+}
+
+pub fn no_manifests() -> Diagnostic {
+    let message = "the folder has no manifest (.yaml, .yml, .json) with an object and no certificate, so nothing is served: add a \
+                   file, or name another folder";
+    warning("NoManifests", message.into())
+}
+
+fn warning(reason: &'static str, message: String) -> Diagnostic {
+    Diagnostic { severity: Severity::Warning, ..file_error(reason, message) }
+}

@@ -1,0 +1,143 @@
+//! Annotations that have no effect where they stand: those of other controllers, and known names without the right
+//! prefix. `misplaced` reports those among them that restrict access.
+
+use std::collections::BTreeMap;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+
+use super::{KNOWN, Known, MAX_SUGGESTIONS, NGINX_PREFIX, OWN_PREFIX, misplaced, service_rows};
+use crate::near_misses::words::nearest;
+
+pub const REASON: &str = "ForeignAnnotation";
+
+/// The starts of keys, with their controller.
+const CONTROLLERS: [(&str, &str); 9] = [
+    ("traefik.", "Traefik"),
+    ("haproxy.org/", "HAProxy"),
+    ("haproxy-ingress.github.io/", "HAProxy"),
+    ("haproxy.router.openshift.io/", "the OpenShift router"),
+    ("konghq.com/", "Kong"),
+    ("nginx.org/", "the NGINX Ingress Controller of F5"),
+    ("nginx.com/", "the NGINX Ingress Controller of F5"),
+    ("projectcontour.io/", "Contour"),
+    ("k8s.apisix.apache.org/", "APISIX"),
+];
+
+/// Their names, with the annotation for the same purpose. Values can differ.
+const COUNTERPARTS: [(&str, &str); 12] = [
+    ("client-max-body-size", "proxy-body-size"),
+    ("cors-enable", "enable-cors"),
+    ("host-header", "upstream-vhost"),
+    ("path-rewrite", "rewrite-target"),
+    ("rate-limit-requests", "limit-rps"),
+    ("read-timeout", "proxy-read-timeout"),
+    ("redirect-to-https", "force-ssl-redirect"),
+    ("request-redirect", "temporal-redirect"),
+    ("response-timeout", "proxy-read-timeout"),
+    ("rewrites", "rewrite-target"),
+    ("strip-path", "rewrite-target"),
+    ("timeout-server", "proxy-read-timeout"),
+];
+
+fn row_named(name: &str) -> Option<&'static str> {
+    if let Known::Row(_, row) = KNOWN.get(name)? { Some(row.name) } else { None }
+}
+
+/// For an Ingress or a route, whose annotations are read under `prefix` and [`OWN_PREFIX`]. Omits the fields that
+/// `reported` has, and annotations whose counterpart is set: charts write those of several controllers.
+pub fn unread(
+    object: &ObjectRef,
+    annotations: &BTreeMap<String, String>,
+    prefix: &str,
+    reported: &[Diagnostic],
+) -> Vec<Diagnostic> {
+    let is_set =
+        |name| [prefix, OWN_PREFIX].iter().any(|it| annotations.contains_key(&format!("{it}/{name}")));
+    let is_read =
+        |key: &str| key.split_once('/').is_some_and(|(given, _)| given == prefix || given == OWN_PREFIX);
+    let report = |key: &String| {
+        let (start, name) = key.rsplit_once(['/', '.']).unwrap_or(("", key.as_str()));
+        let known = row_named(name);
+        let counterpart = || COUNTERPARTS.iter().find(|(other, _)| *other == name).map(|(_, own)| *own);
+        let controller = CONTROLLERS.iter().find(|(start, _)| key.starts_with(start));
+        let message = match (controller, known.or_else(counterpart)) {
+            (_, Some(own)) if is_set(own) => return None,
+            (Some((_, other)), Some(own)) => {
+                format!("The annotation belongs to {other} and has no effect: use {OWN_PREFIX}/{own}.")
+            }
+            (Some((_, other)), None) => format!(
+                "The annotation belongs to {other} and has no effect: remove it, or find its counterpart in \
+                 docs/annotations.md."
+            ),
+            (None, _) => {
+                let own = known.filter(|_| is_meant_as_prefix(start, prefix))?;
+                format!(
+                    "The annotation has no effect without the right prefix: rename it to {OWN_PREFIX}/{own}."
+                )
+            }
+        };
+        let field = format!("metadata.annotations[{}]", quoted(key));
+        let is_new = reported.iter().all(|it| it.field != field);
+        is_new.then(|| Diagnostic::new(Severity::Warning, object.clone(), field, REASON, message))
+    };
+    let given = annotations.iter().filter(|(key, value)| !value.is_empty() && !is_read(key));
+    given.take(5 * MAX_SUGGESTIONS).filter_map(|(key, _)| report(key)).take(MAX_SUGGESTIONS).collect()
+}
+
+fn is_meant_as_prefix(given: &str, prefix: &str) -> bool {
+    matches!(given, "" | "nginx" | "ingress.kubernetes.io")
+        || given.starts_with("portcullis")
+        || !given.starts_with("alb.")
+            && !given.starts_with("appgw.")
+            && nearest(given, [prefix, NGINX_PREFIX, OWN_PREFIX]).is_some()
+}
+
+/// Whether `key` is an annotation of Ingresses and routes, with its prefix.
+pub fn is_for_routes(key: &str) -> bool {
+    matches!(key.split_once('/'), Some((OWN_PREFIX | NGINX_PREFIX, name)) if row_named(name).is_some())
+}
+
+/// The reason and message for an annotation of a Service that is meant for the gateway, but has no effect.
+pub fn on_service(key: &str) -> Option<(&'static str, String)> {
+    let (prefix, name) = key.split_once('/').unwrap_or(("", key));
+    if is_for_routes(key) {
+        let message = "the annotation has no effect on a Service: move it to the Ingress or HTTPRoute";
+        return (!misplaced::is_restriction(name)).then(|| (misplaced::REASON, message.to_owned()));
+    }
+    let meant = nearest(name, service_rows().map(|row| row.name))?;
+    let is_wrong = (prefix, name) != (OWN_PREFIX, meant) && is_meant_as_prefix(prefix, OWN_PREFIX);
+    is_wrong.then(|| ("UnknownAnnotation", format!("unknown annotation: did you mean {OWN_PREFIX}/{meant}?")))
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_base::names::kind::Kind;
+    use portcullis_base::names::object::ObjectName;
+
+    use super::*;
+
+    fn reported(keys: &[&str]) -> usize {
+        let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));
+        let annotations = keys.iter().map(|key| ((*key).to_owned(), "x".to_owned())).collect();
+        unread(&object, &annotations, NGINX_PREFIX, &[]).len()
+    }
+
+    #[test]
+    fn counterparts_exist() {
+        assert_eq!(COUNTERPARTS.iter().find(|(_, own)| row_named(own).is_none()), None);
+    }
+
+    #[test]
+    fn annotations_of_other_programs_and_replaced_ones_are_no_mistake() {
+        let of_others = [
+            "cert-manager.io/cluster-issuer",
+            "kubernetes.io/ingress.class",
+            "ingress.kubernetes.io/backends",
+            "alb.ingress.kubernetes.io/backend-protocol",
+            "example.com/canary",
+        ];
+        assert_eq!(reported(&of_others), 0);
+        assert_eq!(reported(&["haproxy.org/path-rewrite"]), 1);
+        assert_eq!(reported(&["haproxy.org/path-rewrite", "portcullis.dev/rewrite-target"]), 0);
+    }
+}

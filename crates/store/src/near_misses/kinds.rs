@@ -1,0 +1,89 @@
+//! Documents whose `kind` or `apiVersion` is missing or not read.
+
+use portcullis_base::diagnostics::quoted;
+
+use super::words::nearest;
+use crate::objects::{Element, Kind};
+
+/// Kinds in which other gateways describe routes, with their API groups.
+const OF_OTHERS: [(&str, &str); 4] = [
+    ("traefik.io/", "IngressRoute"),
+    ("traefik.containo.us/", "IngressRoute"),
+    ("projectcontour.io/", "HTTPProxy"),
+    ("k8s.nginx.org/", "VirtualServer"),
+];
+
+/// Kinds with their preferred API version.
+fn kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let versioned = Kind::with_api().filter_map(|kind| Some((kind.as_str(), *kind.api_versions().first()?)));
+    versioned.chain([("Endpoints", "v1")])
+}
+
+/// The message about a kind that is not read, if its author probably expects that it is.
+pub fn intended_kind(api_version: &str, kind: &str) -> Option<String> {
+    let ignored = || format!("kind {} with apiVersion {} is not read", quoted(kind), quoted(api_version));
+    if OF_OTHERS.iter().any(|(group, start)| api_version.starts_with(group) && kind.starts_with(start)) {
+        return Some(format!("{}: it belongs to another gateway, so write an Ingress or a route", ignored()));
+    }
+    if !kind.is_ascii() {
+        return Some(format!("{}: retype the kind with ASCII letters", ignored()));
+    }
+    let of_plural = Kind::with_api().find(|it| it.plural().eq_ignore_ascii_case(kind)).map(Kind::as_str);
+    let meant = of_plural.or_else(|| nearest(kind, kinds().map(|(name, _)| name)))?;
+    let (_, version) = kinds().find(|(name, _)| *name == meant)?;
+    // Other projects have kinds with the same names, in groups of their own domains.
+    let given = group(api_version);
+    let is_ours =
+        !given.contains('.') || given.ends_with("k8s.io") || nearest(given, [group(version)]).is_some();
+    is_ours.then(|| format!("{}: did you mean kind {meant} with apiVersion {version}?", ignored()))
+}
+
+fn group(api_version: &str) -> &str {
+    api_version.split('/').next().unwrap_or_default()
+}
+
+/// The message about a mapping that lacks `apiVersion` or `kind`.
+pub fn untyped(document: &Element<'_>) -> String {
+    if let Element::Map(entries) = document {
+        for meant in ["apiVersion", "kind"].into_iter().filter(|key| document.get(key).is_none()) {
+            let is_misspelled = |key: &str| key != meant && nearest(key, [meant]).is_some();
+            if let Some((key, _)) = entries.iter().find(|(key, _)| is_misspelled(key)) {
+                return format!("the document has no {meant}: correct the field {}", quoted(key));
+            }
+        }
+    }
+    match (document.get_str("apiVersion"), document.get_str("kind")) {
+        (Some(_), _) => "the document has no kind: add one, such as kind: Ingress".into(),
+        (None, Some(kind)) => match kinds().find(|(name, _)| *name == kind) {
+            Some((_, version)) => format!("the document has no apiVersion: add apiVersion: {version}"),
+            None => "the document has no apiVersion: add that of its kind".into(),
+        },
+        (None, None) => {
+            "the document has no apiVersion and kind: add them, remove a --- inside an object, or \
+                         move the file out of the folder"
+                .into()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kinds_of_other_apis_are_no_mistake() {
+        for (api_version, kind) in [
+            ("apps/v1", "Deployment"),
+            ("v1", "Node"),
+            ("v1", "ServiceAccount"),
+            ("serving.knative.dev/v1", "Service"),
+            ("networking.istio.io/v1", "Gateway"),
+            ("route.openshift.io/v1", "Route"),
+            ("policy.linkerd.io/v1beta3", "HTTPRoute"),
+            ("policy.linkerd.io/v1alpha1", "AuthorizationPolicy"),
+            ("cert-manager.io/v1", "Certificate"),
+        ] {
+            assert_eq!(intended_kind(api_version, kind), None, "{kind}");
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Fields that the decoders of objects ignore.
+
+use portcullis_base::diagnostics::quoted;
+
+use super::words::{field_advice, nearest};
+use crate::annotations::{self, foreign};
+use crate::objects::{Diagnostics, Element, Field};
+
+/// The fields of `ObjectMeta`.
+const METADATA: &str = "name namespace annotations labels creationTimestamp deletionGracePeriodSeconds \
+    deletionTimestamp finalizers generateName generation managedFields ownerReferences resourceVersion selfLink uid";
+
+const SERVICE_SPEC: &str = "type externalName ports selector allocateLoadBalancerNodePorts clusterIP clusterIPs \
+    externalIPs externalTrafficPolicy healthCheckNodePort internalTrafficPolicy ipFamilies ipFamilyPolicy \
+    loadBalancerClass loadBalancerIP loadBalancerSourceRanges publishNotReadyAddresses sessionAffinity \
+    sessionAffinityConfig trafficDistribution";
+
+/// Reports the fields for which there is advice. Others may be newer than `known`, or hold YAML anchors.
+fn misspelled<'a>(
+    mapping: &Field<'_>,
+    known: impl Iterator<Item = &'a str> + Clone,
+    found: &mut Diagnostics,
+) {
+    let entries = mapping.entries(&mut Diagnostics::new());
+    for (key, field) in entries.filter(|(key, _)| known.clone().all(|it| it != *key)).take(MAX_UNKNOWN) {
+        if let Some(advice) = field_advice(key, &known.clone().collect::<Vec<_>>()) {
+            found.warning(&field, "UnknownField", format!("unknown field, which is ignored; {advice}"));
+        }
+    }
+}
+
+/// Limit for the entries of one mapping that are compared with all known names.
+const MAX_UNKNOWN: usize = 20;
+
+/// The top level, which has the fields `own`, and the metadata.
+pub fn outline(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
+    misspelled(root, ["apiVersion", "kind", "metadata"].iter().chain(own).copied(), found);
+    let metadata = root.member("metadata");
+    misspelled(&metadata, METADATA.split(' '), found);
+    let labels = metadata.member("labels");
+    for (key, field) in labels.entries(&mut Diagnostics::new()) {
+        if foreign::is_for_routes(key) {
+            found.warning(
+                &field,
+                annotations::misplaced::REASON,
+                "a label has no effect: move it to metadata.annotations",
+            );
+        }
+    }
+}
+
+pub fn ingress(root: &Field<'_>, found: &mut Diagnostics) {
+    outline(root, &["spec", "status"], found);
+    let spec = root.member("spec");
+    let rules = spec.member("rules");
+    let has_only = |rule: &Field<'_>, key: &str, other: &str| {
+        rule.element().get(key).is_some() && rule.element().get(other).is_none()
+    };
+    let items = || rules.items(&mut Diagnostics::new());
+    for (first, second) in items().zip(items().skip(1)) {
+        if has_only(&first, "host", "http") && has_only(&second, "http", "host") {
+            let message = "the rule has no host and so serves all hosts; if its paths are meant for the host of the \
+                           rule before it, remove the - in front of http";
+            found.warning(&second, "SplitRule", message);
+        }
+    }
+}
+
+pub fn route(root: &Field<'_>, found: &mut Diagnostics) {
+    outline(root, &["spec", "status"], found);
+    let spec = root.member("spec");
+    if spec.get("parentRefs").is_none() && spec.get("useDefaultGateways").is_none() {
+        found.warning(&spec, "MissingField", "the route is not served: name its Gateway in spec.parentRefs");
+    }
+}
+
+pub fn service(root: &Field<'_>, found: &mut Diagnostics) {
+    const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
+    outline(root, &["spec", "status"], found);
+    let (metadata, spec) = (root.member("metadata"), root.member("spec"));
+    misspelled(&spec, SERVICE_SPEC.split(' '), found);
+    let kind = spec.element().get_str("type").unwrap_or_default();
+    if kind != "ExternalName" && spec.get("externalName").is_some() {
+        let message = "externalName has no effect without type: ExternalName; set that";
+        found.warning(&spec.member("type"), "InvalidValue", message);
+    } else if let Some(meant) = nearest(kind, TYPES).filter(|meant| *meant != kind) {
+        found.warning(&spec.member("type"), "InvalidValue", format!("unknown type: did you mean {meant}?"));
+    }
+    let ports = spec.member("ports");
+    for port in ports.items(&mut Diagnostics::new()) {
+        misspelled(&port, "name port targetPort protocol appProtocol nodePort".split(' '), found);
+        if let Some(protocol) =
+            port.element().get_str("protocol").filter(|it| !["TCP", "UDP", "SCTP"].contains(it))
+        {
+            let message =
+                format!("the port is ignored: the protocol must be TCP or UDP, not {}", quoted(protocol));
+            found.warning(&port.member("protocol"), "InvalidValue", message);
+        }
+    }
+    let annotations = metadata.member("annotations");
+    for (key, field) in annotations.entries(&mut Diagnostics::new()).take(MAX_UNKNOWN) {
+        if let Some((reason, message)) = foreign::on_service(key) {
+            found.warning(&field, reason, message);
+        }
+    }
+}
+
+pub fn secret(root: &Field<'_>, found: &mut Diagnostics) {
+    // `-----BEGIN` in base64, once and twice.
+    const ENCODED: [(&str, &str, &str); 2] = [
+        (
+            "stringData",
+            "LS0tLS1CRUdJT",
+            "the value is PEM in base64, but stringData takes plain text: move it to data",
+        ),
+        ("data", "TFMwdExTMUNSVWRKV", "the value is PEM that was encoded in base64 twice: decode it once"),
+    ];
+    outline(root, &["type", "data", "stringData", "immutable"], found);
+    for (map, start, message) in ENCODED {
+        let map = root.member(map);
+        for field in ["tls.crt", "tls.key", "ca.crt", "ca.crl"].into_iter().filter_map(|key| map.get(key)) {
+            if matches!(field.element(), Element::String(text) if text.starts_with(start)) {
+                found.warning(&field, "EncodedTwice", message);
+            }
+        }
+    }
+}
