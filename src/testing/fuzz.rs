@@ -13,7 +13,7 @@ pub use portcullis_proxy::fuzz::{
 pub use portcullis_snapshot::fuzz::path;
 pub use portcullis_sources::fuzz::{dns_response, manifests, renewal_info};
 pub use portcullis_store::fuzz::annotation;
-pub use portcullis_telemetry::fuzz::traceparent;
+pub use portcullis_telemetry::fuzz::{otlp_reply, traceparent};
 pub use portcullis_tls::fuzz::{client_hello, spiffe_id};
 pub use portcullis_tokens::fuzz::{claim_rules, token};
 
@@ -59,6 +59,7 @@ mod tests {
                 admin_query,
                 host,
                 traceparent,
+                otlp_reply,
                 pem_pair,
                 manifests,
                 dns_response,

@@ -1,5 +1,7 @@
 //! OpenTelemetry traces, and the histograms of the time at backends.
 
+mod replies;
+
 use std::net::{SocketAddr, TcpListener};
 
 use data_encoding::HEXLOWER;

@@ -1,6 +1,37 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
+use std::time::UNIX_EPOCH;
+
+use data_encoding::BASE64_NOPAD;
+use http::{HeaderMap, HeaderValue, StatusCode};
+
 use crate::traces::context::TraceContext;
+use crate::traces::reply::{MAX_DELAY, Reply};
+
+/// The first two bytes select the statuses of gRPC and HTTP. The rest is the body, and the value of each other field.
+pub fn otlp_reply(bytes: &[u8]) {
+    let [code, status, rest @ ..] = bytes else { return };
+    let mut fields = HeaderMap::new();
+    let mut add =
+        |name: &'static str, value: &[u8]| HeaderValue::from_bytes(value).map(|it| fields.insert(name, it));
+    if *code < 128 {
+        _ = add("grpc-status", (code % 18).to_string().as_bytes());
+    }
+    let encoded = BASE64_NOPAD.encode(rest);
+    _ = add("grpc-status-details-bin", if status % 2 == 0 { encoded.as_bytes() } else { rest });
+    _ = add("grpc-message", rest);
+    _ = add("retry-after", rest);
+    let status = StatusCode::from_u16(400 + u16::from(*status)).unwrap_or_default();
+    let text = match Reply::parse(status, &fields, rest, UNIX_EPOCH) {
+        Reply::Accepted { message, .. } => message,
+        Reply::Retry { delay, error } => {
+            assert!(delay <= MAX_DELAY);
+            error
+        }
+        Reply::Refused { error } => error,
+    };
+    assert!(text.len() < 4096 && !text.contains(char::is_control), "{text:?}");
+}
 
 pub fn traceparent(bytes: &[u8]) {
     let Some(context) = TraceContext::parse(bytes) else { return };

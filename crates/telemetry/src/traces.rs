@@ -5,3 +5,4 @@ mod collector;
 pub mod context;
 pub mod export;
 pub mod otlp;
+pub(crate) mod reply;

@@ -1,19 +1,21 @@
 //! Client of a collector: OTLP over gRPC, without TLS.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use bytes::{BufMut, Bytes};
 use http::Request;
 use http::header::{CONTENT_TYPE, TE};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use portcullis_base::causes::with_causes;
 use portcullis_base::outgoing;
 use prost::Message;
 use tokio::time::timeout;
 
 use super::otlp::ExportRequest;
+use super::reply::Reply;
 
 const METHOD: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,11 +28,13 @@ pub struct Collector {
 }
 
 impl Collector {
-    pub async fn export(&mut self, authority: &str, request: &ExportRequest) -> anyhow::Result<()> {
-        timeout(TIMEOUT, self.call(authority, request)).await.context("no response")?
+    /// A call without a reply may be repeated.
+    pub async fn export(&mut self, authority: &str, request: &ExportRequest) -> Reply {
+        let reply = timeout(TIMEOUT, self.call(authority, request)).await.context("no response").flatten();
+        reply.unwrap_or_else(|error| Reply::Retry { delay: Duration::ZERO, error: with_causes(&error) })
     }
 
-    async fn call(&mut self, authority: &str, message: &ExportRequest) -> anyhow::Result<()> {
+    async fn call(&mut self, authority: &str, message: &ExportRequest) -> anyhow::Result<Reply> {
         let mut sender = match self.connection.take() {
             Some((connected, sender)) if connected == authority && !sender.is_closed() => sender,
             _ => connect(authority).await?,
@@ -41,14 +45,19 @@ impl Collector {
             .body(framed(message)?)?;
         let response = sender.send_request(request).await.context("the port must accept gRPC without TLS")?;
         let (head, body) = response.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE).collect().await.map_err(anyhow::Error::from_boxed)?;
-        let status = body.trailers().unwrap_or(&head.headers).get("grpc-status");
-        let code = tonic::Code::from_bytes(
-            status.with_context(|| format!("HTTP status {}", head.status))?.as_bytes(),
-        );
-        ensure!(code == tonic::Code::Ok, "gRPC status {code:?}");
-        self.connection = Some((authority.to_owned(), sender));
-        Ok(())
+        let body = match Limited::new(body, MAX_RESPONSE).collect().await {
+            Ok(body) => body,
+            Err(error) if error.is::<LengthLimitError>() => {
+                return Ok(Reply::Refused { error: format!("the reply exceeds {MAX_RESPONSE} bytes") });
+            }
+            Err(error) => return Err(anyhow::Error::from_boxed(error)),
+        };
+        let fields = body.trailers().cloned().unwrap_or(head.headers);
+        let reply = Reply::parse(head.status, &fields, &body.to_bytes(), SystemTime::now());
+        if matches!(reply, Reply::Accepted { .. }) {
+            self.connection = Some((authority.to_owned(), sender));
+        }
+        Ok(reply)
     }
 }
 

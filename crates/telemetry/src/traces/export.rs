@@ -4,17 +4,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use portcullis_base::causes::with_causes;
 use portcullis_settings::Settings;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::collector::Collector;
 use super::otlp::{ExportRequest, KeyValue, Span};
+use super::reply::Reply;
 
+/// Calls for one batch.
+const ATTEMPTS: u32 = 5;
+/// The wait after the first call. It doubles with each further one.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A stopping process drops its spans instead of waiting longer for the next call.
+const LAST_WAIT: Duration = Duration::from_millis(1500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -34,7 +39,17 @@ struct Exporter {
     settings: watch::Receiver<Arc<Settings>>,
     instance: String,
     collector: Collector,
-    is_failing: bool,
+    /// The collector that must not be called before this time.
+    paused: Option<(String, Instant)>,
+    /// The kind of the last warning, which is not repeated.
+    trouble: Option<Trouble>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trouble {
+    Unavailable,
+    Refused,
+    PartialSuccess,
 }
 
 impl SpanQueue {
@@ -44,8 +59,15 @@ impl SpanQueue {
         let (length, has_batch, stopping, exported, dropped) = Default::default();
         let queue = Arc::new(Self { sender, length, has_batch, stopping, exported, dropped });
         let collector = Collector::default();
-        let exporter =
-            Exporter { queue: queue.clone(), spans, settings, instance, collector, is_failing: false };
+        let exporter = Exporter {
+            queue: queue.clone(),
+            spans,
+            settings,
+            instance,
+            collector,
+            paused: None,
+            trouble: None,
+        };
         tokio::task::spawn_local(exporter.run());
         queue
     }
@@ -71,22 +93,17 @@ fn batch_size(settings: &Settings) -> usize {
     settings.otel_max_export_batch_size.min(settings.otel_max_queuesize)
 }
 
+fn authority(settings: &Settings) -> Option<String> {
+    settings.otlp_collector_host.as_ref().map(|host| format!("{host}:{}", settings.otlp_collector_port))
+}
+
 impl Exporter {
     async fn run(mut self) {
         while let Some(batch) = self.next_batch().await {
             let count = batch.len() as u64;
-            let outcome = self.export(batch).await;
-            match (&outcome, self.is_failing) {
-                (Err(error), false) => tracing::warn!(
-                    error = with_causes(error),
-                    "cannot export spans: check otlp-collector-host and otlp-collector-port"
-                ),
-                (Ok(()), true) => tracing::info!("spans are exported again"),
-                _ => {}
-            }
-            self.is_failing = outcome.is_err();
-            let counter = if self.is_failing { &self.queue.dropped } else { &self.queue.exported };
-            counter.inc_by(count);
+            let exported = self.export(batch).await;
+            self.queue.exported.inc_by(exported);
+            self.queue.dropped.inc_by(count - exported);
         }
     }
 
@@ -111,21 +128,83 @@ impl Exporter {
         Some(batch)
     }
 
-    /// Retries once, because collectors close connections when they restart.
-    async fn export(&mut self, spans: Vec<Span>) -> anyhow::Result<()> {
-        let settings = self.settings.borrow().clone();
-        let Some(host) = &settings.otlp_collector_host else { anyhow::bail!("no collector is set") };
-        let authority = format!("{host}:{}", settings.otlp_collector_port);
+    /// Returns the number of spans that the collector has accepted.
+    async fn export(&mut self, spans: Vec<Span>) -> u64 {
+        let (settings, count) = (self.settings.borrow().clone(), spans.len() as u64);
         let resource = vec![
             KeyValue::text("service.name", &settings.otel_service_name),
             KeyValue::text("service.version", env!("CARGO_PKG_VERSION")),
             KeyValue::text("service.instance.id", &self.instance),
         ];
         let request = ExportRequest::new(resource, spans);
-        if self.collector.export(&authority, &request).await.is_ok() {
-            return Ok(());
+        for attempt in 0..ATTEMPTS {
+            let Some(collector) = self.next_call().await else { break };
+            match self.collector.export(&collector, &request).await {
+                Reply::Accepted { rejected: 0, message } if message.is_empty() => {
+                    if self.trouble.take().is_some() {
+                        tracing::info!("spans are exported again");
+                    }
+                    return count;
+                }
+                Reply::Accepted { rejected, message: reason } => {
+                    if self.is_new(Trouble::PartialSuccess) {
+                        tracing::warn!(
+                            collector,
+                            rejected,
+                            reason,
+                            "the collector objects to spans: check its log"
+                        );
+                    }
+                    return count.saturating_sub(rejected);
+                }
+                Reply::Refused { error } => {
+                    if self.is_new(Trouble::Refused) {
+                        tracing::warn!(
+                            collector,
+                            error,
+                            "cannot export spans: check that the collector has a pipeline for OTLP traces, and its log"
+                        );
+                    }
+                    break;
+                }
+                Reply::Retry { delay, error } => {
+                    // The first failure is normal: collectors close connections when they restart.
+                    if (attempt > 0 || delay > RETRY_DELAY) && self.is_new(Trouble::Unavailable) {
+                        tracing::warn!(
+                            collector,
+                            error,
+                            "cannot export spans: check the collector, otlp-collector-host and otlp-collector-port"
+                        );
+                    }
+                    // The jitter keeps replicas from calling at the same time.
+                    let backoff = (RETRY_DELAY * (1 << attempt)).mul_f32(1.0 + fastrand::f32() / 4.0);
+                    self.paused = Some((collector, Instant::now() + backoff.max(delay)));
+                }
+            }
         }
-        sleep(RETRY_DELAY).await;
-        self.collector.export(&authority, &request).await.map_err(|error| error.context(authority))
+        0
+    }
+
+    /// Waits until the collector may be called, and returns its authority. `None` if the spans must be dropped.
+    async fn next_call(&mut self) -> Option<String> {
+        if let Some((paused, until)) = &self.paused {
+            tokio::select! {
+                biased;
+                () = sleep_until(*until) => {}
+                Ok(_) = self.settings.wait_for(|it| authority(it).as_ref() != Some(paused)) => {}
+                () = self.queue.stopping.cancelled() => {
+                    if *until > Instant::now() + LAST_WAIT {
+                        return None;
+                    }
+                    sleep_until(*until).await;
+                }
+            }
+        }
+        self.paused = None;
+        authority(&self.settings.borrow())
+    }
+
+    fn is_new(&mut self, trouble: Trouble) -> bool {
+        self.trouble.replace(trouble) != Some(trouble)
     }
 }
