@@ -1,5 +1,7 @@
 //! Checks that alerts and the dashboard use existing metrics and labels.
 
+mod prometheus;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
@@ -8,8 +10,8 @@ use serde_json::Value;
 
 use crate::site::{Plan, eventually, ingress};
 
-/// Labels added by Prometheus.
-const ADDED: &[&str] = &["pod", "job", "instance", "le", "exported_namespace"];
+/// Labels added by Prometheus, or to all metrics of ingress-nginx.
+const ADDED: &[&str] = &["pod", "job", "instance", "le", "exported_namespace", "controller_class"];
 
 /// Returns type and labels of all metrics in docs/metrics.md.
 fn metrics() -> BTreeMap<String, (String, BTreeSet<String>)> {
@@ -112,10 +114,14 @@ fn alerts_use_existing_metrics() {
     }
 }
 
+fn dashboard() -> Value {
+    let text = fs::read_to_string("config/kubernetes/optional/grafana-dashboard.json").unwrap();
+    serde_json::from_str(&text).unwrap()
+}
+
 #[test]
 fn the_dashboard_uses_existing_metrics() {
-    let text = fs::read_to_string("config/kubernetes/optional/grafana-dashboard.json").unwrap();
-    let dashboard: Value = serde_json::from_str(&text).unwrap();
+    let dashboard = dashboard();
     let panels = dashboard["panels"].as_array().unwrap();
     assert!(panels.len() > 10);
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap());
@@ -123,8 +129,8 @@ fn the_dashboard_uses_existing_metrics() {
     let variables =
         variables.filter(|variable| variable["type"] == "query").map(|variable| &variable["query"]);
     for query in targets.map(|target| &target["expr"]).chain(variables) {
-        let query = query.as_str().unwrap();
-        assert_eq!(faults(query), [""; 0], "{query}");
+        let query = query.as_str().unwrap().replace("$ns_label", "namespace");
+        assert_eq!(faults(&query), [""; 0], "{query}");
     }
 }
 

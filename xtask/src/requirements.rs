@@ -30,6 +30,7 @@ pub const NODE: System = System::Debian("node", "nodejs");
 pub const NPM: System = System::Debian("npm", "npm");
 pub const OPENSSL: System = System::Debian("openssl", "openssl");
 pub const PODMAN: System = System::Debian("podman", "podman");
+pub const PROMETHEUS: System = System::Debian("prometheus", "prometheus");
 pub const PYTHON: System = System::Debian("python3", "python3 python3-venv");
 pub const REDIS: System = System::Debian("redis-server", "redis-server");
 pub const ROOT: System = System::Root;

@@ -41,7 +41,7 @@ spec:
       labels: { severity: warning }
       annotations:
         summary: "The CA cannot update some Secrets of ServiceAccounts"
-        description: "The log of {{ $labels.pod }} names them."
+        description: "The log of {{ or $labels.pod $labels.instance }} names them."
     - alert: PortcullisPodCertificatesWait
       # A change of leader takes up to 20 s.
       expr: max(portcullis_ca_pod_certificate_longest_wait_seconds) > 60

@@ -15,7 +15,7 @@ spec:
         min by (host, namespace, exported_namespace, secret_name) (
           min by (host, namespace, exported_namespace, secret_name, identifier) (nginx_ingress_controller_ssl_expire_time_seconds) - time()
             < max by (host, namespace, exported_namespace, secret_name, identifier) (clamp_max(portcullis_certificate_lifetime_seconds / 4, 10 * 86400))
-        )
+        ) >= 0
       for: 5m
       labels: { severity: warning }
       annotations:
@@ -66,29 +66,29 @@ spec:
       for: 5m
       labels: { severity: warning }
       annotations:
-        summary: "{{ $labels.pod }} receives no updates of {{ $labels.source }}"
+        summary: "{{ or $labels.pod $labels.instance }} receives no updates of {{ $labels.source }}"
         description: "The last known state is served, without new certificates and endpoints. For the reason, run `portcullis status`."
     - alert: PortcullisSettingsRejected
       expr: nginx_ingress_controller_config_last_reload_successful == 0
       for: 5m
       labels: { severity: warning }
       annotations:
-        summary: "{{ $labels.pod }} rejected the settings, or failed to restart with them"
+        summary: "{{ or $labels.pod $labels.instance }} rejected the settings, or failed to restart with them"
         description: "The last good settings stay in use. For the reason, run `portcullis status`."
     - alert: PortcullisRestartPending
       expr: portcullis_restart_pending > 0
       for: 15m
       labels: { severity: info }
       annotations:
-        summary: "{{ $labels.pod }} has {{ $value }} changed settings that require a restart"
+        summary: "{{ or $labels.pod $labels.instance }} has {{ $value }} changed settings that require a restart"
     - alert: PortcullisNotReady
       expr: portcullis_ready == 0
       for: 10m
       labels: { severity: critical }
       annotations:
-        summary: "{{ $labels.pod }} is not ready"
+        summary: "{{ or $labels.pod $labels.instance }} is not ready"
     - alert: PortcullisNoLeader
-      expr: sum(nginx_ingress_controller_leader_election_status) == 0
+      expr: sum by (controller_class) (nginx_ingress_controller_leader_election_status) == 0
       for: 5m
       labels: { severity: warning }
       annotations:
@@ -115,20 +115,26 @@ spec:
       annotations:
         summary: "{{ $value | humanizePercentage }} of the requests to Ingress {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.ingress }} fail"
     - alert: PortcullisShedsLoad
-      expr: increase(portcullis_load_shed_total{action=~"request_refused|connection_closed|backend_limit"}[5m]) > 0
+      expr: increase(portcullis_load_shed_total{action=~"request_refused|connection_closed|backend_limit|request_buffer_full"}[5m]) > 0
       labels: { severity: warning }
       annotations:
-        summary: "{{ $labels.pod }} is overloaded and refuses or ends requests: {{ $labels.action }}"
+        summary: "{{ or $labels.pod $labels.instance }} is overloaded and refuses or ends requests: {{ $labels.action }}"
         description: "For the backend or the memory in use, run `portcullis problems`."
     - alert: PortcullisMemoryScarce
       expr: sum without (part) (portcullis_memory_used_bytes) / portcullis_memory_limit_bytes > 0.5
       for: 15m
       labels: { severity: warning }
       annotations:
-        summary: "{{ $labels.pod }} uses {{ $value | humanizePercentage }} of its memory limit, and does not compress responses"
+        summary: "{{ or $labels.pod $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit, and does not compress responses"
         description: "Raise the limit, or add replicas."
+    - alert: PortcullisAccessLogDropped
+      expr: increase(portcullis_access_log_dropped_lines_total[10m]) > 0
+      labels: { severity: warning }
+      annotations:
+        summary: "{{ or $labels.pod $labels.instance }} drops lines of the access log"
+        description: "What receives its standard output is too slow, full or closed."
     - alert: PortcullisPanic
       expr: increase(portcullis_panics_total[1h]) > 0
       labels: { severity: warning }
       annotations:
-        summary: "{{ $labels.pod }} panicked: please report this bug"
+        summary: "{{ or $labels.pod $labels.instance }} panicked: please report this bug"

@@ -7,7 +7,7 @@ use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
     CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GO, HELM, IP, JAVA, KNOT, NGINX, NODE, NPM, OAUTH2_PROXY,
-    OPENSSL, PEBBLE, PYTHON, REDIS, ROOT,
+    OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT,
 };
 
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
@@ -48,7 +48,7 @@ fn suites() -> [Suite; 6] {
         (
             "it",
             "the program with folders of manifests",
-            Plan::requiring(&[OPENSSL, CURL, PYTHON, CERTUTIL, IP, KNOT, REDIS, ROOT])
+            Plan::requiring(&[OPENSSL, CURL, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, ROOT])
                 .tools(&[PEBBLE, OAUTH2_PROXY])
                 .then(cargo_test("--test it")),
         ),

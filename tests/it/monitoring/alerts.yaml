@@ -1,0 +1,225 @@
+# Input of `promtool test rules`. The time starts at 0, and 864000 seconds are ten days.
+# prometheus.rs extracts the rule files, without the descriptions that are constant.
+rule_files: [prometheus-rule.yaml, ca-prometheus-rule.yaml]
+tests:
+- name: health, close to each threshold
+  interval: 1m
+  input_series:
+  # Eleven days of 90, and a third of three days.
+  - { series: 'nginx_ingress_controller_ssl_expire_time_seconds{host="a",identifier="1"}', values: 950400x420 }
+  - { series: 'portcullis_certificate_lifetime_seconds{host="a",identifier="1"}', values: 7776000x420 }
+  - { series: 'portcullis_certificate_intermediate_expire_time_seconds{host="a",identifier="1"}', values: 900000x420 }
+  - { series: 'nginx_ingress_controller_ssl_expire_time_seconds{host="a",identifier="2"}', values: 111600x420 }
+  - { series: 'portcullis_certificate_lifetime_seconds{host="a",identifier="2"}', values: 259200x420 }
+  - { series: 'portcullis_certificate_replacement_needed{verdict="renewal_overdue"}', values: 1x10 stale }
+  - { series: 'portcullis_revocation_certificates{verdict="good"}', values: 9x420 }
+  - { series: 'portcullis_revocation_certificates{verdict="unknown"}', values: 1x300 0x120 }
+  - { series: 'portcullis_watch_up{source="secrets"}', values: 0x3 1x420 }
+  - { series: nginx_ingress_controller_config_last_reload_successful, values: 0x3 1x420 }
+  - { series: portcullis_restart_pending, values: 1x10 0x420 }
+  - { series: portcullis_ready, values: 0x8 1x420 }
+  - { series: 'nginx_ingress_controller_leader_election_status{pod="p"}', values: 1x10 0x420 }
+  - { series: 'nginx_ingress_controller_leader_election_status{pod="q"}', values: 0x12 1x420 }
+  - { series: 'portcullis_diagnostics{severity="warning",reason="A"}', values: 5x420 }
+  - { series: 'portcullis_diagnostics{severity="error",reason="B"}', values: 1x20 stale }
+  # Counters that rose before the test, and are reset by a restart.
+  - { series: portcullis_must_staple_unstapled_total, values: 3x100 0x320 }
+  - { series: portcullis_panics_total, values: 3x100 0x320 }
+  - { series: portcullis_access_log_dropped_lines_total, values: 3x100 0x320 }
+  - { series: 'portcullis_load_shed_total{action="request_refused"}', values: 3x100 0x320 }
+  - { series: 'portcullis_load_shed_total{action="compression_skipped"}', values: 0+9x420 }
+  - { series: 'nginx_ingress_controller_requests{ingress="web",status="404"}', values: 0+96x420 }
+  - { series: 'nginx_ingress_controller_requests{ingress="web",status="502"}', values: 0+4x420 }
+  - { series: 'nginx_ingress_controller_requests{ingress="idle",status="502"}', values: 7x420 }
+  - { series: 'portcullis_memory_used_bytes{part="resident"}', values: 40x420 }
+  - { series: 'portcullis_memory_used_bytes{part="sockets"}', values: 9x420 }
+  - { series: portcullis_memory_limit_bytes, values: 100x420 }
+  - { series: 'citadel_server_root_cert_expiry_timestamp{pod="p"}', values: 2700000x420 }
+  - { series: 'portcullis_ca_root_lifetime_seconds{pod="p"}', values: 315360000x420 }
+  - { series: 'citadel_server_cert_chain_expiry_timestamp{pod="p"}', values: 50000x420 }
+  - { series: 'portcullis_ca_chain_lifetime_seconds{pod="p"}', values: 86400x420 }
+  # A replica that has not loaded the CA.
+  - { series: 'citadel_server_root_cert_expiry_timestamp{pod="q"}', values: 0x420 }
+  - { series: 'portcullis_ca_root_lifetime_seconds{pod="q"}', values: 0x420 }
+  - { series: 'portcullis_ca_leader{pod="p"}', values: 0x5 1x420 }
+  - { series: 'portcullis_ca_leader{pod="q"}', values: 0x420 }
+  - { series: citadel_secret_controller_secret_failed_count, values: 0x5 1x420 }
+  - { series: portcullis_ca_pod_certificate_longest_wait_seconds, values: 20x420 }
+  - { series: portcullis_ca_pod_certificate_problem, values: 1x3 0x420 }
+  promql_expr_test:
+  - { expr: 'count_over_time(ALERTS{alertstate="firing"}[8h])', eval_time: 7h, exp_samples: [] }
+
+- name: certificates, with and without the labels of the Prometheus Operator
+  interval: 1m
+  input_series:
+  - { series: 'nginx_ingress_controller_ssl_expire_time_seconds{host="a",namespace="edge",exported_namespace="shop",secret_name="a",pod="p"}', values: 90000x60 }
+  - { series: 'nginx_ingress_controller_ssl_expire_time_seconds{host="a",namespace="edge",exported_namespace="shop",secret_name="a",pod="q"}', values: 90000x60 }
+  - { series: 'portcullis_certificate_lifetime_seconds{host="a",namespace="edge",exported_namespace="shop",secret_name="a",pod="p"}', values: 7776000x60 }
+  - { series: 'nginx_ingress_controller_ssl_expire_time_seconds{host="b",namespace="shop",secret_name="b"}', values: 600x60 }
+  - { series: 'portcullis_certificate_lifetime_seconds{host="b",namespace="shop",secret_name="b"}', values: 7776000x60 }
+  - { series: 'portcullis_certificate_intermediate_expire_time_seconds{host="c",namespace="shop",secret_name="c"}', values: 90000x60 }
+  - { series: 'portcullis_certificate_lifetime_seconds{host="c",namespace="shop",secret_name="c"}', values: 7776000x60 }
+  - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="d",verdict="revoked"}', values: 1x60 }
+  - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="e",verdict="revocation_announced"}', values: 1x60 }
+  - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="f",verdict="renewal_overdue"}', values: 1x60 }
+  - { series: 'portcullis_revocation_certificates{verdict="unknown"}', values: 2x420 }
+  - { series: portcullis_must_staple_unstapled_total, values: 0+1x60 }
+  alert_rule_test:
+  - alertname: PortcullisCertificateExpires
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, host: a, namespace: edge, exported_namespace: shop, secret_name: a }
+      exp_annotations: { summary: "The certificate of a expires in 1d 0h 0m 0s", description: "Secret shop/a should have been renewed already." }
+  - alertname: PortcullisCertificateExpired
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical, host: b, namespace: shop, secret_name: b }
+      exp_annotations: { summary: "The certificate of b has expired", description: "Clients reject the certificate in Secret shop/b." }
+  - alertname: PortcullisIntermediateExpires
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, namespace: shop, secret_name: c }
+      exp_annotations: { summary: "An intermediate certificate in Secret shop/c expires before its leaf" }
+  - alertname: PortcullisCertificateRevoked
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical, namespace: shop, secret_name: d }
+      exp_annotations: { summary: "The certificate in Secret shop/d is revoked" }
+  - alertname: PortcullisRevocationAnnounced
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical, namespace: shop, secret_name: e }
+      exp_annotations: { summary: "The CA requests an early renewal of Secret shop/e" }
+  - alertname: PortcullisRenewalOverdue
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, namespace: shop, secret_name: f }
+      exp_annotations: { summary: "Secret shop/f was not renewed in the window that its CA suggests" }
+  - alertname: PortcullisRevocationUnknown
+    eval_time: 7h
+    exp_alerts:
+    - exp_labels: { severity: info }
+      exp_annotations: { summary: "A revocation of 2 certificates would not be noticed" }
+  - alertname: PortcullisMustStapleUnstapled
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical }
+      exp_annotations: { summary: "Certificates that require OCSP stapling are served without a staple" }
+
+- name: the gateway, in a pod and elsewhere
+  interval: 1m
+  input_series:
+  - { series: 'portcullis_watch_up{instance="i",pod="p",source="secrets"}', values: 0x60 }
+  - { series: 'nginx_ingress_controller_config_last_reload_successful{instance="i"}', values: 0x60 }
+  - { series: 'portcullis_restart_pending{instance="i"}', values: 2x60 }
+  - { series: 'portcullis_ready{instance="i"}', values: 0x60 }
+  - { series: 'nginx_ingress_controller_leader_election_status{controller_class="inner"}', values: 0x60 }
+  - { series: 'nginx_ingress_controller_leader_election_status{controller_class="outer"}', values: 1x60 }
+  - { series: 'portcullis_diagnostics{severity="error",reason="SecretNotFound"}', values: 3x60 }
+  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="web",status="200"}', values: 0+90x60 }
+  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="web",status="502"}', values: 0+10x60 }
+  - { series: 'portcullis_load_shed_total{instance="i",action="request_buffer_full"}', values: 0+1x60 }
+  - { series: 'portcullis_memory_used_bytes{instance="i",part="resident"}', values: 40x60 }
+  - { series: 'portcullis_memory_used_bytes{instance="i",part="sockets"}', values: 20x60 }
+  - { series: 'portcullis_memory_limit_bytes{instance="i"}', values: 100x60 }
+  - { series: 'portcullis_access_log_dropped_lines_total{instance="i"}', values: 0+1x60 }
+  - { series: 'portcullis_panics_total{instance="i"}', values: 0x30 1x30 }
+  alert_rule_test:
+  - alertname: PortcullisWatchDown
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: i, pod: p, source: secrets }
+      exp_annotations: { summary: "p receives no updates of secrets" }
+  - alertname: PortcullisSettingsRejected
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: i }
+      exp_annotations: { summary: "i rejected the settings, or failed to restart with them" }
+  - alertname: PortcullisRestartPending
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: info, instance: i }
+      exp_annotations: { summary: "i has 2 changed settings that require a restart" }
+  - alertname: PortcullisNotReady
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical, instance: i }
+      exp_annotations: { summary: "i is not ready" }
+  - alertname: PortcullisNoLeader
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, controller_class: inner }
+      exp_annotations: { summary: "No replica updates the status of Ingresses or creates Events" }
+  - alertname: PortcullisFindings
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, reason: SecretNotFound }
+      exp_annotations: { summary: "3 objects have errors: SecretNotFound" }
+  - alertname: PortcullisServerErrors
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, namespace: shop, ingress: web }
+      exp_annotations: { summary: "10% of the requests to Ingress shop/web fail" }
+  - alertname: PortcullisShedsLoad
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: i, action: request_buffer_full }
+      exp_annotations: { summary: "i is overloaded and refuses or ends requests: request_buffer_full" }
+  - alertname: PortcullisMemoryScarce
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: i }
+      exp_annotations: { summary: "i uses 60% of its memory limit, and does not compress responses" }
+  - alertname: PortcullisAccessLogDropped
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: i }
+      exp_annotations: { summary: "i drops lines of the access log" }
+  - alertname: PortcullisPanic
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: i }
+      exp_annotations: { summary: "i panicked: please report this bug" }
+
+- name: the workload CA
+  interval: 1m
+  input_series:
+  - { series: 'citadel_server_root_cert_expiry_timestamp', values: 176400x60 }
+  - { series: 'portcullis_ca_root_lifetime_seconds', values: 315360000x60 }
+  - { series: 'citadel_server_cert_chain_expiry_timestamp', values: 90000x60 }
+  - { series: 'portcullis_ca_chain_lifetime_seconds', values: 31536000x60 }
+  - { series: 'portcullis_ca_leader', values: 0x60 }
+  - { series: 'citadel_secret_controller_secret_failed_count{instance="i"}', values: 0+1x60 }
+  - { series: 'portcullis_ca_pod_certificate_longest_wait_seconds', values: 90x60 }
+  - { series: 'portcullis_ca_pod_certificate_problem', values: 1x60 }
+  alert_rule_test:
+  - alertname: PortcullisCaRootExpires
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical }
+      exp_annotations: { summary: "The root certificate of the mesh expires in 2d 0h 0m 0s" }
+  - alertname: PortcullisCaChainExpires
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical }
+      exp_annotations: { summary: "The signing certificate of the mesh expires in 1d 0h 0m 0s" }
+  - alertname: PortcullisCaWithoutLeader
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical }
+      exp_annotations: { summary: "No replica of the CA writes Secrets and ConfigMaps" }
+  - alertname: PortcullisCaSecretsFail
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: i }
+      exp_annotations: { summary: "The CA cannot update some Secrets of ServiceAccounts", description: "The log of i names them." }
+  - alertname: PortcullisPodCertificatesWait
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical }
+      exp_annotations: { summary: "A pod has waited 1m 30s for its certificate, and cannot start or renew it" }
+  - alertname: PortcullisPodCertificatesUnavailable
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning }
+      exp_annotations: { summary: "The CA cannot sign pod certificates or publish its ClusterTrustBundle" }

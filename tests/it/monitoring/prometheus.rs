@@ -1,0 +1,212 @@
+//! The alerts and the dashboard with Prometheus itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use portcullis::testing::client::Client;
+use portcullis::testing::ports;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{dashboard, faults};
+use crate::gateway::eventually_compiled;
+use crate::required::program;
+
+const RULE_FILES: [&str; 2] = ["prometheus-rule.yaml", "ca-prometheus-rule.yaml"];
+
+/// The panels that are empty for the demo, each with the reason.
+const WITHOUT_DATA: [(&str, &str); 2] = [
+    ("Problems by reason", "the demo has no problems"),
+    ("Policy decisions", "the demo has no mesh policies"),
+];
+
+/// Writes the rule files, without constant descriptions, and returns the names of their alerts.
+fn write_rules(folder: &Path) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for file in RULE_FILES {
+        let text = fs::read_to_string(format!("config/kubernetes/optional/{file}")).unwrap();
+        let mut spec = serde_saphyr::from_str::<Value>(&text).unwrap()["spec"].take();
+        for group in spec["groups"].as_array_mut().unwrap() {
+            for rule in group["rules"].as_array_mut().unwrap() {
+                names.insert(rule["alert"].as_str().unwrap().to_owned());
+                let annotations = rule["annotations"].as_object_mut().unwrap();
+                annotations.retain(|name, text| name == "summary" || text.as_str().unwrap().contains("{{"));
+            }
+        }
+        fs::write(folder.join(file), spec.to_string()).unwrap();
+    }
+    names
+}
+
+#[test]
+#[ignore = "requires Prometheus: cargo xtask test it"]
+fn each_alert_fires_on_its_fault_and_not_in_health() {
+    let (folder, text) = (TempDir::new().unwrap(), include_str!("alerts.yaml"));
+    let alerts = write_rules(folder.path());
+    fs::write(folder.path().join("alerts.yaml"), text).unwrap();
+    let mut promtool = Command::new(program("promtool", "prometheus"));
+    let output = promtool.args(["test", "rules", "alerts.yaml"]).current_dir(&folder).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+
+    let file: Value = serde_saphyr::from_str(text).unwrap();
+    let all =
+        |list| file["tests"].as_array().unwrap().iter().filter_map(move |it| it[list].as_array()).flatten();
+    let fired = all("alert_rule_test").filter(|it| it["exp_alerts"][0].is_object());
+    assert_eq!(fired.map(|it| it["alertname"].as_str().unwrap().to_owned()).collect::<BTreeSet<_>>(), alerts);
+    // The tests of the CA check the names of its series.
+    let series = all("input_series").map(|it| it["series"].as_str().unwrap());
+    for series in series.filter(|it| !it.starts_with("citadel_") && !it.starts_with("portcullis_ca_")) {
+        assert_eq!(faults(series), [""; 0]);
+    }
+}
+
+/// Ends with the test.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Ok(None) = self.0.try_wait() {
+            _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
+            _ = self.0.wait();
+        }
+    }
+}
+
+/// Returns the demo and its admin port, once its clients send requests.
+fn demo(folder: &Path) -> (Running, SocketAddr) {
+    let ([admin], output) = (ports::free_addresses(), folder.join("demo.log"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    command.args(["demo", "--duration", "300", "--admin-port", &admin.port().to_string()]);
+    let demo = Running(command.stdin(Stdio::null()).stdout(File::create(&output).unwrap()).spawn().unwrap());
+    eventually_compiled("the demo", || fs::read_to_string(&output).unwrap().contains("Replacing"));
+    (demo, admin)
+}
+
+struct Prometheus {
+    _process: Running,
+    address: SocketAddr,
+}
+
+impl Prometheus {
+    /// Scrapes `target` as the jobs `plain` and `operator`. The latter has the labels of a ServiceMonitor.
+    fn start(folder: &Path, target: SocketAddr) -> Self {
+        let [address] = ports::free_addresses();
+        let job = |name, target, labels| json!({"job_name": name, "static_configs": [{"targets": [target], "labels": labels}]});
+        let jobs = [
+            job("plain", target, json!({})),
+            job("operator", target, json!({"namespace": "edge", "pod": "edge-0", "service": "edge-metrics"})),
+            // It also has the metrics `process_*`.
+            job("other", address, json!({})),
+        ];
+        let global = json!({"scrape_interval": "2s", "evaluation_interval": "1s"});
+        let settings = json!({"global": global, "scrape_configs": jobs, "rule_files": RULE_FILES});
+        fs::write(folder.join("prometheus.yaml"), settings.to_string()).unwrap();
+        let mut command = Command::new(program("prometheus", "prometheus"));
+        command.args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"]).current_dir(folder);
+        let mut child =
+            command.arg(format!("--web.listen-address={address}")).stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let _process = Running(child);
+        assert!(
+            lines.by_ref().inspect(|line| eprintln!("{line}")).any(|line| line.contains("ready to receive"))
+        );
+        std::thread::spawn(move || lines.count());
+        eventually_compiled("the port of Prometheus", || TcpStream::connect(address).is_ok());
+        Self { _process, address }
+    }
+
+    fn api(&self, path: &str, parameter: &str) -> Value {
+        let target = format!("/api/v1/{path}{}", utf8_percent_encode(parameter, NON_ALPHANUMERIC));
+        let mut reply: Value =
+            serde_json::from_slice(&Client::plain(self.address).get("localhost", &target).body).unwrap();
+        assert_eq!(reply["status"], "success", "{parameter}: {reply}");
+        reply["data"].take()
+    }
+
+    /// The labels of each series that has a number.
+    fn query(&self, query: &str) -> Vec<Value> {
+        let data = self.api("query?query=", query);
+        let series = data["result"].as_array().unwrap().iter();
+        series.filter(|it| it["value"][1] != "NaN").map(|it| it["metric"].clone()).collect()
+    }
+
+    /// The options of a variable of Grafana. The result of `query_result` is its label `name`.
+    fn options(&self, query: &str) -> BTreeSet<String> {
+        let (query, label) = match query.strip_suffix(')').unwrap().split_once('(').unwrap() {
+            ("label_values", arguments) => arguments.rsplit_once(", ").unwrap(),
+            ("query_result", query) => (query, "name"),
+            _ => panic!("{query}"),
+        };
+        self.query(query).iter().filter_map(|it| Some(it[label].as_str()?.to_owned())).collect()
+    }
+}
+
+fn filled(text: &Value, variables: &BTreeMap<&str, String>) -> String {
+    let text = text.as_str().unwrap().to_owned();
+    variables.iter().fold(text, |text, (name, value)| text.replace(&format!("${name}"), value))
+}
+
+#[test]
+#[ignore = "requires Prometheus: cargo xtask test it"]
+fn the_dashboard_shows_the_demo_and_no_alert_is_raised() {
+    let (folder, dashboard) = (TempDir::new().unwrap(), dashboard());
+    let alerts = write_rules(folder.path());
+    let (_demo, admin) = demo(folder.path());
+    let prometheus = Prometheus::start(folder.path(), admin);
+    eventually_compiled("two samples of each job", || {
+        prometheus.query("sum by (job) (rate(nginx_ingress_controller_requests[1m])) > 0").len() == 2
+            && prometheus.query("process_cpu_seconds_total").len() == 3
+    });
+
+    for (job, namespace_label) in [("plain", "namespace"), ("operator", "exported_namespace")] {
+        let mut variables = BTreeMap::new();
+        for variable in
+            dashboard["templating"]["list"].as_array().unwrap().iter().filter(|it| it["type"] == "query")
+        {
+            let name = variable["name"].as_str().unwrap();
+            let options = Vec::from_iter(prometheus.options(&filled(&variable["query"], &variables)));
+            let all = variable["allValue"].as_str().map_or(options.join("|"), str::to_owned);
+            match name {
+                "job" => assert_eq!(all, "operator|plain", "All must not select other programs"),
+                "ns_label" => assert_eq!(options, [namespace_label]),
+                _ => assert!(options.iter().any(|it| it != "edge"), "{name}: {options:?}"),
+            }
+            // The first option shows that a selection matches.
+            variables.insert(
+                name,
+                if name == "job" {
+                    job.into()
+                } else if name == "namespace" {
+                    options[0].clone()
+                } else {
+                    all
+                },
+            );
+        }
+        for panel in dashboard["panels"].as_array().unwrap() {
+            let reason = WITHOUT_DATA.iter().find(|(title, _)| panel["title"] == *title);
+            for target in panel["targets"].as_array().unwrap() {
+                let query = filled(&target["expr"], &variables);
+                let series = prometheus.query(&query);
+                assert_eq!(series.is_empty(), reason.is_some(), "{}: {query}: {reason:?}", panel["title"]);
+                assert!(query.contains(&format!("job=~\"{job}\"")), "{query}");
+                let legend = filled(&target["legendFormat"], &variables);
+                let mut labels = legend.split("{{").skip(1).map(|it| it.split_once("}}").unwrap().0);
+                let is_named = |label: &str| label == "pod" || series.iter().any(|it| it[label].is_string());
+                assert!(series.is_empty() || labels.all(is_named), "{legend}: {series:?}");
+            }
+        }
+    }
+
+    let rules = prometheus.api("rules", "");
+    let rules =
+        rules["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap());
+    let quiet = rules.filter(|rule| rule["health"] == "ok" && rule["state"] == "inactive");
+    assert_eq!(quiet.map(|rule| rule["name"].as_str().unwrap().to_owned()).collect::<BTreeSet<_>>(), alerts);
+}
