@@ -1,6 +1,9 @@
 //! Worker threads of the data plane.
 
+use std::fs::File;
+use std::io::stdout;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
@@ -59,7 +62,7 @@ impl Workers {
             shared,
             mesh_tls,
             api_server: None,
-            access_logs: Arc::new(AccessLogs::start(std::io::stdout())?),
+            access_logs: Arc::new(AccessLogs::start(File::from(stdout().as_fd().try_clone_to_owned()?))?),
             limiter: Arc::default(),
             password_cache: Arc::default(),
             providers: Arc::default(),

@@ -38,6 +38,7 @@ pub struct Setup {
     address: &'static str,
     manifests: PathBuf,
     open_files: Option<u64>,
+    standard_output: Option<Stdio>,
 }
 
 impl Setup {
@@ -46,7 +47,15 @@ impl Setup {
         let manifests = folder.path().join("manifests");
         fs::create_dir(&manifests).unwrap();
         let settings = "workers: 1\nlog-level: debug\n".into();
-        Self { folder, settings, files: 0, address: "127.0.0.1", manifests, open_files: None }
+        Self {
+            folder,
+            settings,
+            files: 0,
+            address: "127.0.0.1",
+            manifests,
+            open_files: None,
+            standard_output: None,
+        }
     }
 
     /// Value of `--manifests`. Default: `manifests` in the working directory.
@@ -68,6 +77,12 @@ impl Setup {
 
     pub fn open_files(mut self, limit: u64) -> Self {
         self.open_files = Some(limit);
+        self
+    }
+
+    /// Default: the file of the log.
+    pub fn standard_output(mut self, out: Stdio) -> Self {
+        self.standard_output = Some(out);
         self
     }
 
@@ -119,6 +134,8 @@ impl Setup {
         if let Some(limit) = self.open_files {
             command.args(["-c", &format!(r#"ulimit -n {limit} && exec "$0" "$@""#), program]);
         }
+        // Append mode, so that the streams do not overwrite each other.
+        let append = || File::options().create(true).append(true).open(&log).unwrap();
         let process = command
             .arg("serve")
             .arg("--settings")
@@ -129,9 +146,8 @@ impl Setup {
             .args(["--bind-address", self.address, "--http-port", &ports[0].to_string()])
             .args(["--https-port", &ports[1].to_string(), "--admin-port", &ports[2].to_string()])
             .stdin(Stdio::null())
-            // Append mode, so that the streams do not overwrite each other.
-            .stdout(File::options().create(true).append(true).open(&log).unwrap())
-            .stderr(File::options().append(true).open(&log).unwrap())
+            .stdout(self.standard_output.unwrap_or_else(|| append().into()))
+            .stderr(append())
             .spawn()
             .unwrap();
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));

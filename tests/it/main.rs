@@ -1,6 +1,7 @@
 //! Integration tests of the binary and the public API, one module per area.
 
 mod access;
+mod access_log;
 mod acme;
 mod admin;
 mod admin_routes;

@@ -7,7 +7,7 @@ mod pod_certificate;
 mod ready_policies;
 mod revocation;
 mod services;
-mod setup;
+pub mod setup;
 mod waypoint;
 mod waypoint_policies;
 mod waypoint_tokens;

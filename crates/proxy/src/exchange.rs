@@ -12,6 +12,7 @@ pub mod in_place;
 pub mod interim;
 pub mod journal;
 pub mod limiter;
+pub mod log_fields;
 pub mod matcher;
 pub mod original_target;
 pub mod own_cookies;

@@ -94,7 +94,10 @@ impl ClientConnection {
                         Err(refusal) => refusal,
                     }
                 }
-                Some(refusal) => refusal,
+                Some(refusal) => {
+                    route::withhold_unrouted(&mut context);
+                    refusal
+                }
             };
             respond::refuse(*refusal, head.headers(), &mut context)
         };
@@ -126,7 +129,8 @@ impl ClientConnection {
         authority: Option<&'a HeaderValue>,
         context: &mut RequestContext<'c>,
     ) -> Result<BackendRequest<'a>, Box<Refusal>> {
-        let mut request = receive::receive(self, head, authority, context)?;
+        let mut request = receive::receive(self, head, authority, context)
+            .inspect_err(|_| route::withhold_unrouted(context))?;
         let outcome = match decide(&mut request, context).await {
             Ok((matched, admitted)) => prepare::prepare(request, matched, admitted, context),
             Err(refusal) => {

@@ -151,7 +151,7 @@ impl Piece {
         if let Some(variable) = Variable::of(name) {
             return Self::Variable(variable);
         }
-        let field = name.strip_prefix("http_").map(|field| field.replace('_', "-"));
+        let field = name.to_ascii_lowercase().strip_prefix("http_").map(|field| field.replace('_', "-"));
         match field.and_then(|field| HeaderName::from_bytes(field.as_bytes()).ok()) {
             Some(field) => Self::Field(field),
             None => Self::Other(name.to_owned()),

@@ -1,76 +1,91 @@
 //! Access log: one line for each request.
 //!
 //! Each worker formats lines into its own buffer and passes full buffers to one writer thread. If the writer cannot
-//! keep up, buffers are dropped and their lines counted; requests never wait for the log.
+//! keep up or fails, lines are dropped and counted; requests never wait for the log. An ordinary line needs neither
+//! `fmt` nor an allocation.
 
 pub mod custom;
+mod digits;
+mod escape;
+mod standard;
+mod times;
+mod writer;
 
-use std::cell::{Cell, RefCell};
-use std::fmt;
+use std::cell::RefCell;
+use std::fmt::Display;
 use std::io::Write;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode, Version};
+use portcullis_base::clock;
+use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::LogFormat;
 use portcullis_settings::log_line::LogLineFormat;
-use serde::Serialize;
-use time::OffsetDateTime;
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
 
-use custom::{Details, Escape};
+use self::custom::Details;
+pub use self::escape::Escape;
+use self::times::Time;
+use self::writer::Message;
 
 /// Buffer size at which a worker passes its lines to the writer. It also does so at each tick.
 const BUFFER: usize = 32 * 1024;
+/// Room for the line that fills a buffer.
+const LAST_LINE: usize = 2 * 1024;
 /// Length of the writer's queue, in buffers of all workers.
 const WAITING: usize = 256;
 
-/// Microseconds, like the gateway's own log.
-const TIME: &[BorrowedFormatItem<'_>] =
-    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:6]Z");
-
 /// One access log line. `docs/admin.md` lists the fields.
-#[derive(Serialize)]
 pub struct AccessLogEntry<'a> {
     pub client: IpAddr,
-    #[serde(serialize_with = "display")]
     pub method: &'a Method,
-    /// As sent by the client.
-    pub host: &'a str,
-    pub path: &'a str,
-    #[serde(serialize_with = "display")]
+    pub host: &'a [u8],
+    pub path: &'a [u8],
     pub protocol: LoggedProtocol,
     pub tls: bool,
-    #[serde(serialize_with = "status")]
     pub status: StatusCode,
     pub bytes: u64,
-    #[serde(serialize_with = "seconds")]
     pub duration: Duration,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub ingress: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub upstream: &'a str,
-    pub request_id: &'a str,
+    pub ingress: Option<&'a ObjectName>,
+    pub upstream: Option<LoggedEndpoint<'a>>,
+    pub request_id: &'a [u8],
     /// Why the gateway sent its own response, or why the response was incomplete.
-    #[serde(skip_serializing_if = "str::is_empty")]
     pub reason: &'a str,
     /// SPIFFE ID of the client, from its verified certificate.
-    #[serde(skip_serializing_if = "str::is_empty")]
     pub source_principal: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
     pub destination_principal: &'a str,
     /// The authorization policy that decided, if any.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub policy: &'a str,
-    pub user_agent: &'a str,
+    pub policy: Option<&'a ObjectName>,
+    pub user_agent: &'a [u8],
     /// Only for custom formats.
-    #[serde(skip)]
-    pub details: Details<'a>,
+    pub details: Option<&'a Details<'a>>,
+}
+
+#[derive(Clone, Copy)]
+pub enum LoggedEndpoint<'a> {
+    Address(SocketAddr),
+    /// Such as the target of an ExternalName Service.
+    Named(&'a dyn Display),
+}
+
+impl LoggedEndpoint<'_> {
+    fn write(self, out: &mut Vec<u8>, escape: impl Fn(&mut Vec<u8>, &[u8])) {
+        match self {
+            Self::Address(address) => digits::socket(out, address),
+            Self::Named(name) => {
+                let start = out.len();
+                _ = write!(out, "{name}");
+                if !out.get(start..).is_some_and(escape::is_plain) {
+                    let raw = out.split_off(start);
+                    escape(out, &raw);
+                }
+            }
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,15 +110,17 @@ impl LoggedProtocol {
             Self::Udp => "udp",
         }
     }
-}
 
-impl fmt::Display for LoggedProtocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn name(self) -> &'static str {
         match self {
-            Self::Http(version) => write!(f, "{version:?}"),
-            Self::Tls => f.write_str("TLS"),
-            Self::Tcp => f.write_str("TCP"),
-            Self::Udp => f.write_str("UDP"),
+            Self::Http(Version::HTTP_09) => "HTTP/0.9",
+            Self::Http(Version::HTTP_10) => "HTTP/1.0",
+            Self::Http(Version::HTTP_2) => "HTTP/2.0",
+            Self::Http(Version::HTTP_3) => "HTTP/3.0",
+            Self::Http(_) => "HTTP/1.1",
+            Self::Tls => "TLS",
+            Self::Tcp => "TCP",
+            Self::Udp => "UDP",
         }
     }
 }
@@ -132,19 +149,18 @@ impl Lines {
 /// How long a stopping process waits for the writer.
 const LAST_LINES: Duration = Duration::from_secs(1);
 
-enum Message {
-    Write(Vec<u8>),
-    /// Answered once all earlier buffers are written.
-    Flush(SyncSender<()>),
-}
-
 /// Log of one worker. Passes its remaining lines to the writer when dropped.
 pub struct AccessLog {
     sender: SyncSender<Message>,
-    buffer: RefCell<Vec<u8>>,
-    lines: Cell<u64>,
+    pending: RefCell<Pending>,
     dropped: Arc<AtomicU64>,
-    now: RefCell<String>,
+}
+
+#[derive(Default)]
+struct Pending {
+    buffer: Vec<u8>,
+    lines: u64,
+    time: Time,
 }
 
 /// The writer thread. Creates the log of each worker.
@@ -154,24 +170,23 @@ pub struct AccessLogs {
 }
 
 impl AccessLogs {
-    /// Starts the writer thread, which ends when the logs of all workers are dropped.
+    /// Starts the writer thread, which ends when the logs of all workers are dropped. `out` must be unbuffered,
+    /// or lost lines are not noticed.
     ///
     /// # Errors
     /// The thread could not be started.
     pub fn start(out: impl Write + Send + 'static) -> std::io::Result<Self> {
         let (sender, receiver) = sync_channel(WAITING);
-        std::thread::Builder::new().name("access-log".into()).spawn(move || write_all(&receiver, out))?;
-        Ok(Self { sender, dropped: Arc::default() })
+        let dropped = Arc::<AtomicU64>::default();
+        let counter = dropped.clone();
+        std::thread::Builder::new()
+            .name("access-log".into())
+            .spawn(move || writer::run(&receiver, out, &counter))?;
+        Ok(Self { sender, dropped })
     }
 
     pub fn for_worker(&self) -> AccessLog {
-        AccessLog {
-            sender: self.sender.clone(),
-            buffer: RefCell::default(),
-            lines: Cell::new(0),
-            dropped: self.dropped.clone(),
-            now: RefCell::default(),
-        }
+        AccessLog { sender: self.sender.clone(), pending: RefCell::default(), dropped: self.dropped.clone() }
     }
 
     /// Waits until all buffered lines are written, because the writer thread ends with the process.
@@ -190,7 +205,7 @@ impl AccessLogs {
         let _ = done.recv_timeout(LAST_LINES);
     }
 
-    /// Lines dropped because the writer could not keep up.
+    /// Lines dropped because the writer could not keep up, or failed.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
@@ -198,35 +213,29 @@ impl AccessLogs {
 
 impl AccessLog {
     pub fn write(&self, entry: &AccessLogEntry<'_>, lines: &Lines) {
-        let mut now = self.now.borrow_mut();
-        if now.is_empty() {
-            *now = OffsetDateTime::now_utc().format(TIME).unwrap_or_default();
+        let mut pending = self.pending.borrow_mut();
+        let Pending { buffer, time, lines: count } = &mut *pending;
+        time.set(clock::since_epoch());
+        if *count == 0 {
+            buffer.reserve_exact(BUFFER + LAST_LINE);
         }
-        let mut buffer = self.buffer.borrow_mut();
-        // Writing into a vector cannot fail.
-        let _ = match lines {
-            Lines::Text => write_text(&mut buffer, &now, entry),
-            Lines::Json => write_json(&mut buffer, &now, entry),
-            Lines::Custom(form, escape) => custom::write(&mut buffer, form, *escape, entry),
-        };
-        self.lines.set(self.lines.get() + 1);
+        match lines {
+            Lines::Text => standard::text(buffer, time, entry),
+            Lines::Json => standard::json(buffer, time, entry),
+            Lines::Custom(form, escape) => custom::write(buffer, form, *escape, time, entry),
+        }
+        *count += 1;
         if buffer.len() >= BUFFER {
-            drop((buffer, now));
+            drop(pending);
             self.flush();
         }
     }
 
-    /// Passes the buffered lines to the writer. Called at each tick of the worker, which also updates the log time.
+    /// Passes the buffered lines to the writer. Called at each tick of the worker.
     pub fn flush(&self) {
-        self.now.borrow_mut().clear();
-        let lines = self.lines.take();
-        if lines == 0 {
-            return;
-        }
-        let full = std::mem::take(&mut *self.buffer.borrow_mut());
-        if let Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) =
-            self.sender.try_send(Message::Write(full))
-        {
+        let Pending { buffer, lines, .. } = &mut *self.pending.borrow_mut();
+        let lines = std::mem::take(lines);
+        if lines > 0 && self.sender.try_send(Message::Write(std::mem::take(buffer))).is_err() {
             self.dropped.fetch_add(lines, Ordering::Relaxed);
         }
     }
@@ -238,88 +247,9 @@ impl Drop for AccessLog {
     }
 }
 
-fn write_all(receiver: &Receiver<Message>, mut out: impl Write) {
-    while let Ok(order) = receiver.recv() {
-        match order {
-            // Standard output may be closed; serving continues without a log.
-            Message::Write(buffer) => _ = out.write_all(&buffer).and_then(|()| out.flush()),
-            Message::Flush(written) => _ = written.send(()),
-        }
-    }
-}
-
-fn write_text(out: &mut Vec<u8>, now: &str, entry: &AccessLogEntry<'_>) -> std::io::Result<()> {
-    let AccessLogEntry { client, method, host, path, protocol, status, bytes, .. } = entry;
-    let scheme = protocol.scheme(entry.tls);
-    let target = (host.escape_default(), Escaped(path));
-    write!(out, "{now} {client} \"{method} {scheme}://{}{} {protocol}\"", target.0, target.1)?;
-    let milliseconds = entry.duration.as_secs_f64() * 1e3;
-    write!(out, " {} {bytes} {milliseconds:.3}ms", status.as_u16())?;
-    for (name, value) in [
-        ("ingress", entry.ingress),
-        ("upstream", entry.upstream),
-        ("reason", entry.reason),
-        ("source", entry.source_principal),
-        ("destination", entry.destination_principal),
-        ("policy", entry.policy),
-        ("id", entry.request_id),
-    ] {
-        if !value.is_empty() {
-            write!(out, " {name}={}", Escaped(value))?;
-        }
-    }
-    if !entry.user_agent.is_empty() {
-        write!(out, " \"{}\"", Escaped(entry.user_agent))?;
-    }
-    writeln!(out)
-}
-
-fn write_json(out: &mut Vec<u8>, now: &str, entry: &AccessLogEntry<'_>) -> std::io::Result<()> {
-    #[derive(Serialize)]
-    struct Line<'a> {
-        timestamp: &'a str,
-        level: &'static str,
-        #[serde(flatten)]
-        entry: &'a AccessLogEntry<'a>,
-    }
-    serde_json::to_writer(&mut *out, &Line { timestamp: now, level: "INFO", entry })?;
-    out.push(b'\n');
-    Ok(())
-}
-
-/// Escapes quotes, backslashes and control characters, so that a value cannot forge a line or control a terminal.
-struct Escaped<'a>(&'a str);
-
-impl fmt::Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for part in self.0.split_inclusive(|c: char| c.is_control() || c == '"' || c == '\\') {
-            let mut rest = part.chars();
-            match rest.next_back() {
-                Some(last) if last.is_control() || last == '"' || last == '\\' => {
-                    write!(f, "{}{}", rest.as_str(), last.escape_default())?;
-                }
-                _ => f.write_str(part)?,
-            }
-        }
-        Ok(())
-    }
-}
-
-fn display<S: serde::Serializer>(value: &impl fmt::Display, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(value)
-}
-
-fn status<S: serde::Serializer>(status: &StatusCode, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_u16(status.as_u16())
-}
-
-fn seconds<S: serde::Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_f64(duration.as_secs_f64())
-}
-
 #[cfg(test)]
-pub(crate) mod tests {
-    use std::sync::Mutex;
+mod tests {
+    use std::sync::{LazyLock, Mutex};
 
     use super::*;
 
@@ -337,74 +267,34 @@ pub(crate) mod tests {
         }
     }
 
-    const HOSTILE: &str = "/a\r\n127.0.0.1 \"GET /forged\x1b[2J";
-
-    pub fn entry() -> AccessLogEntry<'static> {
+    pub(super) fn entry() -> AccessLogEntry<'static> {
+        static INGRESS: LazyLock<ObjectName> = LazyLock::new(|| ObjectName::new("shop", "web"));
         AccessLogEntry {
             client: IpAddr::from([192, 0, 2, 1]),
             method: &Method::GET,
-            host: "example.com",
-            path: HOSTILE,
+            host: b"example.com",
+            path: b"/a\r\n127.0.0.1 \"GET /forged\x1b[2J",
             protocol: LoggedProtocol::Http(Version::HTTP_2),
             tls: true,
             status: StatusCode::NOT_FOUND,
             bytes: 12,
             duration: Duration::from_micros(1500),
-            ingress: "shop/web",
-            upstream: "",
-            request_id: "0a",
+            ingress: Some(&INGRESS),
+            upstream: None,
+            request_id: b"0a",
             reason: "no_route",
             source_principal: "",
             destination_principal: "",
-            policy: "",
-            user_agent: "curl \"x\"",
-            details: Details::default(),
+            policy: None,
+            user_agent: b"curl \"x\"",
+            details: None,
         }
     }
 
-    fn lines(format: LogFormat) -> String {
-        let mut out = Vec::new();
-        match format {
-            LogFormat::Text => write_text(&mut out, "now", &entry()).unwrap(),
-            LogFormat::Json => write_json(&mut out, "now", &entry()).unwrap(),
-        }
-        String::from_utf8(out).unwrap()
-    }
-
-    #[test]
-    fn no_client_can_forge_a_line() {
-        for format in [LogFormat::Text, LogFormat::Json] {
-            let line = lines(format);
-            assert_eq!(line.matches('\n').count(), 1, "{line}");
-            assert!(!line.contains(['\r', '\x1b']), "{line}");
-        }
-        assert!(lines(LogFormat::Text).contains("404 12 1.500ms ingress=shop/web reason=no_route id=0a"));
-        let json: serde_json::Value = serde_json::from_str(&lines(LogFormat::Json)).unwrap();
-        assert_eq!(json["path"], HOSTILE);
-        assert_eq!(json["timestamp"], "now");
-        assert_eq!(
-            (&json["status"], &json["level"], &json["duration"]),
-            (&404.into(), &"INFO".into(), &0.0015.into())
-        );
-    }
-
-    #[test]
-    fn text_lines_omit_empty_fields() {
-        let mut out = Vec::new();
-        let entry = AccessLogEntry { path: "/", ingress: "", reason: "", user_agent: "", ..entry() };
-        write_text(&mut out, "now", &entry).unwrap();
-        let line = String::from_utf8(out).unwrap();
-        assert_eq!(line, "now 192.0.2.1 \"GET https://example.com/ HTTP/2.0\" 404 12 1.500ms id=0a\n");
-    }
-
-    #[test]
-    fn times_have_microseconds() {
-        let time = |nanoseconds| {
-            let time = OffsetDateTime::UNIX_EPOCH + Duration::from_nanos(nanoseconds);
-            time.format(TIME).unwrap()
-        };
-        assert_eq!(time(0), "1970-01-01T00:00:00.000000Z");
-        assert_eq!(time(1_120_000_999), "1970-01-01T00:00:01.120000Z");
+    pub(super) fn time() -> Time {
+        let mut time = Time::default();
+        time.set(Duration::new(1_797_916_118, 12_345_678));
+        time
     }
 
     #[test]

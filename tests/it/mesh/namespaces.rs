@@ -257,6 +257,9 @@ fn connects_to_mesh_backends_through_tunnels() {
     let peers: Vec<_> = peers.try_iter().collect();
     assert!(peers.iter().all(|peer| *peer == IpAddr::from([10, 77, 0, 2])), "{peers:?}");
     assert_eq!(peers.len(), 1, "connections are reused, as without a tunnel");
+    let fields =
+        " ingress=default/web upstream=10.77.0.2:8080 destination=cluster.local/ns/default/sa/web id=";
+    eventually("the access log", || cluster.gateway.log().contains(fields));
 
     // Errors of the node proxy result in 502.
     node.write("policy.yaml", &authorization("ALLOW", "cluster.local/ns/nowhere/sa/nobody"));

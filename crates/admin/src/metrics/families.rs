@@ -207,15 +207,15 @@ families! {
     PANICS: Counter "portcullis_panics_total" []
         "Panics while serving a connection or stream. Each one is a bug: please report it.";
     ACCESS_LOG_DROPPED: Counter "portcullis_access_log_dropped_lines_total" []
-        "Access log lines dropped because standard output was not read fast enough.";
+        "Access log lines dropped because standard output was too slow, full or closed.";
     LIMIT_SERVER_UP: Gauge "portcullis_rate_limit_server_up" []
         "1 if the last exchange with rate-limit-server succeeded, 0 while this replica counts alone. Absent without that setting.";
     SHARED_LIMIT_REQUESTS: Counter "portcullis_shared_limit_requests_total" ["result"]
         "Requests that a shared rate limit allowed, by result: shared (the server counted them), failed (it was unavailable) or overflow (too many different clients for one batch).";
     SPANS_EXPORTED: Counter "portcullis_spans_exported_total" []
-        "Spans that the collector received.";
+        "Spans that the collector accepted.";
     SPANS_DROPPED: Counter "portcullis_spans_dropped_total" []
-        "Spans dropped because the queue was full or their export failed.";
+        "Spans dropped because the queue was full, their export failed or the collector rejected them.";
 
     // The process.
     PROCESS_CPU: Counter "process_cpu_seconds_total" []

@@ -133,6 +133,9 @@ impl<S: Services> Hbone<S> {
         if let Some(authority) = request.uri().authority() {
             record.set_host(authority.as_str());
         }
+        if let Some(client) = &self.client {
+            record.set_source(&client.id);
+        }
         let connect = Connect { stream: TunnelStream::new(body, response), record, is_accepted: false };
         match self.target(&request) {
             Err(error) => self.refuse(connect, TunnelRefusal::bad_target(error)),

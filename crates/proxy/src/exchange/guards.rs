@@ -18,6 +18,7 @@ use portcullis_base::clock;
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::connections::OpenConnection;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::Endpoint;
 use portcullis_snapshot::policies::{
     Authorization, ConnectionAttributes, Decision, Reason, RequestAttributes,
 };
@@ -92,6 +93,8 @@ struct Destination {
 #[derive(Clone, Debug, Default)]
 pub struct AuthorizationRecord {
     pub endpoint: Option<SocketAddr>,
+    /// An endpoint that has no address.
+    pub named: Option<Endpoint>,
     pub source: Option<SpiffeId>,
     pub destination: Option<SpiffeId>,
     pub policy: Option<ObjectName>,
@@ -325,6 +328,7 @@ impl ExchangeGuard {
         let workloads = snapshot.workloads.at(address.ip(), service_namespace);
         exchange.authorization = AuthorizationRecord {
             endpoint,
+            named: None,
             source: exchange.peer.principal().cloned(),
             destination: workloads.first().and_then(|workload| workload.principal.clone()),
             policy: match &result {
@@ -371,6 +375,13 @@ impl ExchangeGuard {
         exchanges
             .get(self.key)
             .map_or(Ok(()), |exchange| exchange.authorize(snapshot, clock::seconds).map(drop))
+    }
+
+    /// Follows [`Self::authorize`] for an endpoint that has no address.
+    pub fn set_named(&self, endpoint: &Endpoint) {
+        if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
+            exchange.authorization.named = Some(endpoint.clone());
+        }
     }
 
     pub fn authorization(&self) -> AuthorizationRecord {

@@ -1,5 +1,6 @@
 //! The cookies of the gateway's login. No backend, snippet or log gets them.
 
+use std::borrow::Cow;
 use std::iter;
 use std::sync::LazyLock;
 
@@ -20,7 +21,7 @@ pub fn are_in(field: &HeaderValue) -> bool {
 
 /// The cookies of the login in a `Cookie` field: the name after [`PREFIX`], and the value.
 pub fn of(field: &HeaderValue) -> impl Iterator<Item = (&[u8], &[u8])> {
-    pairs(field).filter_map(|pair| {
+    pairs(field.as_bytes()).filter_map(|pair| {
         let pair = pair.strip_prefix(PREFIX.as_bytes())?;
         let (name, value) = pair.split_at_checked(memchr::memchr(b'=', pair)?)?;
         Some((name, value.get(1..)?))
@@ -29,6 +30,15 @@ pub fn of(field: &HeaderValue) -> impl Iterator<Item = (&[u8], &[u8])> {
 
 /// The field with only the other cookies, if it has any.
 pub fn others(field: &HeaderValue) -> Option<HeaderValue> {
+    HeaderValue::try_from(join_others(field.as_bytes())).ok().filter(|kept| !kept.is_empty())
+}
+
+/// The value of a `Cookie` field, unchanged if it has no cookie of the login.
+pub fn without(field: &[u8]) -> Cow<'_, [u8]> {
+    if FINDER.find(field).is_some() { join_others(field).into() } else { field.into() }
+}
+
+fn join_others(field: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
     for pair in pairs(field).filter(|pair| !pair.is_empty() && !pair.starts_with(PREFIX.as_bytes())) {
         if kept.is_empty() {
@@ -38,7 +48,7 @@ pub fn others(field: &HeaderValue) -> Option<HeaderValue> {
         }
         kept.extend_from_slice(pair);
     }
-    if kept.is_empty() { None } else { HeaderValue::try_from(kept).ok() }
+    kept
 }
 
 /// Removes the lines of `Set-Cookie` with which another server would replace the session of a user.
@@ -50,8 +60,8 @@ pub fn remove_planted(response: &mut HeaderMap) {
     }
 }
 
-fn pairs(field: &HeaderValue) -> impl Iterator<Item = &[u8]> {
-    let (bytes, mut start) = (field.as_bytes(), 0);
+fn pairs(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut start = 0;
     memchr_iter(b';', bytes).chain(iter::once(bytes.len())).filter_map(move |end| {
         let pair = bytes.get(start..end)?;
         start = end + 1;

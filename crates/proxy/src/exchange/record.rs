@@ -6,19 +6,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::USER_AGENT;
 use http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri, Version};
 use portcullis_settings::snippets::facts::Upstream;
 use portcullis_snapshot::endpoint_load::OpenRequest;
 use portcullis_snapshot::hosts::Route;
-use portcullis_telemetry::access_log::{Lines, LoggedProtocol};
+use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::route_stats::Observation;
 use portcullis_tls::accept::ServedIdentity;
+use portcullis_tls::spiffe::SpiffeId;
 
-use super::guards::{AuthorizationRecord, ExchangeGuard};
-use super::journal::{CustomFields, EndedRequest, Journal, LogFields, LoggedUpstreams};
+use super::guards::ExchangeGuard;
+use super::journal::{EndedRequest, Journal};
 use super::limiter::Slot;
+use super::log_fields::{LogFields, LoggedUpstreams};
 use super::trace::Trace;
 
 /// Counts and logs the request when dropped.
@@ -52,23 +53,7 @@ pub struct Record {
 impl Record {
     /// Starts the record when the request head has arrived.
     pub fn new<B>(journal: &Rc<Journal>, request: &Request<B>, client: IpAddr, tls: bool) -> Self {
-        let log = journal.logging(request.uri()).map(|logging| {
-            Box::new(LogFields {
-                client,
-                tls,
-                protocol: LoggedProtocol::Http(request.version()),
-                host: String::new(),
-                target: request.uri().clone(),
-                user_agent: request.headers().get(USER_AGENT).cloned(),
-                request_id: None,
-                reason: "",
-                authorization: AuthorizationRecord::default(),
-                custom_fields: match &logging.lines {
-                    Lines::Custom(form, _) => Some(CustomFields::new(form, request.headers())),
-                    Lines::Text | Lines::Json => None,
-                },
-            })
-        });
+        let log = journal.open(request, client, tls);
         journal.stats.requests.add_one();
         journal.stats.requests_in_flight.enter();
         Self {
@@ -123,48 +108,48 @@ impl Record {
 
     /// Records the TLS version and the requested server name, if the log has them.
     pub fn set_tls(&mut self, identity: &ServedIdentity) {
-        if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_fields.as_mut()) {
+        if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_mut()) {
             (fields.tls_version, fields.sni) = (identity.version, identity.sni.clone());
         }
     }
 
     /// Records variables of snippets, if the request is logged in a custom format.
     pub fn add_variables(&mut self, variables: impl IntoIterator<Item = (Box<str>, Vec<u8>)>) {
-        if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_fields.as_mut()) {
+        if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_mut()) {
             fields.variables.extend(variables);
         }
     }
 
     /// Whether the log line has the value of such a request field.
     pub fn logs_field(&self, is_meant: impl Fn(&HeaderName) -> bool) -> bool {
-        let custom = self.log.as_ref().and_then(|log| log.custom_fields.as_ref());
-        custom.is_some_and(|it| it.fields.iter().any(|(name, value)| value.is_some() && is_meant(name)))
+        self.log.as_ref().is_some_and(|log| log.has_field(is_meant))
     }
 
-    /// Keeps the values of these request fields from the log line.
+    /// Keeps the values of these request fields from the log line, also in `$cookie_NAME`.
     pub fn withhold_fields(&mut self, is_withheld: impl Fn(&HeaderName) -> bool) {
-        self.logged_fields().filter(|(name, _)| is_withheld(name)).for_each(|(_, value)| *value = None);
+        if let Some(log) = &mut self.log {
+            log.withhold_fields(is_withheld);
+        }
     }
 
     /// Logs the value that the gateway has given to a request field.
     pub fn set_field(&mut self, field: &HeaderName, new: &HeaderValue) {
-        self.logged_fields().filter(|(name, _)| name == field).for_each(|(_, it)| *it = Some(new.clone()));
+        if let Some(log) = &mut self.log {
+            log.set_field(field, new.as_bytes());
+        }
     }
 
-    fn logged_fields(&mut self) -> impl Iterator<Item = &mut (HeaderName, Option<HeaderValue>)> {
-        self.log.iter_mut().flat_map(|log| &mut log.custom_fields).flat_map(|custom| &mut custom.fields)
-    }
-
+    /// Keeps the query from the log line, also in `$arg_NAME`.
     pub fn withhold_query(&mut self) {
         if let Some(log) = &mut self.log {
-            log.target = log.target.path().parse().unwrap_or_default();
+            log.withhold_query();
         }
     }
 
     /// `host` must be canonical.
     pub fn set_host(&mut self, host: &str) {
         if let Some(log) = &mut self.log {
-            host.clone_into(&mut log.host);
+            log.host = log.texts.add(host.as_bytes());
         }
     }
 
@@ -177,20 +162,34 @@ impl Record {
 
     pub fn set_request_id(&mut self, id: &HeaderValue) {
         if let Some(log) = &mut self.log {
-            log.request_id = Some(id.clone());
+            log.request_id = Some(log.texts.add(id.as_bytes()));
         }
     }
 
     pub fn set_authorization(&mut self, guard: &ExchangeGuard) {
         if let Some(log) = &mut self.log {
+            // The guard has no source before an endpoint is selected.
+            let source = log.authorization.source.take();
             log.authorization = guard.authorization();
+            log.authorization.source = log.authorization.source.take().or(source);
         }
+    }
+
+    /// Records the identity of a mesh client.
+    pub fn set_source(&mut self, id: &SpiffeId) {
+        if let Some(log) = &mut self.log {
+            log.authorization.source = Some(id.clone());
+        }
+    }
+
+    /// To be held while endpoints are tried.
+    pub fn attempts<'a>(&'a mut self, guard: &'a ExchangeGuard) -> Attempts<'a> {
+        Attempts { record: self, guard }
     }
 
     /// `took` is the time at the backend. The guard is kept while the response is sent.
     pub fn set_forwarded(&mut self, took: Duration, guard: ExchangeGuard, responds: bool) {
         self.upstream = Some(took);
-        self.set_authorization(&guard);
         self.guard = responds.then_some(guard);
     }
 
@@ -202,7 +201,7 @@ impl Record {
 
     /// `None` unless the request is logged in a custom format.
     pub fn logged_upstreams(&mut self) -> Option<&mut LoggedUpstreams> {
-        Some(&mut self.log.as_mut()?.custom_fields.as_mut()?.upstreams)
+        Some(&mut self.log.as_mut()?.custom_mut()?.upstreams)
     }
 
     /// Records that the client gets no response of the current backend. `status` is `None` if that is not at fault.
@@ -283,14 +282,25 @@ impl Record {
     }
 }
 
+/// Records the last endpoint when dropped, also if the client leaves before the response.
+pub struct Attempts<'a> {
+    record: &'a mut Record,
+    guard: &'a ExchangeGuard,
+}
+
+impl Drop for Attempts<'_> {
+    fn drop(&mut self) {
+        self.record.set_authorization(self.guard);
+    }
+}
+
 impl Drop for Record {
     fn drop(&mut self) {
         let duration = self.duration.unwrap_or_else(|| self.count());
-        let is_logged = self.route.as_ref().is_none_or(|route| route.policy.is_logged);
-        if let Some(log) = self.log.as_mut().filter(|_| is_logged) {
-            self.journal.log(
+        if let Some(log) = self.log.take() {
+            self.journal.close(
                 log,
-                EndedRequest {
+                &EndedRequest {
                     method: &self.method,
                     status: self.status,
                     route: &self.route,

@@ -111,6 +111,9 @@ impl<'a> RequestContext<'a> {
         if let Some(identity) = &connection.tls {
             record.set_tls(identity);
         }
+        if let Some(client) = connection.mesh_client() {
+            record.set_source(&client.id);
+        }
         let is_extended_connect = ExtendedConnect::marks(request);
         // The body of the response to a subrequest is discarded.
         let compression = settings.compression.as_ref().filter(|_| connection.subrequest.is_none());

@@ -23,7 +23,11 @@ pub async fn forward(
     let (connection, backend, sent) = (context.connection, destination.backend(), Instant::now());
     let rules = backend.policy.retries.as_ref();
     let retries = rules.map_or(context.settings.retries, |rules| context.settings.retries.with(rules));
-    let (guard, forwarded) = send::send(connection, backend, about_client, head, &retries, interim).await;
+    let guard = connection.pipeline.worker.exchanges.register(connection.policy_peer());
+    let forwarded = {
+        let _attempts = context.record.attempts(&guard);
+        send::send(connection, &guard, backend, about_client, head, &retries, interim).await
+    };
     if forwarded.as_ref().map_or(true, |response| response.status().is_server_error()) {
         respond::counts::count_failure(connection, &context.record, &guard, &forwarded);
     }

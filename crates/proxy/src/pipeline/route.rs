@@ -19,6 +19,7 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::hosts::Route;
 
+pub use self::reserved::withhold_unrouted;
 use super::access::certificate::{self, CertificateFields};
 use super::access::{closed, listener};
 use super::context::RequestContext;

@@ -30,7 +30,11 @@ pub fn admit(
     };
     worker.with_snapshot(|snapshot| {
         guard.check_waypoint(snapshot, &cluster.key.service).map_err(denied)?;
-        guard.authorize(snapshot, address, &cluster.key.service.namespace).map_err(denied)?;
+        let decision = guard.authorize(snapshot, address, &cluster.key.service.namespace);
+        if !matches!(endpoint, Endpoint::Address(_)) {
+            guard.set_named(endpoint);
+        }
+        decision.map_err(denied)?;
         guard
             .hold(|| worker.budgets.admit(&cluster.key, snapshot.settings.max_connections))
             .map_err(FailureReason::Exhausted)?;

@@ -37,12 +37,16 @@ fn is_safe(id: &HeaderValue) -> bool {
 }
 
 /// 128 random bits in hex. The ID is unique but not secret.
-pub fn new_request_id() -> HeaderValue {
+pub fn random() -> [u8; 32] {
     let mut text = [0; 32];
     for digits in text.as_chunks_mut().0 {
         *digits = hex(fastrand::u32(..));
     }
-    HeaderValue::from_bytes(&text).unwrap_or(HeaderValue::from_static("-"))
+    text
+}
+
+pub fn new_request_id() -> HeaderValue {
+    HeaderValue::from_bytes(&random()).unwrap_or(HeaderValue::from_static("-"))
 }
 
 /// Like [`new_request_id`], for variables: pages use `$request_id` as a nonce.

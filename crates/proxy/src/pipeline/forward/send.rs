@@ -25,38 +25,33 @@ use crate::upstream::retries::Retries;
 /// Waits for the response head. The guard must be kept until the exchange ends, because it detects policy changes.
 pub async fn send(
     connection: &ClientConnection,
+    guard: &ExchangeGuard,
     backend: SelectedBackend<'_>,
     client_fields: &ClientFields,
     request: &mut Request<RequestBody>,
     retries: &Retries<'_>,
     interim: Option<&Interim>,
-) -> (ExchangeGuard, Result<Response<ResponseBody<RequestBody>>, UpstreamError>) {
+) -> Result<Response<ResponseBody<RequestBody>>, UpstreamError> {
     let pipeline = &connection.pipeline;
-    let guard = pipeline.worker.exchanges.register(connection.policy_peer());
     if let Some(tunnel) = &connection.tunnel {
-        prepare_guard(&guard, tunnel, request, client_fields);
+        prepare_guard(guard, tunnel, request, client_fields);
     }
-    let forwarded = {
-        let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);
-        let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, mtls, endpoint);
-        // Only requests on a route have statistics.
-        let bound = backend.stats.filter(|_| connection.subrequest.is_none()).map(|_| &connection.bound);
-        let timeout = retries.rule.and_then(|rule| rule.request_timeout);
-        let mut deadline = timeout.map(|timeout| pipeline.worker.deadlines.deadline(timeout));
-        let mut forward =
-            pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, bound, request, interim));
-        poll_fn(|cx| match guard.poll_denied(cx) {
-            Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
-            Poll::Pending
-                if deadline.as_mut().is_some_and(|deadline| deadline.poll_passed(cx).is_ready()) =>
-            {
-                Poll::Ready(Err(FailureReason::ReadTimeout.into()))
-            }
-            Poll::Pending => forward.as_mut().poll(cx),
-        })
-        .await
-    };
-    (guard, forwarded)
+    let (cluster, mtls) = (backend.cluster, backend.policy.backend_mtls);
+    let admit = |endpoint: &Endpoint| admit(&pipeline.worker, guard, cluster, mtls, endpoint);
+    // Only requests on a route have statistics.
+    let bound = backend.stats.filter(|_| connection.subrequest.is_none()).map(|_| &connection.bound);
+    let timeout = retries.rule.and_then(|rule| rule.request_timeout);
+    let mut deadline = timeout.map(|timeout| pipeline.worker.deadlines.deadline(timeout));
+    let mut forward =
+        pin!(pipeline.upstream.forward(backend, retries, &admit, client_fields, bound, request, interim));
+    poll_fn(|cx| match guard.poll_denied(cx) {
+        Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
+        Poll::Pending if deadline.as_mut().is_some_and(|deadline| deadline.poll_passed(cx).is_ready()) => {
+            Poll::Ready(Err(FailureReason::ReadTimeout.into()))
+        }
+        Poll::Pending => forward.as_mut().poll(cx),
+    })
+    .await
 }
 
 /// `request` must be final, so that policies see what the backend gets. The guard keeps a copy for later policies.

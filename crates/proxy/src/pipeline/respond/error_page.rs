@@ -108,8 +108,9 @@ impl ErrorPage {
         let policy =
             RoutePolicy { protocol: BackendProtocol::Http1, backend_mtls: false, ..(*route.policy).clone() };
         let backend = SelectedBackend { cluster: &cluster, policy: &policy, preference: None, stats: None };
-        let (guard, page) =
-            send(connection, backend, &fields.about_client, &mut request, &retries, None).await;
+        let guard = connection.pipeline.worker.exchanges.register(connection.policy_peer());
+        let page =
+            send(connection, &guard, backend, &fields.about_client, &mut request, &retries, None).await;
         let failed = |error: &UpstreamError| tracing::debug!(client = %connection.peer, backend = %key, %error, "no error page");
         let mut page = page.inspect_err(failed).ok()?;
         if policy.follows_accel {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use http::HeaderName;
+use http::header::{HOST, REFERER, USER_AGENT};
 use http_body::Body;
 use portcullis_base::work;
 use portcullis_snapshot::Snapshot;
@@ -13,6 +14,7 @@ use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::reserved_fields::Reservation;
 
 use super::matching;
+use crate::exchange::headers::X_FORWARDED_FOR;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
@@ -63,6 +65,14 @@ pub fn remove<'a>(
         }
     }
     Ok(all)
+}
+
+/// For a request that is rejected before [`remove`]. Its host is not known, so any field could have a credential.
+#[cold]
+pub fn withhold_unrouted(context: &mut RequestContext<'_>) {
+    if context.connection.pipeline.worker.with_snapshot(|snapshot| snapshot.reserved_fields.hosts > 0) {
+        context.record.withhold_fields(|name| ![HOST, USER_AGENT, REFERER, X_FORWARDED_FOR].contains(name));
+    }
 }
 
 /// Covers the trailers, and a route that a snippet has chosen.

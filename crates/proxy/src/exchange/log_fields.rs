@@ -1,0 +1,260 @@
+//! What the log line of a request needs of its head. The worker reuses the memory, so that a line allocates nothing.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::ops::Range;
+
+use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION, USER_AGENT};
+use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use portcullis_base::names::HostName;
+use portcullis_settings::log_line::{LogLineFormat, Variable};
+use portcullis_settings::snippets::facts::Upstream;
+use portcullis_settings::snippets::variables::user;
+use portcullis_snapshot::oidc::CALLBACK_PATH;
+use portcullis_telemetry::access_log::LoggedProtocol;
+use portcullis_telemetry::access_log::custom::NamedValues;
+
+use super::guards::AuthorizationRecord;
+use super::headers::X_FORWARDED_FOR;
+use super::own_cookies;
+
+/// The most bytes of text that are kept for the next request.
+const REUSED_TEXT: usize = 2048;
+
+/// The first line of a request field.
+#[inline]
+fn field<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a [u8]> {
+    headers.get(name).map(HeaderValue::as_bytes)
+}
+
+/// Values one after the other.
+#[derive(Default)]
+pub(super) struct Texts(Vec<u8>);
+
+/// The place of a value in [`Texts`].
+pub(super) type Text = Range<usize>;
+
+impl Texts {
+    #[inline]
+    pub fn add(&mut self, value: &[u8]) -> Text {
+        let start = self.0.len();
+        self.0.extend_from_slice(value);
+        start..self.0.len()
+    }
+
+    #[inline]
+    pub fn get(&self, text: &Text) -> &[u8] {
+        self.0.get(text.clone()).unwrap_or_default()
+    }
+}
+
+pub(super) struct LogFields {
+    pub texts: Texts,
+    pub client: IpAddr,
+    pub tls: bool,
+    pub protocol: LoggedProtocol,
+    pub host: Text,
+    /// Path and query.
+    pub target: Text,
+    is_query_withheld: bool,
+    pub user_agent: Text,
+    pub request_id: Option<Text>,
+    pub reason: &'static str,
+    pub authorization: AuthorizationRecord,
+    /// Whether `custom` is filled in.
+    is_custom: bool,
+    custom: CustomFields,
+}
+
+/// Fields for a custom log format.
+#[derive(Default)]
+pub(super) struct CustomFields {
+    fields: Vec<(HeaderName, LoggedValue)>,
+    /// Those of snippets that the format names.
+    pub variables: Vec<(Box<str>, Vec<u8>)>,
+    pub upstreams: LoggedUpstreams,
+    pub user: Vec<u8>,
+    pub forwarded_for: Option<Text>,
+    pub tls_version: &'static str,
+    /// Server name that the client requested.
+    pub sni: Option<HostName>,
+}
+
+enum LoggedValue {
+    Absent,
+    Present(Text),
+    Withheld,
+}
+
+/// The backends of a request, as far as they differ from one that responds to the client.
+#[derive(Default)]
+pub struct LoggedUpstreams {
+    /// Those that failed or redirected, or whose response was replaced.
+    pub earlier: Vec<Upstream>,
+    /// The client gets no response of the route's backend.
+    pub(super) is_discarded: bool,
+    /// The one that sent an error page.
+    pub page: Option<Upstream>,
+}
+
+/// What a custom format reads of the request head.
+pub(super) struct NamedFields {
+    names: Vec<HeaderName>,
+    has_user: bool,
+    has_forwarded_for: bool,
+}
+
+impl NamedFields {
+    pub fn new(form: &LogLineFormat) -> Self {
+        let has_cookie = form.others().any(|(name, _)| strip_prefix(name, "cookie_").is_some());
+        let names = form.fields().cloned().chain(has_cookie.then_some(COOKIE));
+        Self {
+            // Credentials on every route, whether the gateway verifies them or the backend does.
+            names: names.filter(|name| name != AUTHORIZATION && name != PROXY_AUTHORIZATION).collect(),
+            has_user: form.has(Variable::User),
+            has_forwarded_for: form.has(Variable::ForwardedFor),
+        }
+    }
+}
+
+impl Default for LogFields {
+    fn default() -> Self {
+        Self {
+            texts: Texts::default(),
+            client: Ipv4Addr::UNSPECIFIED.into(),
+            tls: false,
+            protocol: LoggedProtocol::Tcp,
+            host: 0..0,
+            target: 0..0,
+            is_query_withheld: false,
+            user_agent: 0..0,
+            request_id: None,
+            reason: "",
+            authorization: AuthorizationRecord::default(),
+            is_custom: false,
+            custom: CustomFields::default(),
+        }
+    }
+}
+
+impl LogFields {
+    /// Follows [`Self::default`] or [`Self::clear`]. `named` is set for a custom format.
+    #[inline]
+    pub fn start<B>(&mut self, request: &Request<B>, client: IpAddr, tls: bool, named: Option<&NamedFields>) {
+        (self.client, self.tls, self.protocol) = (client, tls, LoggedProtocol::Http(request.version()));
+        let target = request.uri().path_and_query().map_or("", |target| target.as_str());
+        self.target = self.texts.add(target.as_bytes());
+        self.user_agent = self.texts.add(field(request.headers(), &USER_AGENT).unwrap_or_default());
+        // The query has an authorization code.
+        if target.strip_prefix(CALLBACK_PATH).is_some_and(|rest| rest.starts_with('?')) {
+            self.withhold_query();
+        }
+        if let Some(named) = named {
+            self.start_custom(named, request.headers());
+        }
+    }
+
+    fn start_custom(&mut self, named: &NamedFields, headers: &HeaderMap) {
+        let Self { texts, custom, .. } = self;
+        custom.fields.extend(named.names.iter().map(|name| {
+            let value = match field(headers, name) {
+                None => LoggedValue::Absent,
+                Some(cookies) if name == COOKIE => {
+                    LoggedValue::Present(texts.add(&own_cookies::without(cookies)))
+                }
+                Some(value) => LoggedValue::Present(texts.add(value)),
+            };
+            (name.clone(), value)
+        }));
+        if named.has_user {
+            custom.user = user(headers).unwrap_or_default();
+        }
+        if named.has_forwarded_for {
+            custom.forwarded_for = field(headers, &X_FORWARDED_FOR).map(|value| texts.add(value));
+        }
+        self.is_custom = true;
+    }
+
+    /// Forgets the request. Returns whether the memory is worth keeping.
+    #[inline]
+    pub fn clear(&mut self) -> bool {
+        self.texts.0.clear();
+        (self.host, self.is_query_withheld, self.request_id, self.reason) = (0..0, false, None, "");
+        self.authorization = AuthorizationRecord::default();
+        if std::mem::take(&mut self.is_custom) {
+            let mut fields = std::mem::take(&mut self.custom).fields;
+            fields.clear();
+            self.custom.fields = fields;
+        }
+        self.texts.0.capacity() <= REUSED_TEXT
+    }
+
+    pub fn custom(&self) -> Option<&CustomFields> {
+        self.is_custom.then_some(&self.custom)
+    }
+
+    pub fn custom_mut(&mut self) -> Option<&mut CustomFields> {
+        self.is_custom.then_some(&mut self.custom)
+    }
+
+    pub fn withhold_query(&mut self) {
+        let query = memchr::memchr(b'?', self.texts.get(&self.target));
+        self.target.end = query.map_or(self.target.end, |at| self.target.start + at);
+        self.is_query_withheld = true;
+    }
+
+    pub fn has_field(&self, is_meant: impl Fn(&HeaderName) -> bool) -> bool {
+        self.custom
+            .fields
+            .iter()
+            .any(|(name, value)| matches!(value, LoggedValue::Present(_)) && is_meant(name))
+    }
+
+    pub fn withhold_fields(&mut self, is_withheld: impl Fn(&HeaderName) -> bool) {
+        for (_, value) in self.custom.fields.iter_mut().filter(|(name, _)| is_withheld(name)) {
+            *value = LoggedValue::Withheld;
+        }
+    }
+
+    pub fn set_field(&mut self, field: &HeaderName, new: &[u8]) {
+        for (_, value) in self.custom.fields.iter_mut().filter(|(name, _)| name == field) {
+            *value = LoggedValue::Present(self.texts.add(new));
+        }
+    }
+
+    fn value(&self, name: &HeaderName) -> Option<&LoggedValue> {
+        self.custom.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value)
+    }
+}
+
+impl NamedValues for LogFields {
+    fn field(&self, name: &HeaderName) -> &[u8] {
+        match self.value(name) {
+            Some(LoggedValue::Present(text)) => self.texts.get(text),
+            _ => &[],
+        }
+    }
+
+    /// Empty if it reads a part of the request that is withheld.
+    fn variable(&self, name: &str) -> &[u8] {
+        let is_withheld = match strip_prefix(name, "cookie_") {
+            Some(cookie) => {
+                strip_prefix(cookie, own_cookies::PREFIX).is_some()
+                    || matches!(self.value(&COOKIE), None | Some(LoggedValue::Withheld))
+            }
+            None => self.is_query_withheld && reads_query(name),
+        };
+        let variable = self.custom.variables.iter().find(|(known, _)| **known == *name);
+        variable.filter(|_| !is_withheld).map_or(&[], |(_, value)| value)
+    }
+}
+
+fn reads_query(variable: &str) -> bool {
+    let whole = ["args", "query_string", "request", "request_uri", "escaped_request_uri"];
+    strip_prefix(variable, "arg_").is_some() || whole.iter().any(|it| it.eq_ignore_ascii_case(variable))
+}
+
+/// The names of variables are case-insensitive.
+fn strip_prefix<'a>(name: &'a str, prefix: &str) -> Option<&'a str> {
+    let (start, rest) = name.split_at_checked(prefix.len())?;
+    start.eq_ignore_ascii_case(prefix).then_some(rest)
+}

@@ -1,0 +1,155 @@
+//! Numbers, durations and addresses as `fmt` prints them, at a tenth of its cost.
+
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+/// Up to here, the error of an `f64` is far below a nanosecond.
+const EXACT: Duration = Duration::from_secs(100_000);
+
+pub fn number(out: &mut Vec<u8>, number: u64) {
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+}
+
+/// The last three digits.
+pub fn three(number: u32) -> [u8; 3] {
+    [number / 100 % 10, number / 10 % 10, number % 10].map(|digit| b'0' + digit as u8)
+}
+
+/// With three decimals.
+pub fn seconds(out: &mut Vec<u8>, duration: Duration) {
+    thousandths::<1_000_000>(out, duration, || duration.as_secs_f64());
+}
+
+/// With three decimals.
+pub fn milliseconds(out: &mut Vec<u8>, duration: Duration) {
+    thousandths::<1_000>(out, duration, || duration.as_secs_f64() * 1e3);
+}
+
+/// `STEP` is the last decimal in nanoseconds. Halfway between two steps, the error of `float` decides.
+fn thousandths<const STEP: u64>(out: &mut Vec<u8>, duration: Duration, float: impl FnOnce() -> f64) {
+    let nanos = duration.as_nanos() as u64;
+    if duration > EXACT || nanos % STEP == STEP / 2 {
+        // Writing into a vector cannot fail.
+        _ = write!(out, "{:.3}", float());
+        return;
+    }
+    let steps = (nanos + STEP / 2) / STEP;
+    number(out, steps / 1000);
+    let [tenths, hundredths, thousandths] = three((steps % 1000) as u32);
+    out.extend_from_slice(&[b'.', tenths, hundredths, thousandths]);
+}
+
+pub fn address(out: &mut Vec<u8>, address: IpAddr) {
+    match address {
+        IpAddr::V4(address) => ipv4(out, address),
+        IpAddr::V6(address) => ipv6(out, address),
+    }
+}
+
+pub fn socket(out: &mut Vec<u8>, socket: SocketAddr) {
+    match socket {
+        SocketAddr::V4(socket) => ipv4(out, *socket.ip()),
+        SocketAddr::V6(socket) => {
+            out.push(b'[');
+            ipv6(out, *socket.ip());
+            if socket.scope_id() != 0 {
+                out.push(b'%');
+                number(out, socket.scope_id().into());
+            }
+            out.push(b']');
+        }
+    }
+    out.push(b':');
+    number(out, socket.port().into());
+}
+
+fn ipv4(out: &mut Vec<u8>, address: Ipv4Addr) {
+    for octet in address.octets() {
+        let [hundreds, tens, ones] = three(octet.into());
+        match octet {
+            0..10 => out.extend_from_slice(&[ones, b'.']),
+            10..100 => out.extend_from_slice(&[tens, ones, b'.']),
+            100.. => out.extend_from_slice(&[hundreds, tens, ones, b'.']),
+        }
+    }
+    out.pop();
+}
+
+/// RFC 5952.
+fn ipv6(out: &mut Vec<u8>, address: Ipv6Addr) {
+    if let Some(mapped) = address.to_ipv4_mapped() {
+        out.extend_from_slice(b"::ffff:");
+        return ipv4(out, mapped);
+    }
+    let segments = address.segments();
+    let (mut zeros, mut start) = (0..0, 0);
+    for (end, segment) in (1..).zip(segments) {
+        if segment != 0 {
+            start = end;
+        } else if end - start > zeros.len().max(1) {
+            zeros = start..end;
+        }
+    }
+    for (at, segment) in segments.into_iter().enumerate() {
+        if zeros.contains(&at) {
+            if at == zeros.start {
+                out.extend_from_slice(b"::");
+            }
+            continue;
+        }
+        if at != zeros.end && at != 0 {
+            out.push(b':');
+        }
+        for shift in [12, 8, 4, 0] {
+            if segment >> shift != 0 || shift == 0 {
+                out.push(b"0123456789abcdef"[usize::from(segment >> shift & 15)]);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddrV6;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn text<T>(write: fn(&mut Vec<u8>, T), value: T) -> String {
+        let mut out = Vec::new();
+        write(&mut out, value);
+        String::from_utf8(out).unwrap()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(4000))]
+
+        #[test]
+        fn durations_are_those_of_fmt(
+            whole in prop_oneof![0..2_u64, 0..200_000_u64, any::<u64>()],
+            nanos in prop_oneof![0..1_000_000_000_u32, (0..2000_u32).prop_map(|it| it * 500_000)],
+            more in prop_oneof![Just(0_u32), Just(1), Just(499), Just(500), Just(501)],
+        ) {
+            let duration = Duration::new(whole, (nanos + more) % 1_000_000_000);
+            prop_assert_eq!(text(seconds, duration), format!("{:.3}", duration.as_secs_f64()));
+            prop_assert_eq!(text(milliseconds, duration), format!("{:.3}", duration.as_secs_f64() * 1e3));
+        }
+
+        #[test]
+        fn addresses_are_those_of_fmt(
+            octets: [u8; 4],
+            segments in prop::array::uniform8(prop_oneof![3 => Just(0), 1 => 0..300_u16, 1 => any::<u16>()]),
+            port: u16,
+            scope in 0..2_u32,
+        ) {
+            let (v4, v6) = (Ipv4Addr::from(octets), Ipv6Addr::from(segments));
+            let scoped = SocketAddrV6::new(v6, port, 0, scope).into();
+            for it in [SocketAddr::from((v4, port)), (v4.to_ipv6_mapped(), port).into(), scoped] {
+                prop_assert_eq!(text(socket, it), it.to_string());
+                prop_assert_eq!(text(address, it.ip()), it.ip().to_string());
+            }
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! The time of a line, in UTC. Its texts are formatted once per second.
+
+use std::time::Duration;
+
+use time::OffsetDateTime;
+use time::format_description::BorrowedFormatItem;
+use time::macros::format_description;
+
+use super::digits;
+
+const ISO: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]");
+const LOCAL: &[BorrowedFormatItem<'_>] =
+    format_description!("[day]/[month repr:short]/[year]:[hour]:[minute]:[second] +0000");
+
+#[derive(Default)]
+pub struct Time {
+    since_epoch: Duration,
+    iso: String,
+    local: String,
+}
+
+impl Time {
+    pub fn set(&mut self, since_epoch: Duration) {
+        if since_epoch.as_secs() != self.since_epoch.as_secs() || self.iso.is_empty() {
+            self.format(since_epoch.as_secs());
+        }
+        self.since_epoch = since_epoch;
+    }
+
+    #[cold]
+    fn format(&mut self, seconds: u64) {
+        let time = seconds.try_into().ok().and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
+        let text = |format| time.and_then(|time| time.format(format).ok()).unwrap_or_default();
+        (self.iso, self.local) = (text(ISO), text(LOCAL));
+    }
+
+    /// With microseconds, like the gateway's own log.
+    pub fn timestamp(&self, out: &mut Vec<u8>) {
+        let micros = self.since_epoch.subsec_micros();
+        let ([a, b, c], [d, e, f]) = (digits::three(micros / 1000), digits::three(micros % 1000));
+        out.extend_from_slice(self.iso.as_bytes());
+        out.extend_from_slice(&[b'.', a, b, c, d, e, f, b'Z']);
+    }
+
+    pub fn iso(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.iso.as_bytes());
+        out.extend_from_slice(b"+00:00");
+    }
+
+    pub fn local(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.local.as_bytes());
+    }
+
+    /// Seconds with milliseconds.
+    pub fn unix(&self, out: &mut Vec<u8>) {
+        digits::number(out, self.since_epoch.as_secs());
+        out.push(b'.');
+        out.extend_from_slice(&digits::three(self.since_epoch.subsec_millis()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_line_has_its_own_time() {
+        let mut time = Time::default();
+        for (nanos, expected) in [
+            (0, "1970-01-01T00:00:00.000000Z"),
+            (1_120_000_999, "1970-01-01T00:00:01.120000Z"),
+            (1_999_987_000, "1970-01-01T00:00:01.999987Z"),
+            (86_400_000_001_000, "1970-01-02T00:00:00.000001Z"),
+            (5_000, "1970-01-01T00:00:00.000005Z"),
+        ] {
+            let mut out = Vec::new();
+            time.set(Duration::from_nanos(nanos));
+            time.timestamp(&mut out);
+            assert_eq!(String::from_utf8(out).unwrap(), expected);
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The access log: lines that are lost, and what no line may contain.
+
+mod fields;
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, pipe};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use portcullis::testing::backend::Backend;
+use portcullis::testing::eventually;
+use serde_json::json;
+
+use crate::gateway::{Gateway, Setup};
+use crate::manifests::Ingress;
+use crate::tokens::Issuer;
+
+const DROPPED: &str = "portcullis_access_log_dropped_lines_total";
+
+/// Only requests for other paths than `/` have a line.
+fn writing_to(out: impl Into<Stdio>) -> Gateway {
+    Setup::new().setting("skip-access-log-urls: /").standard_output(out.into()).start()
+}
+
+#[test]
+fn lines_that_cannot_be_written_are_counted() {
+    let full = File::options().write(true).open("/dev/full").unwrap();
+    let (_, closed) = pipe().unwrap();
+    for (out, error) in [(Stdio::from(full), "No space left"), (closed.into(), "Broken pipe")] {
+        let gateway = writing_to(out);
+        for count in 1..=3 {
+            assert_eq!(gateway.client().get("a.example", "/lost").status, 404);
+            eventually("the count", || gateway.metric(DROPPED) == f64::from(count));
+        }
+        eventually("the warning", || gateway.log().contains(error));
+        assert_eq!(gateway.log().matches("cannot write the access log").count(), 1);
+    }
+}
+
+#[test]
+fn a_slow_reader_gets_each_line_that_is_not_counted() {
+    let (reader, writer) = pipe().unwrap();
+    let gateway = writing_to(writer);
+    let long = "a".repeat(7000);
+    let request = format!("GET /{long} HTTP/1.1\r\nHost: a.example\r\nUser-Agent: {long}\r\n\r\n");
+    let mut sent = 0;
+    while gateway.metric(DROPPED) == 0.0 {
+        assert!(sent < 5000, "the queue has no limit");
+        let mut client = gateway.client();
+        (0..100).for_each(|_| assert_eq!(client.ask(&request).status, 404));
+        sent += 100;
+    }
+    let (read, end) = (Arc::new(AtomicUsize::new(0)), format!(" \"{long}\""));
+    let whole = read.clone();
+    thread::spawn(move || {
+        let lines = BufReader::new(reader).lines().map_while(Result::ok);
+        lines.filter(|line| line.ends_with(&end)).for_each(|_| _ = whole.fetch_add(1, Ordering::Relaxed));
+    });
+    eventually("all lines", || read.load(Ordering::Relaxed) + gateway.metric(DROPPED) as usize == sent);
+}
+
+#[test]
+fn control_characters_are_escaped_in_each_format() {
+    let custom = "log-format-upstream: '$request $http_user_agent $cookie_a $arg_a $remote_user'";
+    let (backend, text) = (Backend::echo(), "a\u{9b}\u{202e}\u{2066}z");
+    for settings in [
+        &["log-format: text"][..],
+        &["log-format: json"],
+        &[custom],
+        &[custom, "log-format-escape-json: true"],
+        &[custom, "log-format-escape-none: true"],
+    ] {
+        let gateway = Gateway::with(&backend, settings);
+        let user = data_encoding::BASE64.encode(format!("\x1b\x7f\n{text}:").as_bytes());
+        let fields = format!("User-Agent: {text}\tlast\r\nCookie: a={text}\r\nAuthorization: Basic {user}");
+        gateway.client().ask(format!("GET /{text}?a={text} HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n\r\n"));
+        gateway.client().ask(format!("GET /end HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n\r\n"));
+        eventually("the lines", || {
+            gateway.log().lines().any(|it| it.contains("/end") && it.contains("last"))
+        });
+        let log = gateway.log();
+        assert!(log.chars().all(|it| matches!(it, ' '..='~' | '\n')), "{settings:?}: {log:?}");
+    }
+}
+
+#[test]
+fn variables_have_no_credentials() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let site = |name: &str| Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web");
+    let with_token = |name: &str, source: &str| {
+        let ingress = site(name).own_annotation("jwt-issuer", &issuer.url);
+        ingress.own_annotation("jwt-audiences", "shop").own_annotation("jwt-source", source)
+    };
+    let format = "<$uri $status $http_user_agent $cookie_lang> $http_authorization $HTTP_Authorization \
+                  $http_proxy_authorization $http_x_token $HTTP_X_TOKEN $http_cookie $Http_Cookie $cookie_token \
+                  $COOKIE_TOKEN ${cookie___Host-portcullis-session} $arg_access_token $ARGS $escaped_request_uri";
+    let gateway = Setup::new()
+        .setting(&format!("log-format-upstream: '{format}'"))
+        .service("web", &[backend.address()])
+        .ingress(&site("open"))
+        .ingress(&with_token("cookie", "cookie token"))
+        .ingress(&with_token("header", "header X-Token"))
+        .start();
+    let token = issuer.token(json!({}));
+    let (cookie, header) = (format!("Cookie: lang=en; token={token}"), format!("X-Token: {token}"));
+    for (host, request, fields, expected) in [
+        (
+            "open",
+            "GET /a",
+            format!("Authorization: Bearer {token}\r\nProxy-Authorization: {token}"),
+            "200 ua -",
+        ),
+        ("open", "GET /b", format!("Cookie: lang=en; __Host-portcullis-session={token}"), "200 ua en"),
+        ("cookie", "GET /c", cookie.clone(), "200 ua -"),
+        ("cookie", "GET /d", format!("Cookie: __Host-portcullis-session=1\r\n{cookie}"), "200 ua -"),
+        ("cookie", "GET /e", format!("{cookie}x"), "401 ua -"),
+        ("header", "GET /f", format!("{header}\r\nCookie: lang=en"), "200 ua en"),
+        ("header", &format!("GET /g?access_token={token}"), "X-Token: 1".into(), "401 ua -"),
+        // Rejected before routing.
+        ("cookie", "GET /h%00", cookie, "400 ua -"),
+        ("header", "TRACE /i", header, "405 ua -"),
+    ] {
+        let head = format!("{request} HTTP/1.1\r\nHost: {host}.example\r\nUser-Agent: ua");
+        gateway.client().ask(format!("{head}\r\n{fields}\r\n\r\n"));
+        let line = format!("<{} {expected}>", request.split([' ', '?']).nth(1).unwrap());
+        eventually(&line, || gateway.log().contains(&line));
+        assert!(!gateway.log().contains(&token[..20]), "{line}");
+    }
+}
