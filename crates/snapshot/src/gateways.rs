@@ -46,6 +46,8 @@ pub struct UdpListeners(pub BTreeMap<SocketAddr, UdpListener>);
 
 #[derive(Clone)]
 pub struct UdpListener {
+    /// As [`Listener::id`].
+    pub id: Arc<str>,
     pub route: Option<Arc<Passthrough>>,
     /// Separate from those of the snapshot, because a Service can have the same port for TCP.
     pub clusters: ClusterMap,

@@ -73,7 +73,7 @@ impl Compiled {
             Some(Protocol::TlsTerminate) => ListenerMode::TlsTerminate,
             Some(Protocol::Tcp) => ListenerMode::Tcp,
             Some(Protocol::Udp) => {
-                return self.set_udp_listener(listener, Some(self.udp_listener(store, &routes)));
+                return self.set_udp_listener(listener, Some(self.udp_listener(store, listener, &routes)));
             }
             None => return,
         };
@@ -121,7 +121,12 @@ impl Compiled {
         }
     }
 
-    fn udp_listener(&self, store: &Store, routes: &ListenerRoutes) -> UdpListener {
+    fn udp_listener(
+        &self,
+        store: &Store,
+        listener: &CheckedListener,
+        routes: &ListenerRoutes,
+    ) -> UdpListener {
         let route = routes.backends.covering(None).next().cloned();
         let actions = route.iter().flat_map(|to| match &to.route.action {
             RouteAction::Split(split) => split.routes().map(|leg| &leg.action).collect(),
@@ -131,7 +136,7 @@ impl Compiled {
             let RouteAction::Forward(key) = action else { return None };
             Some((key.clone(), compile_datagram_cluster(store, &self.snapshot.settings, key, None).0))
         });
-        UdpListener { clusters: ClusterMap(clusters.collect()), route }
+        UdpListener { id: listener.id.to_string().into(), clusters: ClusterMap(clusters.collect()), route }
     }
 
     /// The Ingress of a solver is more specific than a route for a wildcard, and would take all requests for its host.

@@ -16,9 +16,11 @@ use std::time::Instant;
 use http::StatusCode;
 use portcullis_net::connections::OpenConnection;
 use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::endpoint_health::FIRST_PAUSE;
 use portcullis_snapshot::gateways::UdpListener;
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::worker_stats::DroppedDatagrams;
+use tokio::io::Interest;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::coop::consume_budget;
 
@@ -29,6 +31,8 @@ use crate::exchange::guards::{ExchangeGuard, Peer};
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
 use crate::upstream::admission::admit;
+use crate::upstream::choice::Choice;
+use crate::upstream::error::FailureReason;
 
 /// Requested size of the buffers of a socket to a backend. The usual default holds less than 100 full datagrams.
 const BACKEND_BUFFER: usize = 1 << 20;
@@ -72,7 +76,7 @@ pub async fn serve_udp(
     let cluster = match worker.with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned()) {
         None => worker.with_snapshot(|snapshot| snapshot.streams.udp.get(&client.port).cloned()),
         Some(UdpListener { route: None, .. }) => None,
-        Some(UdpListener { route: Some(to), clusters }) => {
+        Some(UdpListener { route: Some(to), clusters, .. }) => {
             record.route = Some(to.route.clone());
             match passthrough::admit(pipeline, &to, Some(&clusters), source, &mut record) {
                 Ok((cluster, _)) => Some(cluster),
@@ -90,8 +94,10 @@ pub async fn serve_udp(
     let admit = |endpoint: &Endpoint| admit(worker, &guard, &cluster, false, endpoint);
     let opened = pipeline.upstream.open_datagrams(&cluster, &admit).await;
     record.set_authorization(&guard);
-    let backend = match opened {
-        Ok(backend) => RelaySocket::new(backend, BACKEND_BUFFER, worker.journal.stats.clone()),
+    let (backend, choice) = match opened {
+        Ok((backend, choice)) => {
+            (RelaySocket::new(backend, BACKEND_BUFFER, worker.journal.stats.clone()), choice)
+        }
         Err(error) => {
             tracing::debug!(client = %client.address, %error, "datagrams not relayed");
             record.status = error.status();
@@ -104,7 +110,13 @@ pub async fn serve_udp(
     stats.opened.add_one();
     let _open = stats.open.count();
     let started = Instant::now();
-    let reason = relay(pipeline, &client, datagrams, &backend, &guard, connection, &mut record).await;
+    let reason =
+        relay(pipeline, &client, datagrams, (&backend, &choice), &guard, connection, &mut record).await;
+    match reason {
+        REFUSED => choice.failed(FailureReason::ConnectRefused),
+        "" => choice.reached(),
+        _ => {}
+    }
     record.upstream = Some(started.elapsed());
     record.set_reason(reason);
 }
@@ -114,7 +126,7 @@ async fn relay(
     pipeline: &Pipeline,
     client: &UdpClient,
     datagrams: UnboundedReceiver<Queued>,
-    backend: &RelaySocket,
+    (backend, choice): (&RelaySocket, &Choice<'_>),
     guard: &ExchangeGuard,
     connection: &OpenConnection,
     record: &mut Record,
@@ -129,6 +141,7 @@ async fn relay(
     let session = Session {
         client,
         backend,
+        in_doubt: Cell::new(choice.is_in_doubt().then(|| (choice, Instant::now()))),
         dropped: &worker.journal.stats.udp_dropped,
         on_datagram: &on_datagram,
         received: Cell::new(0),
@@ -154,6 +167,8 @@ async fn relay(
 struct Session<'a> {
     client: &'a UdpClient,
     backend: &'a RelaySocket,
+    /// An endpoint that has refused datagrams, with the start of the session, until it is known to be back.
+    in_doubt: Cell<Option<(&'a Choice<'a>, Instant)>>,
     dropped: &'a DroppedDatagrams,
     on_datagram: &'a dyn Fn(),
     /// Bytes from the client that were relayed.
@@ -182,13 +197,20 @@ impl Session<'_> {
             if result.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
                 return REFUSED;
             }
+            // Some protocols have no replies, such as syslog.
+            if self.in_doubt.get().is_some_and(|(_, since)| since.elapsed() >= FIRST_PAUSE) {
+                self.reached();
+            }
         }
         ""
     }
 
     async fn relay_to_client(&self) -> &'static str {
-        while self.backend.io.readable().await.is_ok() {
+        while let Ok(ready) = self.backend.io.ready(Interest::READABLE | Interest::ERROR).await {
             consume_budget().await;
+            if ready.is_error() && self.is_refused() {
+                return REFUSED;
+            }
             match BUFFER.with_borrow_mut(|buffer| self.try_relay_to_client(buffer)) {
                 // Further datagrams wait in the receive buffer meanwhile.
                 Ok(Some(datagram)) => {
@@ -203,10 +225,24 @@ impl Session<'_> {
         ""
     }
 
+    /// Takes the error that an ICMP message has left on the socket.
+    fn is_refused(&self) -> bool {
+        let socket = &self.backend.io;
+        let take = || socket.take_error()?.ok_or(io::Error::from(ErrorKind::WouldBlock));
+        socket.try_io(Interest::ERROR, take).is_ok_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+    }
+
+    fn reached(&self) {
+        if let Some((choice, _)) = self.in_doubt.take() {
+            choice.reached();
+        }
+    }
+
     /// Relays one datagram, or returns it if the socket of the service is not writable.
     fn try_relay_to_client(&self, buffer: &mut [u8]) -> io::Result<Option<Queued>> {
         let length = self.backend.io.try_recv(buffer)?;
         self.backend.note_received();
+        self.reached();
         (self.on_datagram)();
         let datagram = buffer.get(..length).unwrap_or_default();
         match self.client.socket.io.try_send_to(datagram, self.client.address) {

@@ -108,10 +108,15 @@ impl<'a> Choice<'a> {
         &self.cluster.key.service.namespace
     }
 
+    /// Whether the endpoint was unhealthy when it was selected.
+    pub fn is_in_doubt(&self) -> bool {
+        self.trial != Trial::HEALTHY
+    }
+
     /// A response counts as a connection, because its connection may be older than the last failure.
     #[inline]
-    fn reached(&self) {
-        if self.trial != Trial::HEALTHY {
+    pub fn reached(&self) {
+        if self.is_in_doubt() {
             self.connected();
         }
     }
@@ -122,7 +127,7 @@ impl<'a> Choice<'a> {
         }
     }
 
-    fn failed(&self, reason: FailureReason) {
+    pub fn failed(&self, reason: FailureReason) {
         let failed =
             |health: &Arc<EndpointHealth>| health.connect_failed(self.trial, Moment::now(), clock::now());
         if self.cluster.health(self.at).is_some_and(failed) {

@@ -9,7 +9,7 @@ use portcullis_snapshot::hosts::BackendTls;
 use portcullis_tls::hbone_client::Via;
 use tokio::net::UdpSocket;
 
-use super::choice::Attempts;
+use super::choice::{Attempts, Choice};
 use super::error::{FailureReason, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol, TlsIdentity};
 use super::retries::Retries;
@@ -64,18 +64,24 @@ impl Upstream {
         connected.map_err(|_| FailureReason::ConnectTimeout)?
     }
 
-    /// Opens a UDP socket for the next endpoint of `cluster`.
-    pub async fn open_datagrams(
+    /// Opens a UDP socket for the next endpoint of `cluster`. Only datagrams show whether it is reachable, so the caller
+    /// reports that to the choice.
+    pub async fn open_datagrams<'a>(
         &self,
-        cluster: &Cluster,
+        cluster: &'a Cluster,
         admit: &Admit<'_>,
-    ) -> Result<UdpSocket, UpstreamError> {
+    ) -> Result<(UdpSocket, Choice<'a>), UpstreamError> {
         let Some(choice) = Attempts::relayed().next(cluster, None) else {
             return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
         };
         // Datagrams cannot use a tunnel.
         admit(choice.endpoint)?;
-        let address = self.connector.address_of(choice.endpoint, choice.namespace()).await?;
+        let address = self.connector.address_of(choice.endpoint, choice.namespace()).await;
+        let address = address.inspect_err(|error| {
+            if error.is_unreachable() {
+                choice.failed(error.reason);
+            }
+        })?;
         let any = match address {
             SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
             SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
@@ -83,6 +89,6 @@ impl Upstream {
         let failed = |error| UpstreamError::new(FailureReason::ConnectFailed).caused_by(error);
         let socket = UdpSocket::bind(any).await.map_err(failed)?;
         socket.connect(address).await.map_err(failed)?;
-        Ok(socket)
+        Ok((socket, choice))
     }
 }

@@ -30,8 +30,16 @@ impl Sockets {
 
     fn session(&self) -> Session<'_> {
         let Self { client, backend, stats, .. } = self;
-        let (received, sent) = Default::default();
-        Session { client, backend, dropped: &stats.udp_dropped, on_datagram: &|| {}, received, sent }
+        let (in_doubt, received, sent) = Default::default();
+        Session {
+            client,
+            backend,
+            in_doubt,
+            dropped: &stats.udp_dropped,
+            on_datagram: &|| {},
+            received,
+            sent,
+        }
     }
 
     async fn send_from_backend(&self, count: u64) {
