@@ -75,7 +75,7 @@ reasons! {
         "The backend has too many requests in flight, probably because it hangs.";
     BadRequest: "bad_request", BAD_REQUEST, "The request is invalid.";
     BodyTooLarge: "body_too_large", PAYLOAD_TOO_LARGE, "The request body is larger than proxy-body-size.",
-        "Raise proxy-body-size, or set it to 0.";
+        "Raise the annotation or setting proxy-body-size, or set it to 0.";
     ClaimMissing: "claim_missing", FORBIDDEN, "The token is valid, but lacks a claim that the route requires.",
         "Compare jwt-required-claims with the claims that the issuer puts into its tokens.";
     ClientAuthUnavailable: "client_auth_unavailable", FORBIDDEN,

@@ -16,8 +16,8 @@ pub enum RequestBodyError {
     Http3,
     #[error("the request body has an invalid chunked encoding")]
     Chunk,
-    #[error("timeout while reading the request body")]
+    #[error("timeout while reading the request body (client-body-timeout)")]
     TimedOut,
-    #[error("the request body is too large")]
+    #[error("the request body is too large (proxy-body-size)")]
     TooLarge,
 }

@@ -31,7 +31,7 @@ impl Default for Spool {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SpoolError {
-    #[error("the request body is too large to be buffered")]
+    #[error("the request body is too large to be buffered (request-buffer-limit)")]
     TooLarge,
     #[error("there is no room to buffer the request body")]
     Full,

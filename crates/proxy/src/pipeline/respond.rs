@@ -122,9 +122,9 @@ pub fn to_extended_connect(response: &mut Unfinished, context: &mut RequestConte
 #[cold]
 pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinished {
     tracing::debug!(client = %context.connection.peer, %error, "request failed");
-    context.record.set_reason(error.reason.name());
+    context.record.set_reason(error.name());
     context.record.discard_upstream(error.is_of_backend().then(|| error.status()));
-    responses::failure(error.status(), &error.to_string(), context.grpc.as_ref()).map(ResponseBody::from)
+    responses::failure(error.status(), &error.to_client(), context.grpc.as_ref()).map(ResponseBody::from)
 }
 
 pub fn from_backend(

@@ -6,6 +6,7 @@ use std::{fmt, io};
 use http::StatusCode;
 use portcullis_snapshot::address_rule::Reserved;
 use portcullis_snapshot::policies;
+use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::client::ClientTlsError;
 use rustix::io::Errno;
 
@@ -42,6 +43,28 @@ impl UpstreamError {
             Some(RequestBodyError::TimedOut) => StatusCode::REQUEST_TIMEOUT,
             _ => self.reason.status(),
         }
+    }
+
+    /// Reason in the access log.
+    pub fn name(&self) -> &'static str {
+        match self.body_error() {
+            Some(RequestBodyError::TooLarge) => Reason::BodyTooLarge.name(),
+            _ => self.reason.name(),
+        }
+    }
+
+    /// Text of the response. It names the setting of an exceeded limit, but not its value.
+    pub fn to_client(&self) -> String {
+        let setting = match (self.body_error(), self.reason) {
+            (Some(error @ (RequestBodyError::TooLarge | RequestBodyError::TimedOut)), _) => {
+                return error.to_string();
+            }
+            (_, FailureReason::ConnectTimeout) => "proxy-connect-timeout",
+            (_, FailureReason::SendTimeout) => "proxy-send-timeout",
+            (_, FailureReason::ReadTimeout) => "proxy-read-timeout, or timeouts of the HTTPRoute",
+            _ => return self.to_string(),
+        };
+        format!("{self} ({setting})")
     }
 
     /// Whether a backend failed, as opposed to the client or the gateway.

@@ -44,13 +44,13 @@ pub enum Framing {
 /// Error in a request head. The gateway closes the connection after the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeadError {
-    #[error("the request headers are too large")]
+    #[error("the request headers are too large (client-max-header-bytes)")]
     TooLarge,
-    #[error("the request has too many header fields")]
+    #[error("the request has too many header fields (client-max-header-count)")]
     TooManyFields,
     #[error("the request target contains a '#', which starts a fragment")]
     Fragment,
-    #[error("the request target is too long")]
+    #[error("the request target is too long (the limit of 32 KiB is fixed)")]
     TargetTooLong,
     #[error("a header line ends with LF instead of CRLF")]
     BareLineFeed,

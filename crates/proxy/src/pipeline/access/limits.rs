@@ -136,7 +136,7 @@ pub fn check_body(
     let stated = stated.or_else(|| request.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok());
     record.received = stated.unwrap_or_default();
     if policy.max_body.is_some_and(|limit| record.received > limit) {
-        return Err(Refusal::new(Reason::BodyTooLarge, "the request body is too large"));
+        return Err(Refusal::new(Reason::BodyTooLarge, "the request body is too large (proxy-body-size)"));
     }
     Ok(())
 }

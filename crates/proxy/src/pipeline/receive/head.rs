@@ -16,7 +16,10 @@ pub fn check(request: &Request<RequestBody>, settings: &Settings) -> Result<(), 
     // The `:authority` of HTTP/2 and HTTP/3 is stored as Host, but does not count.
     let pseudo = usize::from(request.version() >= Version::HTTP_2);
     if exceeds(request.headers(), settings.client_max_header_count + pseudo) {
-        return Err(Refusal::new(Reason::TooManyFields, "the request has too many header fields"));
+        return Err(Refusal::new(
+            Reason::TooManyFields,
+            "the request has too many header fields (client-max-header-count)",
+        ));
     }
     Ok(())
 }

@@ -75,7 +75,10 @@ fn buffered(bytes: Bytes, memory: Share) -> RequestBody {
 
 fn refusal(error: &RequestBodyError) -> Box<Refusal> {
     match error {
-        RequestBodyError::TooLarge => Refusal::new(Reason::AuthFilterBodyTooLarge, error.to_string()),
+        RequestBodyError::TooLarge => Refusal::new(
+            Reason::AuthFilterBodyTooLarge,
+            "the request body is too large (forwardBody.maxSize)",
+        ),
         _ => buffering::broken(error),
     }
 }
