@@ -15,6 +15,7 @@ pub mod hosts;
 pub mod manual;
 pub mod migrate;
 pub mod policy;
+mod ports;
 pub mod problems;
 pub mod proxy;
 pub mod restart;

@@ -26,6 +26,14 @@ pub fn state(word: &str) -> Cell {
     Cell::new(word, tone)
 }
 
+/// The weight of a backend in percent. Empty for the only backend of a rule.
+pub fn share(backend: &Value) -> String {
+    match backend["weight"].as_f64().zip(backend["total_weight"].as_f64()) {
+        Some((weight, total)) => format!("{}%", (weight * 10_000.0 / total).round() / 100.0),
+        None => String::new(),
+    }
+}
+
 /// The lines of the field `repair`.
 pub fn repair(value: &Value) -> impl Iterator<Item = Cell> {
     let text = value["repair"]["text"].as_str().map(|text| format!("{text}:"));

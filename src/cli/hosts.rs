@@ -6,11 +6,12 @@ use clap::Args;
 use serde_json::Value;
 
 use super::admin::{Output, encoded};
-use super::fields::{list, number, state, string};
+use super::fields::{list, number, share, state, string};
+use super::ports;
 use super::table::{Table, colors};
 use super::watch::WatchArgs;
 
-/// List the hosts of a running gateway with their state, the worst first
+/// List the hosts and the TCP and UDP services of a running gateway with their state, the worst first
 #[derive(Args, Clone, Debug)]
 pub struct HostsArgs {
     /// Only hosts with this text in their name, problem or objects
@@ -18,6 +19,9 @@ pub struct HostsArgs {
     /// Give each host a row, even if several have the same problem
     #[arg(long)]
     pub all: bool,
+    /// List the routes of the hosts with the text in their name: backends, weights and access rules
+    #[arg(long, conflicts_with = "all")]
+    pub routes: bool,
     #[command(flatten)]
     pub report: WatchArgs,
 }
@@ -28,14 +32,27 @@ impl HostsArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let group = !self.all && self.report.admin.output == Output::Table;
         let search = encoded(self.search.as_deref().unwrap_or_default());
-        self.report.print(&format!("/api/v1/verdicts?group={group}&q={search}"), table)?;
+        if self.routes {
+            self.report.print(&format!("/api/v1/hosts?q={search}"), route_table)?;
+        } else {
+            self.report.print(&format!("/api/v1/verdicts?group={group}&q={search}"), table)?;
+        }
         Ok(ExitCode::SUCCESS)
     }
 }
 
 fn table(answer: &Value) -> String {
-    let mut table =
-        Table::new(["HOST", "STATE", "CLIENTS SEE", "ENDPOINTS", "REQ/S", "ERRORS", "SINCE", "CAUSE"]);
+    let mut table = Table::new([
+        "HOST",
+        "STATE",
+        "CLIENTS SEE",
+        "ENDPOINTS",
+        "REQ/S",
+        "ERRORS",
+        "SINCE",
+        "CAUSE",
+        "ACCESS",
+    ]);
     for host in list(answer, "hosts") {
         let (name, endpoints) = (string(host, "host"), &host["endpoints"]);
         let rate = |key| host[key].as_f64().unwrap_or_default();
@@ -51,7 +68,30 @@ fn table(answer: &Value) -> String {
             format!("{:.1}%", rate("error_rate") * 100.0).into(),
             string(host, "since").into(),
             string(host, "cause").into(),
+            string(host, "access").into(),
         ]);
+    }
+    table.render(colors()) + &ports::table(list(answer, "services"), number(answer, "more_services"))
+}
+
+fn route_table(answer: &Value) -> String {
+    let mut table = Table::new(["HOST", "PATH", "BACKEND", "SHARE", "ACCESS", "DEFINED BY"]);
+    for host in list(answer, "hosts") {
+        for route in list(host, "routes") {
+            let selectors = list(route, "canary_by").iter().filter_map(Value::as_str);
+            let mut notes = vec![share(route)];
+            notes.extend((route["canary"] == true).then(|| "canary".to_owned()));
+            notes.extend(selectors.map(|selector| format!("by {selector}")));
+            table.add([
+                string(host, "host").into(),
+                string(route, "path").into(),
+                string(route, "backend").into(),
+                notes.join(", ").into(),
+                string(route, "access").into(),
+                format!("{} {}", route["kind"].as_str().unwrap_or("Ingress"), string(route, "ingress"))
+                    .into(),
+            ]);
+        }
     }
     table.render(colors())
 }

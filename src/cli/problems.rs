@@ -11,7 +11,7 @@ use super::watch::WatchArgs;
 
 /// List the problems of a running gateway with their repairs, the worst first
 ///
-/// Exits with 1 if a host fails, the configuration has an error or the gateway is not ready.
+/// Exits with 1 if a host or port fails, the configuration has an error or the gateway is not ready.
 #[derive(Args, Clone, Debug)]
 pub struct ProblemsArgs {
     #[command(flatten)]
@@ -53,8 +53,9 @@ fn table(answer: &Value) -> String {
 }
 
 fn effect(problem: &Value) -> String {
-    let hosts: Vec<_> = list(problem, "hosts").iter().filter_map(Value::as_str).collect();
-    let more = match number(problem, "more_hosts") {
+    let named = list(problem, "hosts").iter().chain(list(problem, "ports"));
+    let hosts: Vec<_> = named.filter_map(Value::as_str).collect();
+    let more = match number(problem, "more_hosts") + number(problem, "more_ports") {
         0 => String::new(),
         more => format!(" and {more} more"),
     };

@@ -6,11 +6,12 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::Value;
 
-use super::admin::AdminArgs;
+use super::admin::{AdminArgs, Output};
 use super::fields::{list, number, string};
+use super::ports;
 use super::table::{Cell, Table, Tone, colored, colors};
 
-/// Show the status of a running gateway: readiness, generation, pending restarts
+/// Show the status of a running gateway: readiness, generation, pending restarts, ports
 #[derive(Args, Clone, Debug)]
 pub struct StatusArgs {
     #[command(flatten)]
@@ -24,17 +25,25 @@ impl StatusArgs {
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let answer = self.admin.get("/api/v1/status")?;
-        self.admin.print(&answer, |answer| report(answer, colors()))?;
+        // Older versions do not have this path.
+        let path = format!("/api/v1/ports?limit={}", ports::LIMIT);
+        let all = (self.admin.output == Output::Table)
+            .then(|| self.admin.get(&path).ok())
+            .flatten()
+            .unwrap_or_default();
+        let ports =
+            ports::table(list(&all, "ports"), number(&all, "rows").saturating_sub(ports::LIMIT as u64));
+        self.admin.print(&answer, |answer| report(answer, &ports, colors()))?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
-fn report(status: &Value, colors: bool) -> String {
+fn report(status: &Value, ports: &str, colors: bool) -> String {
     let mut facts = Table::new(["ITEM", "VALUE"]);
     for (what, is) in facts_of(status) {
         facts.add([what.into(), is]);
     }
-    let mut text = facts.render(colors);
+    let mut text = facts.render(colors) + ports;
     let mut section = |table: String| {
         text.push('\n');
         text.push_str(&table);
@@ -227,7 +236,7 @@ mod tests {
             "workers": [{ "worker": 0, "pid": 42, "connections": 1, "requests": 8, "requests_in_flight": 1,
                 "handshakes_full": 2, "handshakes_resumed": 3, "handshakes_failed": 4 }],
         });
-        insta::assert_snapshot!(report(&status, false), @r"
+        insta::assert_snapshot!(report(&status, "", false), @r"
         ITEM          VALUE
         ready         no: draining
         version       0.1.0
@@ -266,7 +275,7 @@ mod tests {
     #[test]
     fn unknown_responses_never_panic() {
         for status in [json!({}), json!([]), json!(null), json!({ "workers": [1], "sources": 2 })] {
-            assert!(report(&status, true).contains("ready"));
+            assert!(report(&status, "", true).contains("ready"));
         }
     }
 }

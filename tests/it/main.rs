@@ -84,6 +84,7 @@ mod revocation;
 mod rewrites;
 mod rotation;
 mod routing;
+mod served;
 mod site;
 mod sizes;
 mod slow_clients;

@@ -178,6 +178,7 @@ test("the keyboard reaches a failing host and explains a URL", async () => {
   await page.keyboard.press("b");
   await shows(page, "[aria-pressed=true]", "Broken only");
   assert.equal(await page.locator("[data-row]").count(), 4);
+  await shows(page, "tr.group", "Failing", "Clients see", "Endpoints");
   const second = await page.locator("[data-row]").nth(1).innerText();
   for (const key of ["j", "j", "Enter"]) await page.keyboard.press(key);
   await shows(page, "h1", second);

@@ -27,14 +27,15 @@ export class Gateway {
     return `http://127.0.0.1:${this.ports.admin}/`;
   }
 
-  async start() {
+  /** @param {string[]} more flags */
+  async start(...more) {
     this.ports = { http: await reservePort(), https: await reservePort(), admin: await reservePort() };
     const ports = Object.entries(this.ports).map(([name, port]) => `--${name}-port=${port}`);
     fs.writeFileSync(path.join(this.folder, "settings.yaml"), SETTINGS);
     const flags = ["--manifests=site", "--settings=settings.yaml", "--bind-address=127.0.0.1"];
     const log = path.join(this.folder, "log");
     const program = path.resolve(process.env.PORTCULLIS ?? "../../target/debug/portcullis");
-    this.#process = spawn(program, ["serve", ...flags, ...ports], {
+    this.#process = spawn(program, ["serve", ...flags, ...ports, ...more], {
       cwd: this.folder,
       stdio: ["ignore", "ignore", fs.openSync(log, "w")],
     });
@@ -88,7 +89,7 @@ export class Gateway {
  * An open connection keeps the port bound, so the kernel assigns it to no other socket. A server with SO_REUSEADDR can
  * listen on it.
  */
-async function reservePort() {
+export async function reservePort() {
   const server = net.createServer((accepted) => accepted.unref()).listen(0, "127.0.0.1");
   await once(server, "listening");
   const { port } = /** @type {net.AddressInfo} */ (server.address());

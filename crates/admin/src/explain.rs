@@ -25,7 +25,7 @@ struct Explanation<'a> {
     host: Option<&'a HostPattern>,
     /// State of the worst step.
     state: State,
-    /// Null if an endpoint responds, or if no HTTP response is sent.
+    /// Null if an endpoint gets the request, or if no HTTP response is sent.
     status: Option<u16>,
     steps: Vec<Step>,
 }

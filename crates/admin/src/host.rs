@@ -13,7 +13,7 @@ use super::certificates::Served;
 use super::changes::ChangeJson;
 use super::charts::Charts;
 use super::expiry::CertificateDetails;
-use super::problems::ProblemJson;
+use super::problems::{ProblemJson, Reach};
 use super::query::{Query, Rejection};
 use super::routes::RouteDetails;
 use super::verdicts::VerdictJson;
@@ -24,6 +24,7 @@ use crate::monitor::reasons::describe;
 
 const CHANGES: usize = 8;
 const DIAGNOSTICS: usize = 20;
+const LISTENERS: usize = 20;
 
 #[derive(Serialize)]
 struct Answer<'a> {
@@ -33,6 +34,7 @@ struct Answer<'a> {
     diagnostics: Vec<&'a Diagnostic>,
     changes: Vec<ChangeJson<'a>>,
     traffic: Charts<'a>,
+    listeners: BTreeSet<&'a str>,
     routes: Vec<RouteDetails<'a>>,
     errors: Vec<ErrorJson>,
     denied: Vec<ErrorJson>,
@@ -90,10 +92,15 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
     });
     Ok(to_json(&Answer {
         verdict: VerdictJson::new(verdict, &observed),
-        problems: verdict.problems.iter().map(|problem| ProblemJson::new(problem, &[])).collect(),
+        problems: verdict
+            .problems
+            .iter()
+            .map(|problem| ProblemJson::new(problem, &Reach::default()))
+            .collect(),
         diagnostics: diagnostics.take(DIAGNOSTICS).collect(),
         changes: changes.clone().take(CHANGES).map(ChangeJson::new).collect(),
         traffic: Charts::new(&observed.history, Some(host), changes),
+        listeners: verdict.host.listeners().take(LISTENERS).map(|listener| &*listener.id).collect(),
         routes: RouteDetails::of(&verdict.host, configuration),
         errors: errors(false),
         denied: errors(true),

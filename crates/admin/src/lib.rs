@@ -5,11 +5,13 @@
 //! no authentication: the port listens on the loopback address by default, rejects unknown host names, and returns no
 //! private keys or Secret values.
 
+mod access;
 pub mod admission;
 mod api;
 mod certificates;
 mod changes;
 mod charts;
+mod exceeded;
 mod expiry;
 mod explain;
 #[cfg(test)]
@@ -23,6 +25,7 @@ mod overload;
 mod overview;
 mod page;
 mod policies;
+mod ports;
 mod problems;
 mod query;
 mod rfc3339;

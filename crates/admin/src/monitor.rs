@@ -20,6 +20,7 @@ pub mod inventory;
 pub mod problem;
 pub mod publishing;
 pub mod reasons;
+pub mod relays;
 mod repairs;
 pub mod series;
 pub mod survey;

@@ -15,6 +15,7 @@ use super::view::View;
 use super::{AdminState, rfc3339, to_json};
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::problem::{State, plural};
+use crate::monitor::relays::Relay;
 use crate::monitor::survey::{HostVerdict, Survey};
 
 const CHANGES: usize = 8;
@@ -60,7 +61,8 @@ pub fn overview(state: &AdminState, now: i64) -> String {
         Some(reason) => {
             vec![Clause::new(State::Fails, "gateway", format!("The gateway is not ready: {reason}"))]
         }
-        None => about_hosts(&counts, newest),
+        None if survey.verdicts.is_empty() && !survey.relays.is_empty() => about_relays(&survey.relays, true),
+        None => about_hosts(&counts, newest).into_iter().chain(about_relays(&survey.relays, false)).collect(),
     };
     sentence.extend(about_configuration(&view, survey));
     let is_calm = sentence.iter().all(|clause| clause.state == State::Works);
@@ -105,6 +107,26 @@ fn about_hosts(counts: &Counts, newest: Option<&HostVerdict>) -> Vec<Clause> {
         .into_iter()
         .chain(clause(State::Degraded, counts.degraded, "is degraded", "are degraded"))
         .collect()
+}
+
+/// Those that work are only mentioned if there are no hosts.
+fn about_relays(relays: &[Relay], is_alone: bool) -> Vec<Clause> {
+    let clause = |state, singular, several| {
+        let mut found = relays.iter().filter(|relay| relay.state() == state);
+        let first = found.next()?;
+        let text = match found.count() {
+            0 => format!("{} {singular}", first.port),
+            others => format!("{} {several}", plural(others + 1, "port")),
+        };
+        Some(Clause::new(state, "ports", text))
+    };
+    let broken =
+        [clause(State::Fails, "fails", "fail"), clause(State::Degraded, "is degraded", "are degraded")];
+    let mut clauses: Vec<_> = broken.into_iter().flatten().collect();
+    if is_alone && clauses.is_empty() {
+        clauses.extend(clause(State::Works, "works", "work"));
+    }
+    clauses
 }
 
 fn about_configuration(view: &View, survey: &Survey) -> impl Iterator<Item = Clause> {

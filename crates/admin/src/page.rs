@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = files![
     "parts/charts.js",
     "parts/common.js",
     "parts/hosts.js",
+    "parts/ports.js",
     "parts/problems.js",
     "parts/routes.js",
     "styles/base.css",

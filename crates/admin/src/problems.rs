@@ -1,4 +1,4 @@
-//! `/api/v1/problems`: each cause that affects hosts once, then the remaining errors and warnings.
+//! `/api/v1/problems`: each cause that affects hosts or ports once, then the remaining errors and warnings.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -8,8 +8,9 @@ use portcullis_base::names::HostPattern;
 use serde::Serialize;
 
 use super::query::{Query, Rejection, Search};
-use super::{AdminState, overload, rfc3339, to_json};
+use super::{AdminState, exceeded, overload, rfc3339, to_json};
 use crate::monitor::problem::{Problem, Repair, State};
+use crate::monitor::relays::Port;
 use crate::monitor::survey::Survey;
 
 const NAMED_HOSTS: usize = 5;
@@ -27,10 +28,19 @@ pub struct ProblemJson<'a> {
     since: i64,
     hosts: Vec<&'a HostPattern>,
     more_hosts: usize,
+    ports: Vec<String>,
+    more_ports: usize,
+}
+
+/// Where clients meet a problem.
+#[derive(Default)]
+pub struct Reach<'a> {
+    hosts: Vec<&'a HostPattern>,
+    ports: Vec<Port>,
 }
 
 impl<'a> ProblemJson<'a> {
-    pub fn new(problem: &'a Problem, hosts: &[&'a HostPattern]) -> Self {
+    pub fn new(problem: &'a Problem, Reach { hosts, ports }: &Reach<'a>) -> Self {
         Self {
             state: problem.state,
             reason: problem.reason,
@@ -42,6 +52,8 @@ impl<'a> ProblemJson<'a> {
             since: problem.since,
             hosts: hosts.iter().take(NAMED_HOSTS).copied().collect(),
             more_hosts: hosts.len().saturating_sub(NAMED_HOSTS),
+            ports: ports.iter().take(NAMED_HOSTS).map(Port::to_string).collect(),
+            more_ports: ports.len().saturating_sub(NAMED_HOSTS),
         }
     }
 }
@@ -60,13 +72,15 @@ pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, R
     let shed = overload::diagnostics(&state.workers, now);
     let mut diagnostics: Vec<_> =
         shed.iter().chain(other_diagnostics(&observed.survey, &view.diagnostics)).collect();
+    let exceeded = exceeded::diagnostics(&observed.history.errors, now);
+    diagnostics.extend(&exceeded);
     if let Some(search) = query.search() {
-        causes.retain(|(problem, hosts)| matches(problem, hosts, &search));
+        causes.retain(|(problem, reach)| matches(problem, reach, &search));
         diagnostics.retain(|diagnostic| search.finds(diagnostic));
     }
     let more = causes.len().saturating_sub(limit) + diagnostics.len().saturating_sub(limit);
     diagnostics.truncate(limit);
-    let problems = causes.iter().take(limit).map(|(problem, hosts)| ProblemJson::new(problem, hosts));
+    let problems = causes.iter().take(limit).map(|(problem, reach)| ProblemJson::new(problem, reach));
     Ok(to_json(&Answer {
         problems: problems.collect(),
         diagnostics,
@@ -76,12 +90,18 @@ pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, R
 }
 
 /// The worst first, then the newest.
-fn causes(survey: &Survey) -> Vec<(&Problem, Vec<&HostPattern>)> {
+fn causes(survey: &Survey) -> Vec<(&Problem, Reach<'_>)> {
     let mut causes = BTreeMap::new();
     for verdict in &survey.verdicts {
         for problem in &verdict.problems {
             let cause = causes.entry((problem.state, problem.reason, &problem.object));
-            cause.or_insert((&**problem, Vec::new())).1.push(&verdict.host.pattern);
+            cause.or_insert((&**problem, Reach::default())).1.hosts.push(&verdict.host.pattern);
+        }
+    }
+    for relay in &survey.relays {
+        for problem in &relay.problems {
+            let cause = causes.entry((problem.state, problem.reason, &problem.object));
+            cause.or_insert((&**problem, Reach::default())).1.ports.push(relay.port);
         }
     }
     let mut causes: Vec<_> = causes.into_values().collect();
@@ -89,7 +109,7 @@ fn causes(survey: &Survey) -> Vec<(&Problem, Vec<&HostPattern>)> {
     causes
 }
 
-/// Errors and warnings, except those that the problem of a host stands for.
+/// Errors and warnings, except those that the problem of a host or port stands for.
 pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a Diagnostic> {
     let mut reported = HashSet::new();
     for verdict in survey.verdicts.iter().filter(|verdict| verdict.state() != State::Works) {
@@ -98,14 +118,20 @@ pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a
             reported.extend(reasons.iter().map(|reason| (Some(object.clone()), *reason)));
         }
     }
+    for relay in &survey.relays {
+        for problem in &relay.problems {
+            reported.extend([&relay.owner, &problem.object].map(|object| (object.clone(), problem.reason)));
+        }
+    }
     let is_other = |it: &&Diagnostic| {
         it.severity > Severity::Info && !reported.contains(&(it.object.clone(), it.reason))
     };
     all.iter().filter(is_other).collect()
 }
 
-fn matches(problem: &Problem, hosts: &[&HostPattern], search: &Search) -> bool {
+fn matches(problem: &Problem, Reach { hosts, ports }: &Reach<'_>, search: &Search) -> bool {
     search.finds(problem.cause())
         || search.finds(&problem.message)
         || hosts.iter().any(|host| search.finds(host))
+        || ports.iter().any(|port| search.finds(port))
 }

@@ -13,12 +13,14 @@ use portcullis_snapshot::endpoint_health::{Failure, FailureKind};
 use portcullis_snapshot::hosts::{BackendProtocol, REFUSED_OBJECT, RouteAction};
 use serde::Serialize;
 
+use super::access::{Access, RuleJson};
+use super::query::Query;
 use super::{AdminState, rfc3339, to_json};
 use crate::monitor::checks::policies::denial;
 use crate::monitor::configuration::Configuration;
-use crate::monitor::hosts::{ServedHost, ServedRoute, Share, served_hosts};
+use crate::monitor::hosts::{ServedHost, ServedRoute, Share, Weight, served_hosts};
 
-pub fn hosts(state: &AdminState) -> String {
+pub fn hosts(state: &AdminState, query: &Query) -> String {
     #[derive(Serialize)]
     struct HostJson<'a> {
         host: &'a HostPattern,
@@ -26,13 +28,16 @@ pub fn hosts(state: &AdminState) -> String {
         routes: Vec<RouteJson<'a>>,
     }
     let snapshot = state.shared.load();
-    let all = served_hosts(&snapshot);
+    let mut all = served_hosts(&snapshot);
+    if let Some(search) = query.search() {
+        all.retain(|host| search.finds(&host.pattern));
+    }
     let mut unhealthy = PerBackend::new(all.iter().map(|host| host.routes.len()).sum());
     // One host at a time, because the values take more memory than their text.
     let mut json = String::from(r#"{"hosts":["#);
     for (position, host) in all.into_iter().enumerate() {
         let routes =
-            host.routes.iter().map(|route| RouteJson::new(route, &snapshot.clusters, &mut unhealthy));
+            host.routes.iter().map(|route| RouteJson::new(&host, route, &snapshot.clusters, &mut unhealthy));
         json.extend((position > 0).then_some(','));
         json += &to_json(&HostJson { host: &host.pattern, tls: host.has_tls(), routes: routes.collect() });
     }
@@ -40,7 +45,7 @@ pub fn hosts(state: &AdminState) -> String {
 }
 
 /// Lists of endpoints, which each route of a backend repeats. The routes of one response share a limit.
-struct PerBackend<T> {
+pub struct PerBackend<T> {
     known: HashMap<Arc<ClusterKey>, Rc<[T]>>,
     limit: usize,
 }
@@ -48,11 +53,11 @@ struct PerBackend<T> {
 impl<T> PerBackend<T> {
     const MAX_PER_RESPONSE: usize = 200_000;
 
-    fn new(routes: usize) -> Self {
+    pub fn new(routes: usize) -> Self {
         Self { known: HashMap::default(), limit: (Self::MAX_PER_RESPONSE / routes.max(1)).max(1) }
     }
 
-    fn of(&mut self, cluster: Option<&Arc<Cluster>>, list: impl FnOnce(&Cluster) -> Vec<T>) -> Rc<[T]> {
+    pub fn of(&mut self, cluster: Option<&Arc<Cluster>>, list: impl FnOnce(&Cluster) -> Vec<T>) -> Rc<[T]> {
         let Some(cluster) = cluster else { return Rc::default() };
         let limited = || list(cluster).into_iter().take(self.limit).collect();
         self.known.entry(cluster.key.clone()).or_insert_with(limited).clone()
@@ -73,6 +78,15 @@ struct RouteJson<'a> {
     /// This route gets a share of the requests of the one before it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     canary: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    canary_by: Vec<String>,
+    #[serde(flatten)]
+    weight: Option<Weight>,
+    /// TLS connections are relayed as bytes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    relayed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access: Option<String>,
     endpoints: usize,
     /// Endpoints that are skipped while a healthy one exists.
     unhealthy: Rc<[UnhealthyJson]>,
@@ -99,6 +113,7 @@ impl UnhealthyJson {
 
 impl<'a> RouteJson<'a> {
     fn new(
+        host: &ServedHost,
         served: &'a ServedRoute,
         clusters: &ClusterMap,
         unhealthy: &mut PerBackend<UnhealthyJson>,
@@ -123,6 +138,10 @@ impl<'a> RouteJson<'a> {
             backend: served.backend().map(ToString::to_string),
             protocol: protocol_name(route.policy.protocol),
             canary: served.share == Share::Canary,
+            canary_by: served.canary_selectors(),
+            weight: served.weight,
+            relayed: host.relays(served),
+            access: Access::of(host, served).summary(),
             endpoints: cluster.map_or(0, |cluster| cluster.endpoints.len()),
             unhealthy: unhealthy.of(cluster, |cluster| cluster.failing().map(UnhealthyJson::new).collect()),
             unavailable,
@@ -148,12 +167,13 @@ pub struct RouteDetails<'a> {
     route: RouteJson<'a>,
     path_type: &'static str,
     conditions: Vec<String>,
+    access_rules: Vec<RuleJson>,
     /// Endpoints with a problem come first.
     addresses: Rc<[Address]>,
 }
 
 #[derive(Serialize)]
-struct Address {
+pub struct Address {
     address: String,
     state: AddressState,
     #[serde(serialize_with = "rfc3339::seconds_or_null")]
@@ -179,9 +199,10 @@ impl<'a> RouteDetails<'a> {
         let (mut unhealthy, mut all) =
             (PerBackend::new(host.routes.len()), PerBackend::new(host.routes.len()));
         let details = |served: &'a ServedRoute| Self {
-            route: RouteJson::new(served, clusters, &mut unhealthy),
+            route: RouteJson::new(host, served, clusters, &mut unhealthy),
             path_type: served.path_type(),
             conditions: served.conditions().map(condition_names).unwrap_or_default(),
+            access_rules: Access::of(host, served).rules(&configuration.snapshot.settings),
             addresses: all.of(served.backend().and_then(|key| clusters.get(key)), |cluster| {
                 addresses(cluster, configuration)
             }),
@@ -203,7 +224,7 @@ pub fn condition_names(conditions: &Conditions) -> Vec<String> {
         .collect()
 }
 
-fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
+pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
     let (starting, has_lost_zone) = (cluster.starting().collect::<HashSet<_>>(), cluster.has_lost_zone());
     let used = cluster.endpoints.iter().enumerate().map(|(at, endpoint)| {
         let failure = cluster.health(at).and_then(|health| health.failure());
@@ -246,9 +267,16 @@ pub struct EndpointCounts {
 
 impl EndpointCounts {
     pub fn of(host: &ServedHost, configuration: &Configuration) -> Self {
+        let clusters = host.backends().into_iter().filter_map(|key| configuration.snapshot.clusters.get(key));
+        Self::of_clusters(clusters, configuration)
+    }
+
+    pub fn of_clusters<'a>(
+        clusters: impl Iterator<Item = &'a Arc<Cluster>>,
+        configuration: &Configuration,
+    ) -> Self {
         let mut counts = Self::default();
-        for cluster in host.backends().into_iter().filter_map(|key| configuration.snapshot.clusters.get(key))
-        {
+        for cluster in clusters {
             counts.ready += cluster.endpoints.len() - cluster.failing().count();
             counts.all += cluster.endpoints.len() + not_ready(cluster, configuration).count();
         }

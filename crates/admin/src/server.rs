@@ -21,7 +21,8 @@ use tokio::sync::{Mutex, Semaphore};
 use super::query::{Query, Rejection};
 use super::scrape::{Body, scrape, whole};
 use super::{
-    AdminState, api, changes, expiry, explain, host, metrics, overview, page, problems, routes, verdicts,
+    AdminState, api, changes, expiry, explain, host, metrics, overview, page, ports, problems, routes,
+    verdicts,
 };
 
 const CONNECTIONS: usize = 64;
@@ -38,17 +39,18 @@ type Answer = Response<Body>;
 /// The last argument is the time in Unix seconds.
 type Render = fn(&AdminState, &Query, i64) -> Result<String, Rejection>;
 
-pub(super) const API: [(&str, Render); 12] = [
+pub(super) const API: [(&str, Render); 13] = [
     ("/api/v1/overview", |state, _, now| Ok(overview::overview(state, now))),
     ("/api/v1/verdicts", verdicts::verdicts),
     ("/api/v1/host", host::host),
+    ("/api/v1/ports", ports::ports),
     ("/api/v1/problems", problems::problems),
     ("/api/v1/explain", explain::explain),
     ("/api/v1/changes", changes::changes),
     ("/api/v1/expiry", expiry::expiry),
     ("/api/v1/status", |state, _, now| Ok(api::status(state, now))),
     ("/api/v1/certificates", |state, _, _| Ok(api::certificates(state))),
-    ("/api/v1/hosts", |state, _, _| Ok(routes::hosts(state))),
+    ("/api/v1/hosts", |state, query, _| Ok(routes::hosts(state, query))),
     ("/api/v1/policies", |state, _, _| Ok(api::policies(state))),
     ("/api/v1/diagnostics", |state, _, _| Ok(api::diagnostics(state))),
 ];

@@ -7,13 +7,16 @@ use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::expires_soon;
 use serde::Serialize;
 
+use super::access::Access;
 use super::charts::rounded;
+use super::ports::{self, PortJson};
 use super::query::{Query, Rejection, Search};
 use super::{AdminState, rfc3339, routes, to_json};
 use crate::monitor::Observed;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::configuration::Configuration;
 use crate::monitor::problem::State;
+use crate::monitor::relays::Relay;
 use crate::monitor::series::{Minute, Series};
 use crate::monitor::survey::HostVerdict;
 
@@ -37,6 +40,7 @@ pub struct VerdictJson<'a> {
     #[serde(serialize_with = "rfc3339::seconds_or_null")]
     expires: Option<i64>,
     soon: bool,
+    access: Option<String>,
 }
 
 impl<'a> VerdictJson<'a> {
@@ -63,6 +67,7 @@ impl<'a> VerdictJson<'a> {
                 .collect(),
             expires: pair.map(|pair| pair.accepted_until),
             soon: pair.is_some_and(|pair| expires_soon(pair, survey.at)),
+            access: Access::summary_of_host(&verdict.host),
         }
     }
 }
@@ -94,6 +99,8 @@ pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, R
         counts: Counts,
         rows: usize,
         hosts: Vec<VerdictJson<'a>>,
+        services: Vec<PortJson<'a>>,
+        more_services: usize,
     }
     let flag = |name| query.parse(name, "true or false").map(Option::unwrap_or_default);
     let (search, cause, only_broken, groups) =
@@ -121,7 +128,12 @@ pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, R
     let rows = if groups { by_cause(found) } else { found.into_iter().map(|verdict| (verdict, 0)).collect() };
     let page = rows.iter().skip(query.parse("offset", "a number")?.unwrap_or(0)).take(query.limit()?);
     let hosts = page.map(|&(verdict, more)| VerdictJson { more, ..VerdictJson::new(verdict, &observed) });
-    Ok(to_json(&Answer { counts, rows: rows.len(), hosts: hosts.collect() }))
+    let is_listed = |relay: &Relay| {
+        (!only_broken || relay.state() != State::Works)
+            && cause.is_none_or(|cause| relay.problems.iter().any(|problem| problem.cause() == cause))
+    };
+    let (services, more_services) = ports::services(&observed.survey, query, is_listed)?;
+    Ok(to_json(&Answer { counts, rows: rows.len(), hosts: hosts.collect(), services, more_services }))
 }
 
 /// Sort key: the worst first, then the newest.

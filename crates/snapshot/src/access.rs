@@ -1,9 +1,9 @@
 //! Access control by client address.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Subnets, Ipv6Subnets};
 
 use super::policies::canonical_network;
 
@@ -28,6 +28,14 @@ impl Networks {
 
     pub fn is_empty(&self) -> bool {
         self.v4.is_empty() && self.v6.is_empty()
+    }
+
+    /// The fewest networks that cover the set, in ascending order.
+    pub fn networks(&self) -> impl Iterator<Item = IpNet> {
+        let (v4, v6) = (|number: u128| Ipv4Addr::from_bits(number as u32), Ipv6Addr::from_bits);
+        let v4 = self.v4.iter().flat_map(move |&(first, last)| Ipv4Subnets::new(v4(first), v4(last), 0));
+        let v6 = self.v6.iter().flat_map(move |&(first, last)| Ipv6Subnets::new(v6(first), v6(last), 0));
+        v4.map(IpNet::V4).chain(v6.map(IpNet::V6))
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {
@@ -78,6 +86,14 @@ impl SourceRanges {
     /// Whether the ranges name the clients that are allowed, not only those that are denied.
     pub fn has_allowlist(&self) -> bool {
         self.allowed.is_some()
+    }
+
+    pub fn allowed(&self) -> Option<&Networks> {
+        self.allowed.as_ref()
+    }
+
+    pub fn denied(&self) -> &Networks {
+        &self.denied
     }
 
     pub fn admit(&self, client: IpAddr) -> bool {

@@ -41,6 +41,11 @@ impl<T> Split<T> {
     pub fn routes(&self) -> impl Iterator<Item = &Arc<T>> {
         self.legs.iter().map(|(_, route)| route)
     }
+
+    /// In the order of [`routes`](Self::routes).
+    pub fn weights(&self) -> impl Iterator<Item = u64> {
+        self.legs.iter().scan(0, |start, (until, _)| Some(until - std::mem::replace(start, *until)))
+    }
 }
 
 /// The place of one backend in a [`Split`], for its sessions.

@@ -10,7 +10,8 @@ use std::{fs, io};
 use anyhow::Context;
 use data_encoding::HEXLOWER;
 use portcullis_base::names::HostPattern;
-use portcullis_base::names::domains::is_within;
+pub use portcullis_base::names::domains::PRIVATE_DOMAINS as DOMAINS;
+use portcullis_base::names::domains::is_private;
 use portcullis_base::{pem, state_files};
 use portcullis_certs::keys::KeyPair;
 use rcgen::{
@@ -21,19 +22,6 @@ use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
 
 pub use current::CurrentCa;
-
-/// Domains that cannot be registered.
-pub const DOMAINS: [&str; 9] = [
-    "localhost",
-    "test",
-    "local",
-    "internal",
-    "home.arpa",
-    "example",
-    "example.com",
-    "example.net",
-    "example.org",
-];
 
 const FOLDER: &str = "local-ca";
 /// Key and certificate are one file, so that two processes cannot each write a half.
@@ -60,7 +48,7 @@ pub struct LocalCa {
 /// Whether the name constraints of the root permit `host`.
 pub fn permits(host: &HostPattern) -> bool {
     let (HostPattern::Exact(name) | HostPattern::Wildcard(name)) = host else { return false };
-    DOMAINS.iter().any(|domain| is_within(name.as_str(), domain))
+    is_private(name.as_str())
 }
 
 /// Rejects a wildcard directly below a top-level domain, such as `*.localhost`.

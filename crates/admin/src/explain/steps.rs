@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use http::header::{AUTHORIZATION, COOKIE};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, COOKIE};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::Certificate;
 use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
@@ -13,23 +13,23 @@ use portcullis_snapshot::clusters::balancing::ZoneHints;
 use portcullis_snapshot::endpoint_health::FailureKind;
 use portcullis_snapshot::gateways::Listener;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
-use portcullis_snapshot::oidc::OidcLogin;
-use portcullis_snapshot::tokens::TokenAuth;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::HandshakeError;
-use portcullis_tokens::token::Audiences;
 use serde::Serialize;
 
 use super::limits;
 use super::question::Question;
+use crate::access::{describe_login, describe_token};
 use crate::monitor::checks::Checks;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::hosts::{ServedRoute, Share};
 use crate::monitor::problem::{Problem, Repair, State, date, plural};
+use crate::monitor::relays::Transport;
 use crate::monitor::survey::{HostVerdict, Survey};
 use crate::routes::condition_names;
 
 const NAMED_PATHS: usize = 10;
+const NAMED_BACKENDS: usize = 16;
 
 #[derive(Serialize)]
 pub struct Step {
@@ -134,7 +134,7 @@ impl<'a> Steps<'a> {
         }
         let shares = route.as_ref().map(|route| self.shares_of(route)).unwrap_or_default();
         match (shares.first(), outcome) {
-            (Some(first), _) => self.route(first, shares.len()),
+            (Some(first), _) => self.route(first, &shares),
             (None, Ok(_)) => self.no_route(State::Degraded),
             (None, Err(response)) if response.reason == Reason::NoRoute => self.no_route(State::Fails),
             (None, Err(_)) => {}
@@ -161,17 +161,14 @@ impl<'a> Steps<'a> {
             .collect()
     }
 
-    fn route(&mut self, served: &ServedRoute, backends: usize) {
+    fn route(&mut self, served: &ServedRoute, shares: &[&ServedRoute]) {
         let mut conditions = vec![served.path_type().to_owned()];
         conditions.extend(served.conditions().into_iter().flat_map(condition_names));
         let Route { host, path, .. } = &*served.route;
         let mut text = format!("The rule for {host}{path} ({}) matches.", conditions.join(", "));
-        match served.share {
-            _ if backends == 1 => {}
-            Share::Weighted(_) => {
-                text += &format!(" {backends} backends share its requests; this is one of them.")
-            }
-            Share::Main | Share::Canary => text += " A canary gets some of its requests.",
+        if shares.len() > 1 {
+            let named: Vec<_> = shares.iter().take(NAMED_BACKENDS).map(|it| describe_share(it)).collect();
+            text += &format!(" It sends {}. The next steps follow one backend.", named.join(", "));
         }
         self.add_about(Stage::Route, text, Some(served.owner().to_string()));
     }
@@ -237,6 +234,11 @@ impl<'a> Steps<'a> {
         forwarding: &Forwarding,
     ) -> Option<StatusCode> {
         let request = &self.question.request;
+        if let Some(status) =
+            route.filter(|_| forwarding.target.is_some()).and_then(|it| self.body(&it.policy))
+        {
+            return Some(status);
+        }
         let challenge = route.and_then(|route| self.access(route, forwarding.authenticates));
         shares.iter().take(1).for_each(|served| self.rate_limits(served));
         let outage =
@@ -258,7 +260,7 @@ impl<'a> Steps<'a> {
         if let Some(target) = forwarding.target.as_ref().filter(|target| *target != request.uri()) {
             self.add(Stage::Rewrite, State::Works, format!("The backend gets {target}"));
         }
-        let failure = self.backend(&forwarding.cluster, shares);
+        let failure = self.backend(forwarding, shares);
         let (state, status, text) = match failure {
             _ if challenge.is_some() => {
                 let text = format!("401 Unauthorized. {}", challenge.unwrap_or_default());
@@ -267,16 +269,34 @@ impl<'a> Steps<'a> {
             Some(_) if forwarding.target.is_none() => {
                 (State::Fails, None, "The gateway closes the connection.".into())
             }
-            Some(status) => (State::Fails, failure, format!("{status}.")),
+            Some(status) => (State::Fails, failure, format!("{status}, until the backend is repaired.")),
             None if self.list.first().is_some_and(|tls| tls.state == State::Fails) => (
                 State::Degraded,
                 None,
-                "An endpoint responds only to clients that ignore the certificate.".into(),
+                "Only clients that ignore the certificate get as far as an endpoint.".into(),
             ),
-            None => (State::Works, None, "An endpoint responds.".into()),
+            None => (State::Works, None, describe_forwarding(route, forwarding)),
         };
         self.add(Stage::Response, state, text);
         status
+    }
+
+    /// Returns the status if the request states a length above the limit.
+    fn body(&mut self, policy: &RoutePolicy) -> Option<StatusCode> {
+        let (limit, request) = (policy.max_body?, &self.question.request);
+        let length =
+            request.headers().get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
+        let text = format!("A body above {} gets 413 (proxy-body-size).", plural(limit as usize, "byte"));
+        if length.is_none_or(|length| length <= limit) {
+            if !request.method().is_safe() {
+                self.add(Stage::Access, State::Works, text);
+            }
+            return None;
+        }
+        self.add(Stage::Access, State::Fails, text);
+        let (reason, status) = (Reason::BodyTooLarge, Reason::BodyTooLarge.status());
+        self.local_response(&[], &LocalResponse { status, reason, location: None });
+        Some(status)
     }
 
     /// Returns why the response is 401, if the request lacks credentials that it needs.
@@ -287,6 +307,8 @@ impl<'a> Steps<'a> {
         let token = policy.token.as_deref().filter(|_| authenticates);
         let login = policy.oidc.as_deref().filter(|_| authenticates);
         for (applies, text) in [
+            (authenticates && policy.either_suffices, "One way to authenticate is enough (satisfy: any)."),
+            (policy.sources.is_some() && !is_listed, &*format!("The address {client} alone is not allowed.")),
             (is_listed, &*format!("The address {client} is allowed.")),
             (policy.limits.is_some(), "The client must be within its rate and connection limits."),
             (token.is_some(), &token.map(describe_token).unwrap_or_default()),
@@ -363,7 +385,8 @@ impl<'a> Steps<'a> {
     }
 
     /// Returns the status if no endpoint would get the request.
-    fn backend(&mut self, cluster: &Cluster, shares: &[&ServedRoute]) -> Option<StatusCode> {
+    fn backend(&mut self, forwarding: &Forwarding, shares: &[&ServedRoute]) -> Option<StatusCode> {
+        let cluster = &*forwarding.cluster;
         for served in shares {
             let problem = self.checks.route(served);
             if served.backend() != Some(&cluster.key) {
@@ -381,7 +404,7 @@ impl<'a> Steps<'a> {
         if is_denied {
             return Some(StatusCode::FORBIDDEN);
         }
-        let problem = self.checks.unhealthy(cluster);
+        let problem = self.checks.unhealthy(cluster, forwarding.target.is_none().then_some(Transport::Tcp));
         let ready = format!("The backend has {}.", plural(cluster.endpoints.len(), "ready endpoint"));
         let ready = problem.is_none().then_some(ready);
         self.add_problem(Stage::Backend, problem);
@@ -411,6 +434,28 @@ impl<'a> Steps<'a> {
     }
 }
 
+fn describe_share(served: &ServedRoute) -> String {
+    let backend = served.backend().map_or("no backend".into(), ToString::to_string);
+    let weight = served.weight.map(|weight| weight.to_string()).unwrap_or_default();
+    match (served.share, served.canary_selectors().join(" or ")) {
+        (Share::Canary, selectors) if selectors.is_empty() => format!("{weight} to the canary {backend}"),
+        (Share::Canary, selectors) => format!("{weight} to the canary {backend}, unless {selectors} decides"),
+        _ => format!("{weight} to {backend}"),
+    }
+}
+
+/// A dry run cannot tell whether credentials are accepted, or what the endpoint does.
+fn describe_forwarding(route: Option<&Route>, forwarding: &Forwarding) -> String {
+    let is_checked =
+        forwarding.authenticates || route.is_some_and(|route| route.policy.auth_filters.is_some());
+    let step = match forwarding.target {
+        None => "The gateway relays the connection",
+        Some(_) if is_checked => "If the client is accepted, the gateway forwards the request",
+        Some(_) => "The gateway forwards the request",
+    };
+    format!("{step} to an endpoint. Whether that responds was not tested.")
+}
+
 fn describe_zones(cluster: &Cluster) -> Option<String> {
     let ignored = |why: &str| format!("Zone hints are ignored: {why}.");
     Some(match cluster.balancing.hints.as_ref()? {
@@ -432,20 +477,4 @@ fn describe_slow_start(cluster: &Cluster) -> Option<String> {
     Some(format!(
         "New endpoints reach their full share of requests in {seconds} s. In slow start: {starting}."
     ))
-}
-
-fn describe_login(login: &OidcLogin) -> String {
-    let rules: Vec<_> = login.conditions.iter().map(ToString::to_string).collect();
-    format!("A login at {} is required, by a user with {}.", login.client.provider.issuer, rules.join(", "))
-}
-
-fn describe_token(auth: &TokenAuth) -> String {
-    let audience = match &auth.audiences {
-        Audiences::Any => "any audience".into(),
-        Audiences::OneOf(audiences) => format!("the audience {}", audiences.join(" or ")),
-    };
-    let rules: Vec<_> = auth.required.0.iter().map(ToString::to_string).collect();
-    let claims =
-        if rules.is_empty() { String::new() } else { format!(", with the claims {}", rules.join(", ")) };
-    format!("A valid token of {} for {audience} is required{claims}.", auth.provider.issuer)
 }

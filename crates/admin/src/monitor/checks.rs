@@ -5,12 +5,13 @@ pub mod certificates;
 mod limits;
 pub mod policies;
 mod providers;
+mod relays;
 mod traffic;
 
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::hosts::{REFUSED_OBJECT, RouteAction};
@@ -19,6 +20,8 @@ use super::configuration::Configuration;
 use super::hosts::{ServedHost, ServedRoute, Share};
 use super::problem::{Problem, State, sentence};
 use super::repairs::Repairs;
+
+const CLOSED_CONNECTION: &str = "Closed connection";
 
 pub struct Checks<'a> {
     configuration: &'a Configuration,
@@ -49,10 +52,14 @@ impl<'a> Checks<'a> {
                 }
             }
             let found: Vec<_> = shares.iter().filter_map(|it| Some((it.share, self.route(it)?))).collect();
+            let is_relayed = shares.iter().any(|served| host.relays(served));
             let failing = found.iter().filter(|(_, problem)| problem.state == State::Fails).count();
             problems.extend(found.into_iter().map(|(share, problem)| match share {
                 Share::Canary | Share::Weighted(_) if failing < shares.len() => {
                     Problem { state: State::Degraded, symptom: "Backend lost", ..problem }
+                }
+                _ if problem.state == State::Fails && is_relayed => {
+                    Problem { symptom: CLOSED_CONNECTION, ..problem }
                 }
                 _ => problem,
             }));
@@ -63,9 +70,9 @@ impl<'a> Checks<'a> {
     pub fn route(&mut self, served: &ServedRoute) -> Option<Problem> {
         match &served.route.action {
             RouteAction::Forward(key) => self.auth_services(served).or_else(|| self.backend(served, key)),
-            RouteAction::Refuse(annotation) => Some(self.closed(served, annotation)),
-            RouteAction::Fail => Some(self.without_backend(served, "500 response")),
-            RouteAction::NotFound => Some(self.without_backend(served, "404 response")),
+            RouteAction::Refuse(annotation) => Some(self.closed(&served.owner(), annotation)),
+            RouteAction::Fail => Some(self.without_backend(&served.owner(), "500 response")),
+            RouteAction::NotFound => Some(self.without_backend(&served.owner(), "404 response")),
             RouteAction::Redirect(_) | RouteAction::Split(_) => None,
         }
     }
@@ -88,9 +95,11 @@ impl<'a> Checks<'a> {
     /// Problems of all routes of a host.
     pub fn host(&self, host: &ServedHost) -> Option<Problem> {
         let (configuration, route) = (self.configuration, host.routes.first()?);
-        let passthrough = host.ingress.as_ref().and_then(|rules| rules.passthrough.as_ref());
-        if let Some(annotation) = passthrough.and_then(|passthrough| passthrough.closed_by) {
-            return Some(Problem { symptom: "Closed connection", ..self.closed(route, annotation) });
+        if let Some((route, annotation)) =
+            host.passthrough.as_ref().and_then(|it| Some((&it.route, it.closed_by?)))
+        {
+            let owner = ObjectRef::new(route.kind, &route.ingress);
+            return Some(Problem { symptom: CLOSED_CONNECTION, ..self.closed(&owner, annotation) });
         }
         let auth = host.client_auth.as_ref()?;
         let listeners = host.tls_listeners.iter().filter_map(|it| configuration.inventory.listener(&it.id));
@@ -102,41 +111,41 @@ impl<'a> Checks<'a> {
         });
         let fallback = ("ClientCaMissing", "Client certificates cannot be verified.".into());
         let action = "Provide a valid CA for client certificates, or correct the reference to it";
-        let problem = || self.of_object(route, "Rejected clients", error, fallback, action);
+        let problem = || self.of_object(&route.owner(), "Rejected clients", error, fallback, action);
         match auth.check() {
             None => Some(problem()),
             Some(_) => error.map(|_| Problem { state: State::Degraded, ..problem() }),
         }
     }
 
-    fn closed(&self, route: &ServedRoute, annotation: &str) -> Problem {
+    fn closed(&self, owner: &ObjectRef, annotation: &str) -> Problem {
         if annotation == REFUSED_OBJECT {
-            let error = self.configuration.about(&route.owner()).find(|it| is_error(it));
+            let error = self.configuration.about(owner).find(|it| is_error(it));
             let fallback = ("RouteClosed", "The route is closed, because its object is refused.".into());
-            return self.of_object(route, "503 response", error, fallback, "Correct the refused object");
+            return self.of_object(owner, "503 response", error, fallback, "Correct the refused object");
         }
-        let error = self.configuration.about(&route.owner()).find(|it| it.field.contains(annotation));
+        let error = self.configuration.about(owner).find(|it| it.field.contains(annotation));
         let message = format!("The route is closed, because {annotation} is invalid or not supported.");
         let action = format!("Correct or remove {annotation}");
-        self.of_object(route, "503 response", error, ("RouteClosed", message), &action)
+        self.of_object(owner, "503 response", error, ("RouteClosed", message), &action)
     }
 
-    fn without_backend(&self, route: &ServedRoute, symptom: &'static str) -> Problem {
-        let error = self.configuration.about(&route.owner()).find(|it| is_error(it));
+    fn without_backend(&self, owner: &ObjectRef, symptom: &'static str) -> Problem {
+        let error = self.configuration.about(owner).find(|it| is_error(it));
         let fallback = ("InvalidBackend", "A rule has no valid backend.".into());
-        self.of_object(route, symptom, error, fallback, "Correct the backend")
+        self.of_object(owner, symptom, error, fallback, "Correct the backend")
     }
 
     /// A failure with the reason and message of `diagnostic`, or else of `fallback`.
     fn of_object(
         &self,
-        route: &ServedRoute,
+        owner: &ObjectRef,
         symptom: &'static str,
         diagnostic: Option<&Diagnostic>,
         fallback: (&'static str, String),
         action: &str,
     ) -> Problem {
-        let object = diagnostic.and_then(|it| it.object.clone()).unwrap_or_else(|| route.owner());
+        let object = diagnostic.and_then(|it| it.object.clone()).unwrap_or_else(|| owner.clone());
         let (reason, message) = diagnostic.map_or(fallback, |it| (it.reason, sentence(&it.message)));
         Problem {
             state: State::Fails,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef};
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
 use portcullis_compile::report::Report;
 use portcullis_proxy::exchange::providers::Providers;
 use portcullis_proxy::limit_sharing::SharingStatus;
@@ -53,5 +53,10 @@ impl Configuration {
     /// The most severe first. Checks search them for each route, so their number is limited.
     pub fn about<'a>(&'a self, object: &ObjectRef) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
         self.diagnostics.about(object).take(MAX_SEARCHED)
+    }
+
+    pub fn listener_error(&self, id: &str) -> Option<&Diagnostic> {
+        let source = self.inventory.listener(id)?;
+        self.about(&source.owner).find(|it| it.field == source.field && it.severity == Severity::Error)
     }
 }

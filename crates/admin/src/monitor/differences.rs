@@ -12,6 +12,7 @@ use portcullis_snapshot::hosts::{RouteAction, RoutePolicy};
 use super::changes::{Change, ChangeKind};
 use super::hosts::{ServedRoute, positions};
 use super::problem::{State, date, plural};
+use super::relays::Relay;
 use super::survey::{HostVerdict, Survey};
 
 /// Further changes of one kind in one survey are only counted.
@@ -61,7 +62,29 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
     for old in before.verdicts.iter().filter(|old| later(&old.host.pattern).is_none()) {
         differences.routes(&old.host.pattern, &old.host.routes, &[]);
     }
-    differences.into_changes()
+    let mut changes = differences.into_changes();
+    changes.extend(after.relays.iter().filter_map(|new| of_relay(before, new, after.at)).take(MAX_AT_ONCE));
+    changes
+}
+
+fn of_relay(before: &Survey, new: &Relay, at: i64) -> Option<Change> {
+    let position = before.relays.binary_search_by_key(&new.port, |old| old.port).ok();
+    let old = position.and_then(|position| before.relays.get(position));
+    let text = match new.state() {
+        state if state == old.map_or(State::Works, Relay::state) => return None,
+        State::Fails => "Port fails",
+        State::Degraded => "Port degraded",
+        State::Works => "Port works again",
+    };
+    Some(Change {
+        at,
+        kind: ChangeKind::State,
+        text: text.into(),
+        object: new.port.to_string(),
+        detail: new.problems.first().map_or("", |problem| problem.symptom).into(),
+        effect: Some(new.state()),
+        ..Change::default()
+    })
 }
 
 impl<'a> Differences<'a> {
@@ -106,7 +129,8 @@ impl<'a> Differences<'a> {
     }
 
     fn routes(&mut self, host: &'a HostPattern, old: &[ServedRoute], new: &[ServedRoute]) {
-        if old.iter().map(|it| Arc::as_ptr(&it.route)).eq(new.iter().map(|it| Arc::as_ptr(&it.route))) {
+        let identity = |it: &ServedRoute| (Arc::as_ptr(&it.route), it.weight);
+        if old.iter().map(identity).eq(new.iter().map(identity)) {
             return;
         }
         // A changed default alters the options of all routes, and is listed as a setting.
@@ -122,6 +146,10 @@ impl<'a> Differences<'a> {
                 None => add("Route added", route, ""),
                 Some(old) if destination(old) != destination(route) => {
                     add("Route changed", route, &format!(", was {}", destination(old)));
+                }
+                Some(old) if old.weight != route.weight => {
+                    let share = |it: &ServedRoute| it.weight.map_or("100%".into(), |it| it.to_string());
+                    add("Route changed", route, &format!(" gets {}, was {}", share(route), share(old)));
                 }
                 Some(old) if has_same_defaults && !has_same_options(old, route, &mut equal) => {
                     add("Route changed", route, " has new options");

@@ -30,6 +30,10 @@ impl RecentErrors {
         self.0.get(host).map_or(&[], Vec::as_slice)
     }
 
+    pub fn all(&self) -> impl Iterator<Item = (&HostPattern, &ErrorCount)> {
+        self.0.iter().flat_map(|(host, errors)| errors.iter().map(move |error| (host, error)))
+    }
+
     pub fn add(&mut self, errors: impl IntoIterator<Item = ((HostPattern, HostError), u64)>, now: i64) {
         for ((host, mut error), count) in errors {
             let network = error.network.take();

@@ -1,21 +1,24 @@
 //! Hosts of Ingresses and of the Gateway API in one form: a name with a flat list of routes.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::hash::Hash;
 use std::iter::{once, successors};
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::client_auth::ClientAuth;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::conditions::Conditions;
 use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey};
-use portcullis_snapshot::hosts::{Host, Route, RouteAction};
+use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction};
 use portcullis_snapshot::paths::PathMatch;
 use portcullis_telemetry::route_stats::Counters;
+use serde::Serialize;
 
 use super::affected::Affected;
 
@@ -24,10 +27,16 @@ pub struct ServedHost {
     pub pattern: HostPattern,
     /// The rules of Ingresses, unless a Gateway serves the host in their place.
     pub ingress: Option<Arc<Host>>,
+    /// Listeners of Gateways that serve the host over plain HTTP.
+    pub plain_listeners: Vec<Arc<Listener>>,
     /// Listeners of Gateways that serve the host over TLS.
     pub tls_listeners: Vec<Arc<Listener>>,
     /// If listeners differ, one that rejects all clients takes precedence.
     pub client_auth: Option<Arc<ClientAuth>>,
+    /// Set if TLS connections are relayed as bytes. If listeners differ, one that is closed takes precedence.
+    pub passthrough: Option<Arc<Passthrough>>,
+    /// A `server-snippet` does more than set header fields.
+    pub has_snippet: bool,
     pub routes: Vec<ServedRoute>,
 }
 
@@ -39,6 +48,8 @@ pub struct ServedRoute {
     pub rule: Arc<Route>,
     pub path_match: PathMatch,
     pub share: Share,
+    /// `None` for the only backend of a rule.
+    pub weight: Option<Weight>,
     /// `rule` and `route` on other listeners.
     copies: Vec<[Arc<Route>; 2]>,
 }
@@ -50,6 +61,22 @@ pub enum Share {
     Canary,
     /// With its position among the backends.
     Weighted(usize),
+}
+
+/// A backend gets `weight` of `total_weight` requests.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Weight {
+    weight: u64,
+    total_weight: u64,
+}
+
+impl fmt::Display for Weight {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.weight as f64 * 1000.0 / self.total_weight.max(1) as f64).round() / 10.0 {
+            percent if percent < 0.1 && self.weight > 0 => f.write_str("<0.1%"),
+            percent => write!(f, "{percent}%"),
+        }
+    }
 }
 
 /// Sorted by pattern. Without the hosts of a large refused Ingress, for which its diagnostic stands.
@@ -78,13 +105,16 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
         for listener in site.listeners.values() {
             for host in listener.hosts.values().filter(|host| wanted.contains(&host.pattern)) {
                 let served = all.entry(&host.pattern);
-                served.tls_listeners.extend(site.is_tls.then(|| listener.clone()));
+                let listeners =
+                    if site.is_tls { &mut served.tls_listeners } else { &mut served.plain_listeners };
+                listeners.push(listener.clone());
                 served.add_host(host);
             }
             if matches!(listener.mode, ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate) {
                 for backend in listener.backends.values().filter(|it| wanted.contains(&it.route.host)) {
                     let served = all.entry(&backend.route.host);
                     served.tls_listeners.push(listener.clone());
+                    served.add_passthrough(Some(backend));
                     served.add(once((PathMatch::Prefix, &backend.route)));
                 }
             }
@@ -124,37 +154,76 @@ pub fn rules_of(host: &Host) -> impl Iterator<Item = (PathMatch, &Arc<Route>)> {
     })
 }
 
-fn shares_of(rule: &Arc<Route>) -> Vec<(Share, &Arc<Route>)> {
+/// The rule with each of its backends.
+pub(super) fn shares_of(path_match: PathMatch, rule: &Arc<Route>) -> Vec<ServedRoute> {
+    let served = |share, route: &Arc<Route>, weight: Option<(u64, u64)>| ServedRoute {
+        route: route.clone(),
+        rule: rule.clone(),
+        path_match,
+        share,
+        weight: weight.map(|(weight, total_weight)| Weight { weight, total_weight }),
+        copies: Vec::new(),
+    };
     match (&rule.action, &rule.canary) {
-        (RouteAction::Split(split), _) => (0..).map(Share::Weighted).zip(split.routes()).collect(),
-        (_, Some(canary)) => vec![(Share::Main, rule), (Share::Canary, &canary.route)],
-        (_, None) => vec![(Share::Main, rule)],
+        (RouteAction::Split(split), _) => {
+            let (total, legs) =
+                (split.weights().sum::<u64>(), split.routes().zip(split.weights()).enumerate());
+            legs.map(|(at, (route, weight))| served(Share::Weighted(at), route, Some((weight, total))))
+                .collect()
+        }
+        (_, Some(canary)) => {
+            let total = u64::from(canary.rules.total.max(1));
+            let weight = u64::from(canary.rules.weight).min(total);
+            vec![
+                served(Share::Main, rule, Some((total - weight, total))),
+                served(Share::Canary, &canary.route, Some((weight, total))),
+            ]
+        }
+        (_, None) => vec![served(Share::Main, rule, None)],
     }
 }
 
 impl ServedHost {
     fn new(pattern: &HostPattern) -> Self {
         let (pattern, routes) = (pattern.clone(), Vec::with_capacity(1));
-        Self { pattern, ingress: None, tls_listeners: Vec::new(), client_auth: None, routes }
+        Self {
+            pattern,
+            ingress: None,
+            plain_listeners: Vec::new(),
+            tls_listeners: Vec::new(),
+            client_auth: None,
+            passthrough: None,
+            has_snippet: false,
+            routes,
+        }
     }
 
     fn add_host(&mut self, host: &Host) {
         let both = self.client_auth.iter().chain(&host.client_auth);
         self.client_auth = both.min_by_key(|auth| auth.check().is_some()).cloned();
+        self.has_snippet |= host.snippet.as_ref().is_some_and(|snippet| !snippet.is_passive());
+        self.add_passthrough(host.passthrough.as_ref());
         self.add(rules_of(host));
+    }
+
+    fn add_passthrough(&mut self, added: Option<&Arc<Passthrough>>) {
+        self.passthrough =
+            self.passthrough.iter().chain(added).min_by_key(|it| it.closed_by.is_none()).cloned();
+    }
+
+    pub fn listeners(&self) -> impl Iterator<Item = &Arc<Listener>> {
+        self.plain_listeners.iter().chain(&self.tls_listeners)
+    }
+
+    /// Whether the gateway relays TLS connections to the backend of `served`, without reading requests.
+    pub fn relays(&self, served: &ServedRoute) -> bool {
+        served.route.kind == Kind::TlsRoute
+            || self.passthrough.as_ref().is_some_and(|it| Arc::ptr_eq(&it.route, &served.rule))
     }
 
     /// A rule that another listener has contributed is listed once.
     fn add<'a>(&mut self, rules: impl Iterator<Item = (PathMatch, &'a Arc<Route>)>) {
-        let shares = rules.flat_map(|(path_match, rule)| {
-            shares_of(rule).into_iter().map(move |(share, route)| ServedRoute {
-                route: route.clone(),
-                rule: rule.clone(),
-                path_match,
-                share,
-                copies: Vec::new(),
-            })
-        });
+        let shares = rules.flat_map(|(path_match, rule)| shares_of(path_match, rule));
         if self.routes.is_empty() {
             return self.routes.extend(shares);
         }
@@ -199,6 +268,15 @@ impl ServedRoute {
 
     pub fn conditions(&self) -> Option<&Conditions> {
         self.rule.conditional.as_ref().map(|conditional| &conditional.conditions)
+    }
+
+    /// What selects a canary regardless of its weight. Without values, which some users treat as passwords.
+    pub fn canary_selectors(&self) -> Vec<String> {
+        let Some(canary) = self.rule.canary.as_ref().filter(|_| self.share == Share::Canary) else {
+            return Vec::new();
+        };
+        let header = canary.rules.header.iter().map(|rule| format!("header {}", Short(rule.name.as_str())));
+        header.chain(canary.rules.cookie.iter().map(|name| format!("cookie {}", Short(name)))).collect()
     }
 
     pub fn path_type(&self) -> &'static str {

@@ -29,6 +29,7 @@ pub struct Inventory {
 pub struct ListenerSource {
     pub owner: ObjectRef,
     pub field: String,
+    pub host: HostPattern,
     pub secret: Option<ObjectName>,
 }
 
@@ -67,6 +68,7 @@ impl Inventory {
                 let source = ListenerSource {
                     owner: ObjectRef::new(kind, &metadata.name),
                     field: format!("spec.listeners[{index}]"),
+                    host: listener.host.clone(),
                     secret: listener
                         .tls
                         .as_ref()

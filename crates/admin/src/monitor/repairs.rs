@@ -1,67 +1,34 @@
-//! Next steps for problems: `kubectl` commands in a cluster, manifests and commands for a folder.
+//! Next steps for problems, which depend on how the gateway was started: `kubectl` commands in a cluster, manifests and
+//! commands for a folder, arguments for `portcullis proxy`.
 //!
 //! Operators paste these texts into a shell, and names come from other users' objects, so each one is quoted.
 
+mod certificates;
+mod mode;
+#[cfg(test)]
+mod tests;
+
 use std::borrow::Cow;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
-use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::Endpoint;
 
+use self::mode::Mode;
 use super::configuration::Configuration;
 use super::problem::Repair;
+use super::relays::Transport;
+
+/// The most severe diagnostics, among which the file of a setting is searched.
+const MAX_SEARCHED: usize = 200;
 
 #[derive(Clone, Copy)]
 pub struct Repairs<'a>(pub &'a Configuration);
 
-impl Repairs<'_> {
-    pub fn certificate(self, secret: &ObjectName) -> Repair {
-        // Certificates of ACME and the local CA have no real Secret.
-        if secret.namespace.is_empty() {
-            return Repair {
-                text: "The gateway renews this certificate itself. For errors of its issuer".into(),
-                code: "portcullis problems".into(),
-            };
-        }
-        let text = format!("Put a valid certificate and its key into Secret {secret}");
-        let (namespace, name) = (quote(&secret.namespace), quote(&secret.name));
-        if self.is_cluster() {
-            let code = format!(
-                "kubectl -n {namespace} create secret tls {name} --cert=tls.crt --key=tls.key \\\n  \
-                 --dry-run=client -o yaml | kubectl apply -f -"
-            );
-            return Repair { text, code };
-        }
-        let object = ObjectRef::new(Kind::Secret, secret);
-        if self.file_of(&object).is_some() {
-            return self.edit(&object, "Replace the certificate and key");
-        }
-        let code = format!(
-            "apiVersion: v1\nkind: Secret\nmetadata: {{ name: {name}, namespace: {namespace} }}\n\
-             type: kubernetes.io/tls\ndata:\n  tls.crt: # base64 -w0 tls.crt\n  tls.key: # base64 -w0 tls.key"
-        );
-        Repair { text, code }
-    }
-
-    pub fn renewal(self, secret: &ObjectName) -> Repair {
-        let Repair { text, code } = self.certificate(secret);
-        Repair {
-            text: format!(
-                "Force a renewal in the ACME client that issued it, such as cert-manager or certbot. {text}"
-            ),
-            code,
-        }
-    }
-
-    pub fn tls_entry(self, host: &HostPattern) -> Repair {
-        Repair {
-            text: "Name a Secret with a certificate for this host in its Ingress".into(),
-            code: format!("spec:\n  tls:\n  - hosts: [\"{host}\"]\n    secretName: SECRET"),
-        }
-    }
-
+impl<'a> Repairs<'a> {
     pub fn endpoints(self, service: &ObjectName) -> Repair {
         let (namespace, name) = (quote(&service.namespace), quote(&service.name));
         if self.is_cluster() {
@@ -81,24 +48,39 @@ impl Repairs<'_> {
         }
     }
 
-    pub fn backend(self, service: &ObjectName, endpoint: &Endpoint) -> Repair {
-        let code = match endpoint {
-            Endpoint::Address(address) if self.is_cluster() => {
+    /// `relayed` is `None` for HTTP.
+    pub fn backend(self, service: &ObjectName, endpoint: &Endpoint, relayed: Option<Transport>) -> Repair {
+        let address = endpoint.to_string();
+        let code = match (endpoint, relayed.zip(address.rsplit_once(':'))) {
+            (Endpoint::Address(address), _) if self.is_cluster() => {
                 let (namespace, ip) = (quote(&service.namespace), address.ip());
                 format!("kubectl -n {namespace} get pods -o wide --field-selector status.podIP={ip}")
             }
+            (_, Some((transport, (host, port)))) => {
+                let flags = if transport == Transport::Udp { "-vzu" } else { "-vz" };
+                format!("nc {flags} -- {} {}", quote(host.trim_matches(['[', ']'])), quote(port))
+            }
             _ => format!("curl --verbose {}", quote(&format!("http://{endpoint}/"))),
         };
-        Repair { text: format!("Start the backend at {endpoint}, or correct its port. To check it"), code }
+        let place = if self.mode() == Mode::Proxy { "the target of portcullis proxy" } else { "its port" };
+        Repair { text: format!("Start the backend at {endpoint}, or correct {place}. To check it"), code }
     }
 
     pub fn ejected(self, service: &ObjectName, endpoint: &Endpoint) -> Repair {
         let text = format!("Read the log of the backend at {endpoint}, or restart it. To check it");
-        Repair { text, ..self.backend(service, endpoint) }
+        Repair { text, ..self.backend(service, endpoint, None) }
     }
 
     /// `action` is the start of a sentence, such as `Correct the backend`.
     pub fn edit(self, object: &ObjectRef, action: &str) -> Repair {
+        if self.mode() == Mode::Proxy {
+            return Repair {
+                text: format!(
+                    "{action} in the arguments of portcullis proxy. For more options, save its manifests and edit them"
+                ),
+                code: "portcullis proxy HOST TARGET --save site.yaml".into(),
+            };
+        }
         let (namespace, name) = (quote(&object.namespace), quote(&object.name));
         let code = if self.is_cluster() {
             format!("kubectl -n {namespace} edit {} {name}", object.kind.as_str().to_lowercase())
@@ -120,10 +102,25 @@ impl Repairs<'_> {
     }
 
     pub fn setting(self, key: &str) -> Repair {
-        Repair {
-            text: format!("Correct or remove the setting {key}. For details"),
-            code: "portcullis problems".into(),
-        }
+        self.in_settings(&format!("Correct or remove the setting {key}"), key)
+    }
+
+    /// `action` is a sentence about the setting `key`, without its full stop.
+    pub fn in_settings(self, action: &str, key: &str) -> Repair {
+        let about_key = self.0.diagnostics.iter().take(MAX_SEARCHED).filter(|it| it.field == key);
+        let file = about_key.filter_map(|it| it.file.as_ref()).next();
+        let code = match (self.settings().configmap.as_ref().filter(|_| self.is_cluster()), file) {
+            (Some(name), _) => {
+                format!("kubectl -n {} edit configmap {}", quote(&name.namespace), quote(&name.name))
+            }
+            (None, Some(file)) => format!("${{EDITOR:-vi}} {}", quote(&file.to_string_lossy())),
+            (None, None) => {
+                let text =
+                    format!("{action}, in the settings file, the flags or the environment. For details");
+                return Repair { text, code: self.command("problems") };
+            }
+        };
+        Repair { text: action.into(), code }
     }
 
     pub fn responses(self, host: &HostPattern, service: Option<&ObjectName>) -> Repair {
@@ -138,23 +135,34 @@ impl Repairs<'_> {
             },
             None => Repair {
                 text: "Read the log of the backend. To see where requests go".into(),
-                code: format!("portcullis explain {}", quote(&example_name(host))),
+                code: self.command(&format!("explain {}", quote(&example_name(host)))),
             },
         }
     }
 
-    pub fn handshakes(self, host: &HostPattern) -> Repair {
-        Repair {
-            text: "Check that the chain is complete and that clients trust its CA".into(),
-            code: format!(
-                "openssl s_client -connect {}:443 -showcerts </dev/null",
-                quote(&example_name(host))
-            ),
-        }
+    fn settings(self) -> &'a Settings {
+        &self.0.snapshot.settings
+    }
+
+    fn mode(self) -> Mode {
+        Mode::of(self.settings())
     }
 
     fn is_cluster(self) -> bool {
-        self.0.snapshot.settings.source.capabilities().api_server
+        self.mode() == Mode::Cluster
+    }
+
+    /// A command that reads the admin port of this gateway.
+    fn command(self, words: &str) -> String {
+        let admin = reachable(self.settings().admin_bind_address, self.settings().admin_port);
+        if self.is_cluster() {
+            let port = admin.port();
+            format!("kubectl -n NAMESPACE port-forward POD 10254:{port} &\nportcullis {words}")
+        } else if admin == SocketAddr::from((Ipv4Addr::LOCALHOST, 10254)) {
+            format!("portcullis {words}")
+        } else {
+            format!("portcullis {words} --admin {}", quote(&admin.to_string()))
+        }
     }
 
     /// Known for objects with a diagnostic.
@@ -163,11 +171,19 @@ impl Repairs<'_> {
     }
 
     fn find_in_manifests(self, text: &str) -> String {
-        let folders =
-            self.0.snapshot.settings.manifests.iter().filter_map(|folder| std::path::absolute(folder).ok());
-        let folders: Vec<_> = folders.map(|folder| quote(&folder.to_string_lossy()).into_owned()).collect();
-        format!("grep -RnF -e {} {}", quote(text), folders.join(" "))
+        format!("grep -RnF -e {} {}", quote(text), self.folders())
     }
+
+    fn folders(self) -> String {
+        let folders = self.settings().manifests.iter().filter_map(|folder| std::path::absolute(folder).ok());
+        let folders: Vec<_> = folders.map(|folder| quote(&folder.to_string_lossy()).into_owned()).collect();
+        folders.join(" ")
+    }
+}
+
+/// Where a client on this machine reaches a port that is bound to `address`.
+fn reachable(address: IpAddr, port: u16) -> SocketAddr {
+    SocketAddr::new(if address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address }, port)
 }
 
 fn example_name(host: &HostPattern) -> String {
@@ -181,16 +197,4 @@ fn quote(text: &str) -> Cow<'_, str> {
         return text.into();
     }
     format!("'{}'", text.replace(char::is_control, "?").replace('\'', r"'\''")).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_is_one_word_for_the_shell() {
-        assert_eq!(quote("shop-tls"), "shop-tls");
-        assert_eq!(quote("a b; $(c)\n'd"), r"'a b; $(c)?'\''d'");
-        assert_eq!(quote(""), "''");
-    }
 }

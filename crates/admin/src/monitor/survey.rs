@@ -17,6 +17,7 @@ use super::configuration::Configuration;
 use super::history::History;
 use super::hosts::{ServedHost, ServedRoute, served_hosts_among};
 use super::problem::{Problem, State};
+use super::relays::{Relay, relays};
 use super::series::STEP;
 
 /// When each current cause was first seen with its current effect, in Unix seconds.
@@ -31,6 +32,8 @@ pub struct Survey {
     pub configuration: Arc<Configuration>,
     /// Sorted by host.
     pub verdicts: Vec<HostVerdict>,
+    /// Sorted by port. Only checked together with all hosts.
+    pub relays: Vec<Relay>,
     /// Only some hosts were checked at this time and with this configuration.
     pub(super) is_partial: bool,
 }
@@ -48,7 +51,7 @@ pub struct HostVerdict {
 
 impl Survey {
     pub fn empty(configuration: Arc<Configuration>) -> Self {
-        Self { at: 0, configuration, verdicts: Vec::new(), is_partial: false }
+        Self { at: 0, configuration, verdicts: Vec::new(), relays: Vec::new(), is_partial: false }
     }
 
     pub(super) fn is_complete_for(&self, configuration: &Arc<Configuration>) -> bool {
@@ -62,7 +65,8 @@ impl Survey {
             // Copied, because removing them would move all later ones.
             Affected::Hosts(hosts) => hosts.iter().filter_map(|host| self.find(host)).cloned().collect(),
         };
-        Self { verdicts, configuration: self.configuration.clone(), ..*self }
+        let relays = if *hosts == Affected::All { mem::take(&mut self.relays) } else { Vec::new() };
+        Self { verdicts, relays, configuration: self.configuration.clone(), ..*self }
     }
 
     /// Replaces the verdicts of `hosts` with those in `newer`.
@@ -91,6 +95,7 @@ impl Survey {
         now: i64,
     ) -> Self {
         let mut checks = Checks::new(&configuration, now);
+        let mut relays = if *hosts == Affected::All { relays(&configuration.snapshot) } else { Vec::new() };
         let hosts = if !self.verdicts.is_empty() && self.is_complete_for(&configuration) {
             self.verdicts.iter().map(|verdict| verdict.host.clone()).collect()
         } else {
@@ -105,6 +110,9 @@ impl Survey {
             };
             known.entry(problem).or_insert_with_key(with_onset).clone()
         };
+        for relay in &mut relays {
+            relay.problems = by_cause(checks.relay(relay)).map(&mut shared).collect();
+        }
         let verdicts = hosts.into_iter().map(|host| {
             let Tls { state: tls, certificate, problem } = checks.tls(&host);
             let mut problems: Vec<_> = problem.into_iter().chain(checks.requests(&host)).collect();
@@ -114,15 +122,13 @@ impl Survey {
             } else if now >= explained_until {
                 problems.extend(checks.traffic(&host, history));
             }
-            problems.sort_by_key(|problem| problem.state);
-            let mut causes = BTreeSet::new();
-            problems.retain(|problem| causes.insert((problem.reason, problem.object.clone())));
-            let problems = problems.into_iter().map(&mut shared).collect();
+            let problems = by_cause(problems).map(&mut shared).collect();
             HostVerdict { host, tls, certificate, problems, explained_until }
         });
         Self {
             at: now,
             verdicts: verdicts.collect(),
+            relays,
             configuration: configuration.clone(),
             is_partial: false,
         }
@@ -151,10 +157,19 @@ impl Survey {
 
     pub fn onsets(&self) -> Onsets {
         let problems = self.verdicts.iter().flat_map(|verdict| &verdict.problems);
+        let problems = problems.chain(self.relays.iter().flat_map(|relay| &relay.problems));
         let mut seen = HashSet::default();
         let distinct = problems.filter(|problem| seen.insert(Arc::as_ptr(problem)));
         distinct.map(|problem| (onset_key(problem), problem.since)).collect()
     }
+}
+
+/// The worst first, and one for each cause.
+fn by_cause(mut problems: Vec<Problem>) -> impl Iterator<Item = Problem> {
+    problems.sort_by_key(|problem| problem.state);
+    let mut causes = BTreeSet::new();
+    problems.retain(|problem| causes.insert((problem.reason, problem.object.clone())));
+    problems.into_iter()
 }
 
 fn onset_key(problem: &Problem) -> String {

@@ -85,7 +85,8 @@ function click({ target }) {
   if (!(target instanceof Element) || target.closest("a")) return;
   const button = target.closest("button");
   if (button?.dataset.do) BUTTONS[button.dataset.do](button);
-  else if (getSelection()?.isCollapsed) target.closest("tbody tr")?.querySelector("a")?.click();
+  else if (getSelection()?.isCollapsed)
+    target.closest("#hosts tbody tr:not(.group), .certificates tbody tr")?.querySelector("a")?.click();
 }
 
 export function listenForControls() {

@@ -10,13 +10,14 @@ import { hostLink, link, place } from "./place.js";
 import { gatewayView } from "./views/gateway.js";
 import { home } from "./views/home.js";
 import { hostView } from "./views/host.js";
-import { certificatesView, changesView, problemsView } from "./views/lists.js";
+import { certificatesView, changesView, portsView, problemsView } from "./views/lists.js";
 
 const REFRESH_MS = 5000;
 const ICON_COLORS = { fails: "#d92d20", degraded: "#d98e1f", works: "#888" };
 const VIEWS = new Map(
   Object.entries({
     host: hostView,
+    ports: portsView,
     problems: problemsView,
     certificates: certificatesView,
     changes: changesView,

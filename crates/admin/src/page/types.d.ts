@@ -46,9 +46,37 @@ interface Verdict {
   minutes: [attempts: number, errors: number][];
   expires: Time | null;
   soon: boolean;
+  access: string | null;
+}
+
+interface Port {
+  port: number;
+  address: string | null;
+  protocol: string;
+  setting: string | null;
+  listener: string | null;
+  hostname: string | null;
+  hosts: number | null;
+  object: string | null;
+  state: State;
+  message: string | null;
+  since: Time | null;
+  access_rules: AccessRule[];
+  backends: (Weighted & { backend: string | null; addresses: Address[] })[];
+}
+
+interface Weighted {
+  weight?: number;
+  total_weight?: number;
+}
+
+interface AccessRule {
+  text: string;
+  required: boolean;
 }
 
 interface Host extends Verdict {
+  listeners: string[];
   problems: Problem[];
   diagnostics: Diagnostic[];
   changes: Change[];
@@ -79,6 +107,8 @@ interface Problem {
   since: Time;
   hosts: string[];
   more_hosts: number;
+  ports: string[];
+  more_ports: number;
 }
 
 interface Diagnostic {
@@ -108,7 +138,7 @@ interface Traffic extends Record<Line, number[] | null> {
   marks: Change[];
 }
 
-interface Route {
+interface Route extends Weighted {
   path: string;
   path_type: string;
   conditions: string[];
@@ -117,6 +147,9 @@ interface Route {
   backend: string | null;
   protocol: string;
   canary?: true;
+  canary_by?: string[];
+  relayed?: true;
+  access_rules: AccessRule[];
   unavailable: string | null;
   addresses: Address[];
 }
@@ -187,7 +220,8 @@ interface Status {
 /** By path below `/api/v1`. */
 interface Answers {
   overview: Overview;
-  verdicts: { counts: Record<State, number>; rows: number; hosts: Verdict[] };
+  verdicts: { counts: Record<State, number>; rows: number; hosts: Verdict[]; services: Port[]; more_services: number };
+  ports: { bind_addresses: string[]; rows: number; ports: Port[] };
   host: Host;
   problems: { problems: Problem[]; diagnostics: Diagnostic[]; more: number; not_ready_because: string | null };
   explain: Explanation;

@@ -2,6 +2,19 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+/// Domains that cannot be registered.
+pub const PRIVATE_DOMAINS: [&str; 9] = [
+    "localhost",
+    "test",
+    "local",
+    "internal",
+    "home.arpa",
+    "example",
+    "example.com",
+    "example.net",
+    "example.org",
+];
+
 /// Whether `host` is `domain` or a name below it.
 #[inline]
 pub fn is_within(host: &str, domain: &str) -> bool {
@@ -19,6 +32,10 @@ pub fn is_address(host: &str) -> bool {
 
 pub fn address_of(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
+}
+
+pub fn is_private(host: &str) -> bool {
+    PRIVATE_DOMAINS.iter().any(|domain| is_within(host, domain))
 }
 
 /// Whether `host` is reserved for the local machine or for tests (RFC 6761).

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::names::kind::Kind;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
@@ -11,6 +11,7 @@ use portcullis_snapshot::endpoint_health::FailureKind;
 use super::Checks;
 use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{Problem, State, plural, sentence};
+use crate::monitor::relays::Transport;
 
 /// Further ejected endpoints that a message names.
 const MAX_NAMED: usize = 20;
@@ -20,7 +21,7 @@ impl Checks<'_> {
         let clusters = &self.configuration.snapshot.clusters;
         let usable = |key: &ClusterKey| clusters.get(key).filter(|cluster| !cluster.endpoints.is_empty());
         let Some(cluster) = usable(key) else {
-            let problem = self.without_endpoints(served, key);
+            let problem = self.without_endpoints(&served.owner(), key, self.about_cluster(key));
             return Some(match served.route.fallback.as_deref().and_then(usable) {
                 Some(_) => Problem { state: State::Degraded, symptom: "Default backend", ..problem },
                 None => problem,
@@ -29,7 +30,7 @@ impl Checks<'_> {
         if let Some(known) = self.backends.get(key) {
             return known.clone();
         }
-        let problems = self.denied(cluster, None).into_iter().chain(self.unhealthy(cluster));
+        let problems = self.denied(cluster, None).into_iter().chain(self.unhealthy(cluster, None));
         let worst = problems.min_by_key(|problem| problem.state);
         if cluster.endpoints.len() > 1 {
             self.backends.insert(key.clone(), worst.clone());
@@ -42,15 +43,25 @@ impl Checks<'_> {
         let clusters = &self.configuration.snapshot.clusters;
         let mut keys = served.route.policy.auth_filters.as_deref()?.iter().map(|service| &service.cluster);
         let key = keys.find(|key| clusters.get(key).is_none_or(|cluster| cluster.endpoints.is_empty()))?;
-        Some(Problem { symptom: "500 response", ..self.without_endpoints(served, key) })
+        Some(Problem {
+            symptom: "500 response",
+            ..self.without_endpoints(&served.owner(), key, self.about_cluster(key))
+        })
     }
 
-    fn without_endpoints(&self, served: &ServedRoute, key: &ClusterKey) -> Problem {
-        let service = &key.service;
+    pub(super) fn about_cluster(&self, key: &ClusterKey) -> Option<&Diagnostic> {
         let diagnostics = self.configuration.report.about(&Subject::Cluster(key.clone()));
         // Diagnostics about the Service itself concern its health check.
-        let diagnostic =
-            diagnostics.iter().find(|it| it.object.as_ref().is_none_or(|it| it.kind != Kind::Service));
+        diagnostics.iter().find(|it| it.object.as_ref().is_none_or(|it| it.kind != Kind::Service))
+    }
+
+    pub(super) fn without_endpoints(
+        &self,
+        owner: &ObjectRef,
+        key: &ClusterKey,
+        diagnostic: Option<&Diagnostic>,
+    ) -> Problem {
+        let service = &key.service;
         let reason = diagnostic.map_or("NoEndpoints", |it| it.reason);
         let message = match (self.configuration.inventory.not_ready(key).len(), diagnostic) {
             (0, Some(diagnostic)) => sentence(&diagnostic.message),
@@ -59,9 +70,7 @@ impl Checks<'_> {
         };
         let repair = match reason {
             "NoEndpoints" => self.repairs.endpoints(service),
-            _ => {
-                self.repairs.edit(&served.owner(), &format!("Provide Service {key}, or correct the backend"))
-            }
+            _ => self.repairs.edit(owner, &format!("Provide Service {key}, or correct the backend")),
         };
         let object = Some(ObjectRef::new(Kind::Service, service));
         Problem {
@@ -75,10 +84,12 @@ impl Checks<'_> {
         }
     }
 
-    pub fn unhealthy(&self, cluster: &Cluster) -> Option<Problem> {
+    /// `relayed` is `None` for HTTP.
+    pub fn unhealthy(&self, cluster: &Cluster, relayed: Option<Transport>) -> Option<Problem> {
         let (endpoint, failure) = cluster.failing().max_by_key(|(_, failure)| failure.since)?;
         let (service, all) = (&cluster.key.service, cluster.endpoints.len());
         let fault = match failure.kind {
+            FailureKind::Connect if relayed == Some(Transport::Udp) => "refuses datagrams",
             FailureKind::Connect => "accepts no connections",
             FailureKind::Check => "fails its health check",
             FailureKind::Ejected => "is ejected: it fails requests that its peers serve",
@@ -97,7 +108,7 @@ impl Checks<'_> {
             cluster.failing().filter(|(it, failure)| failure.kind == FailureKind::Ejected && *it != endpoint);
         let others = also_ejected(ejected.map(|(it, _)| it));
         let repair = match failure.kind {
-            FailureKind::Connect | FailureKind::Check => self.repairs.backend(service, endpoint),
+            FailureKind::Connect | FailureKind::Check => self.repairs.backend(service, endpoint, relayed),
             FailureKind::Ejected => self.repairs.ejected(service, endpoint),
         };
         Some(Problem {

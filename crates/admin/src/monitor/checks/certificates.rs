@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{Checks, is_error};
 use crate::monitor::hosts::ServedHost;
-use crate::monitor::problem::{Problem, Repair, State, date, sentence};
+use crate::monitor::problem::{Problem, State, date, sentence};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -137,11 +137,7 @@ impl Checks<'_> {
             Some(parent) => {
                 self.repairs.edit(parent, "Remove the cause of this error, or add certificateRefs")
             }
-            None => Repair {
-                text: "Remove the cause of this error, or name a Secret with a certificate in the Ingress"
-                    .into(),
-                ..self.repairs.tls_entry(&host.pattern)
-            },
+            None => self.repairs.not_issued(&host.pattern),
         };
         Some(Problem {
             state: if tls == TlsState::Valid { State::Degraded } else { State::Fails },
@@ -230,8 +226,11 @@ impl Checks<'_> {
             (None, Some(owner)) if listener.is_some() => {
                 self.repairs.edit(owner, "Provide what the listener refers to, or correct it")
             }
+            (Some(secret), _) if listener.is_none() && reason == "SecretNotFound" => {
+                self.repairs.missing_secret(secret, host)
+            }
             (Some(secret), _) => self.repairs.certificate(secret),
-            (None, _) => self.repairs.tls_entry(host),
+            (None, _) => self.repairs.no_certificate(host),
         };
         let object = secret.map(|secret| ObjectRef::new(Kind::Secret, secret)).or_else(|| owner.cloned());
         Some(Problem { state, reason, symptom, object, message, repair, since: self.now })

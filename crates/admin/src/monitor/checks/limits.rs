@@ -4,7 +4,7 @@ use portcullis_proxy::limit_sharing::Health;
 
 use super::Checks;
 use crate::monitor::hosts::ServedRoute;
-use crate::monitor::problem::{Problem, Repair, State};
+use crate::monitor::problem::{Problem, State};
 
 impl Checks<'_> {
     pub fn limit_server(&self, served: &ServedRoute) -> Option<Problem> {
@@ -12,14 +12,14 @@ impl Checks<'_> {
         let health = self.configuration.limit_sharing.as_ref()?.health.borrow().clone();
         let Health::Down { message, since } = health else { return None };
         let text = "Check that the server runs and the gateway can reach it, or correct rate-limit-server and its \
-                    Secret. For details";
+                    Secret";
         Some(Problem {
             state: State::Degraded,
             reason: "LimitServerUnavailable",
             symptom: "Limit not shared",
             object: None,
             message,
-            repair: Repair { text: text.into(), code: "portcullis problems".into() },
+            repair: self.repairs.in_settings(text, "rate-limit-server"),
             since,
         })
     }

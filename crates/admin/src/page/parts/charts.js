@@ -1,4 +1,4 @@
-// Charts of the last 15 minutes. They share one time axis and one cursor; for keyboards and screen readers, that is a
+// Charts of the time since the start, at most 15 minutes. They share one time axis and one cursor; for keyboards and screen readers, that is a
 // slider whose value is the text of all readings.
 
 import { h, patch } from "../dom.js";
@@ -10,6 +10,7 @@ import { TONES, empty, small, titleBar } from "./common.js";
  * @property {string} title
  * @property {Line[]} lines
  * @property {(value: number) => string} unit
+ * @property {number} [least] the axis reaches at least this value
  * @property {number} [leastShare] the axis reaches at least this share of all requests, so that rare errors look rare
  */
 
@@ -18,9 +19,9 @@ const CHARTS = [
   { title: "Requests", lines: ["s2", "s3"], unit: perSecond },
   { title: "Client errors", lines: ["s4"], unit: perSecond, leastShare: 0.05 },
   { title: "Server errors", lines: ["s5"], unit: perSecond, leastShare: 0.01 },
-  { title: "Latency", lines: ["p99", "p50"], unit: latency },
+  { title: "Latency", lines: ["p99", "p50"], unit: latency, least: 5 },
   { title: "TLS handshakes", lines: ["handshakes", "handshakes_failed"], unit: perSecond },
-  { title: "Open connections", lines: ["connections"], unit: amount },
+  { title: "Open connections", lines: ["connections"], unit: amount, least: 2 },
 ];
 
 /** @type {Record<Line, string>} */
@@ -36,9 +37,8 @@ const LABELS = {
   connections: "",
 };
 
-/** Steps on the time axis. */
-const STEPS = 59;
-const TICK_MS = 5 * 60_000;
+const MAX_SAMPLES = 60;
+const MINUTE_MS = 60_000;
 /** Errors have color from this share of all requests on. */
 const ALARMING = 0.001;
 
@@ -61,11 +61,27 @@ const peakAttempts = (traffic) => peak(traffic, "s2") + peak(traffic, "s5") + pe
 /** @param {Traffic} traffic */
 const cursorTime = ({ end, step }) => Date.parse(end) - (cursor ?? 0) * step * 1000;
 
+/**
+ * The length of the time axis in steps. A sample stands at the end of its step.
+ * @param {Traffic} traffic
+ */
+const stepsOf = (traffic) => values(traffic, "s2").length;
+
+/**
+ * The next round number at or above `value`.
+ * @param {number} value
+ */
+function roundUp(value) {
+  const power = 10 ** Math.floor(Math.log10(value));
+  return power * ([1, 1.5, 2, 3, 4, 5, 6, 8].find((factor) => factor * power >= value) ?? 10);
+}
+
 /** @param {Traffic} traffic */
 export function charts(traffic) {
   drawn = traffic;
-  const samples = values(traffic, "s2").length;
-  const title = ["Last 15 minutes ", samples > 0 && traffic.marks.length > 0 && small("dots are changes")];
+  const samples = stepsOf(traffic);
+  const period = samples < MAX_SAMPLES ? "Since the start " : "Last 15 minutes ";
+  const title = [period, samples > 0 && traffic.marks.length > 0 && small("dots are changes")];
   if (samples === 0) {
     return h("section", { id: "charts" }, titleBar(title, null), empty(`The first sample takes ${traffic.step} s.`));
   }
@@ -105,7 +121,7 @@ function moment(traffic) {
 }
 
 /** @type {(chart: Chart, traffic: Traffic) => Element} */
-function figure({ title, lines, unit, leastShare = 0 }, traffic) {
+function figure({ title, lines, unit, leastShare = 0, least = 0 }, traffic) {
   /** @type {(line: Line, value: number) => string} */
   const style = (line, value) => {
     const isAlarming = (line === "s5" || line === "handshakes_failed") && value > peakAttempts(traffic) * ALARMING;
@@ -115,54 +131,66 @@ function figure({ title, lines, unit, leastShare = 0 }, traffic) {
     const value = reading(traffic, line);
     return h("span", { class: style(line, value) }, LABELS[line] && small(LABELS[line]), unit(value));
   });
-  const top = 1.08 * Math.max(...lines.map((line) => peak(traffic, line)), leastShare * peakAttempts(traffic)) || 1;
+  const highest = Math.max(...lines.map((line) => peak(traffic, line)), leastShare * peakAttempts(traffic), least);
+  const top = roundUp(highest || 1);
   const paths = lines.map((line, index) => {
-    const start = STEPS + 1 - values(traffic, line).length;
-    const points = values(traffic, line).map((value, x) => `${start + x} ${(100 - (value / top) * 100).toFixed(1)}`);
+    const all = values(traffic, line);
+    const points = [all[0], ...all].map((value, x) => `${x} ${(100 - (value / top) * 100).toFixed(1)}`);
     const tone = style(line, peak(traffic, line));
     return [
-      index === 0 && h("path", { class: `area ${tone}`, d: `M${start} 100L${points.join("L")}V100Z` }),
+      index === 0 && h("path", { class: `area ${tone}`, d: `M0 100L${points.join("L")}V100Z` }),
       h("path", { class: `line ${tone}`, d: `M${points.join("L")}` }),
     ];
   });
-  const curves = h("svg", { viewBox: `0 0 ${STEPS} 100`, preserveAspectRatio: "none" }, paths);
-  return h("figure", {}, h("figcaption", {}, title), h("p", { class: "readings" }, readings), plot(curves, traffic));
+  const curves = h("svg", { viewBox: `0 0 ${stepsOf(traffic)} 100`, preserveAspectRatio: "none" }, paths);
+  return h(
+    "figure",
+    {},
+    h("figcaption", {}, title),
+    h("p", { class: "readings" }, readings),
+    plot(curves, unit(top), traffic),
+  );
 }
 
 /**
- * Adds the time axis, the changes and the cursor.
- * @type {(curves: Element, traffic: Traffic) => Element}
+ * Adds the scale from 0 to `top`, the time axis, the changes and the cursor.
+ * @type {(curves: Element, top: string, traffic: Traffic) => Element}
  */
-function plot(curves, traffic) {
+function plot(curves, top, traffic) {
   const end = Date.parse(traffic.end);
+  const span = stepsOf(traffic) * traffic.step * 1000;
+  const tick = [0.25, 0.5, 1, 2, 3, 5].map((minutes) => minutes * MINUTE_MS).find((tick) => span <= 3 * tick) ?? span;
+  const label = tick < MINUTE_MS ? exactClock : clock;
   /** @param {number} time */
-  const percent = (time) => Math.min(100, 100 - (100 * (end - time)) / (STEPS * traffic.step * 1000));
+  const percent = (time) => Math.min(100, 100 - (100 * (end - time)) / span);
   /** @type {(style: string, x: number) => Element} */
   const upright = (style, x) => h("line", { class: style, x1: `${x}%`, x2: `${x}%`, y2: "100%" });
   const ticks = [0, 1, 2].map((earlier) => {
-    const time = end - (end % TICK_MS) - earlier * TICK_MS;
+    const time = end - (end % tick) - earlier * tick;
     const x = percent(time);
-    return x > 8 && x < 92 && [upright("grid", x), h("text", { x: `${x}%`, y: "100%", dy: 15 }, clock(time))];
+    return x > 10 && x < 90 && [upright("grid", x), h("text", { x: `${x}%`, y: "100%", dy: 15 }, label(time))];
   });
-  const dots = traffic.marks.map(({ at, effect }) =>
+  const scale = [h("line", { class: "grid top", x2: "100%" }), h("text", { class: "scale", dy: -3, x: "100%" }, top)];
+  const marks = traffic.marks.filter(({ at }) => percent(Date.parse(at)) >= 0);
+  const dots = marks.map(({ at, effect }) =>
     h("circle", { class: effect && TONES[effect], cx: `${percent(Date.parse(at))}%`, cy: "100%", r: 2.5 }),
   );
   const pointer = cursor !== null && upright("cursor", percent(cursorTime(traffic)));
-  return h("svg", { class: "plot" }, ticks, curves, dots, pointer);
+  return h("svg", { class: "plot" }, ticks, scale, curves, dots, pointer);
 }
 
 /** @param {number | null} steps */
 function moveCursor(steps) {
   const section = document.getElementById("charts");
   if (steps === cursor || !drawn) return;
-  cursor = steps === null ? null : Math.max(0, Math.min(steps, values(drawn, "s2").length - 1));
+  cursor = steps === null ? null : Math.max(0, Math.min(steps, stepsOf(drawn) - 1));
   if (section) patch(section, charts(drawn));
 }
 
 export function listenForCursor() {
   document.addEventListener("pointermove", ({ target, clientX }) => {
     const box = target instanceof Element && target.closest(".plot")?.getBoundingClientRect();
-    if (box) moveCursor(Math.round(((box.right - clientX) / box.width) * STEPS));
+    if (box && drawn) moveCursor(Math.round(((box.right - clientX) / box.width) * stepsOf(drawn)));
     else if (document.activeElement?.id !== "time") moveCursor(null);
   });
   document.addEventListener("input", ({ target }) => {

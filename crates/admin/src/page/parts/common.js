@@ -74,15 +74,20 @@ export function facts(values) {
 }
 
 /** @param {Record<string, string>} classes by the title of the column */
-export function tableHead(classes) {
-  const cells = Object.entries(classes).map(([title, name]) => h("th", { scope: "col", class: name }, title));
-  return h("thead", {}, h("tr", {}, cells));
+export function headCells(classes) {
+  return Object.entries(classes).map(([title, name]) => h("th", { scope: "col", class: name }, title));
 }
 
-/** @type {(title: Child, rows: Element[]) => Child} */
-export function rowGroup(title, rows) {
-  const heading = h("th", { colspan: rows[0]?.children.length, scope: "rowgroup" }, title);
-  return rows.length > 0 && h("tbody", {}, h("tr", { class: "group" }, heading), rows);
+/** @param {Record<string, string>} classes by the title of the column */
+export const tableHead = (classes) => h("thead", {}, h("tr", {}, headCells(classes)));
+
+/**
+ * Each group repeats the heads of the columns, with its title in place of the first one.
+ * @type {(title: Child, heads: Element[], rows: Element[]) => Child}
+ */
+export function rowGroup(title, heads, rows) {
+  const heading = h("th", { scope: "rowgroup" }, title);
+  return rows.length > 0 && h("tbody", {}, h("tr", { class: "group" }, heading, heads.slice(1)), rows);
 }
 
 /** @type {(place: Place, rows: number) => Child} */

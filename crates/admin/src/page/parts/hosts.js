@@ -34,14 +34,18 @@ export function hostTable({ hosts, counts, rows }, place) {
   );
   /** @param {[State, string]} group */
   const group = ([state, title]) =>
-    rowGroup(counted(title, counts[state]), hosts.filter((host) => host.state === state).map(hostRow));
-  const body = query.sort ? h("tbody", {}, hosts.map(hostRow)) : GROUPS.map(group);
+    rowGroup(
+      [counted(title, counts[state]), h("a", { class: "by-name", href: sortLink(query, "host") }, "Sort by name")],
+      sortableHeads(query, state),
+      hosts.filter((host) => host.state === state).map(hostRow),
+    );
+  const sorted = () => [h("thead", {}, h("tr", {}, sortableHeads(query))), h("tbody", {}, hosts.map(hostRow))];
   const title = counted(query.cause ? `Hosts with ${query.cause}` : "Hosts", broken + counts.works);
   return h(
     "section",
     { id: "hosts" },
     titleBar(title, (broken > 0 || query.broken) && filter),
-    rows > 0 ? h("table", {}, sortableHead(query), body) : noHosts(query),
+    rows > 0 ? h("table", {}, query.sort ? sorted() : GROUPS.map(group)) : noHosts(query),
     pages(place, rows),
   );
 }
@@ -55,14 +59,17 @@ function noHosts({ q, broken, cause }) {
   return empty("No Ingress or route belongs to this gateway. Check ", commas(fields), ".");
 }
 
-/** @param {Place["query"]} query */
-function sortableHead(query) {
-  const cells = COLUMNS.map(({ title, style, sort, order }) => {
+/** @type {(query: Place["query"], sort: string) => string} */
+const sortLink = (query, sort) => link("", { ...query, offset: 0, sort: sort !== query.sort && sort });
+
+/** @type {(query: Place["query"], state?: State) => Element[]} */
+function sortableHeads(query, state) {
+  return COLUMNS.map(({ title, style, sort, order }) => {
+    if (style === "since" && state === "works") return h("td", { class: style });
     const isSorted = sort === query.sort;
-    const label = sort ? h("a", { href: link("", { ...query, offset: 0, sort: !isSorted && sort }) }, title) : title;
+    const label = sort ? h("a", { href: sortLink(query, sort) }, title) : title;
     return h("th", { scope: "col", class: style, "aria-sort": isSorted && order }, label);
   });
-  return h("thead", {}, h("tr", {}, cells));
 }
 
 /** @param {Verdict} host */
@@ -80,6 +87,7 @@ function hostRow(host) {
     {},
     h("a", { href: hostLink(host.host), "data-row": true }, host.host === "*" ? "* (any host)" : host.host),
     moreHosts(host.cause, host.more),
+    host.access && h("small", { class: "tag" }, h("span", { class: "unseen" }, "Access: "), host.access),
     host.message && h("p", {}, host.message),
     h("p", { class: "phone" }, commas(summary)),
   );

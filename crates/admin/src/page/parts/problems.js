@@ -18,8 +18,22 @@ export function moreHosts(cause, count) {
 }
 
 /** @param {Problem} problem */
-export function problemArticle({ state, message, symptom, since, hosts, more_hosts, cause, repair }) {
-  const affected = hosts.length > 0 && [": ", commas(hosts.map(hostName)), moreHosts(cause, more_hosts)];
+export function problemArticle({
+  state,
+  message,
+  symptom,
+  since,
+  hosts,
+  more_hosts,
+  ports,
+  more_ports,
+  cause,
+  repair,
+}) {
+  const ofHosts = hosts.length > 0 && [commas(hosts.map(hostName)), moreHosts(cause, more_hosts)];
+  const ofPorts = ports.map((port) => h("a", { href: link("ports") }, port));
+  const all = commas([ofHosts, ...ofPorts, more_ports > 0 && plural(more_ports, "more port")]);
+  const affected = all.length > 0 && [": ", all];
   return h(
     "article",
     { class: "problem" },

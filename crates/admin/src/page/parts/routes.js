@@ -1,4 +1,4 @@
-// The routes of a host with their endpoints, and its errors.
+// The routes of a host with their access rules and endpoints, and its errors.
 
 import { h } from "../dom.js";
 import { plural, whole } from "../format.js";
@@ -22,24 +22,64 @@ const ENDPOINT_STATES = {
 /** @param {Route[]} routes */
 export const routeList = (routes) => h("ul", { class: "routes" }, routes.map(routeItem));
 
-/** @param {Route} route */
-function routeItem(route) {
-  const { backend, unavailable, addresses } = route;
+/** @type {(route: Route, index: number, all: Route[]) => Element} */
+function routeItem(route, index, all) {
+  const { backend, unavailable, addresses, canary_by: selectors = [] } = route;
   const owner = `${route.kind ?? "Ingress"} ${route.ingress}`;
-  const notes = commas([owner, route.canary && "canary", route.protocol !== "HTTP/1.1" && route.protocol]);
+  const canary = route.canary && ["canary", selectors.length > 0 && ` (also by ${selectors.join(" or ")})`];
+  const notes = commas([
+    owner,
+    canary,
+    route.relayed ? "relayed TLS" : route.protocol !== "HTTP/1.1" && route.protocol,
+  ]);
+  const isShare = haveSameRule(route, all[index - 1]);
+  const isLast = !haveSameRule(route, all[index + 1]);
+  const path = [h("strong", {}, route.path), small(commas([route.path_type, ...route.conditions]))];
+  return h(
+    "li",
+    { class: isShare && "continued" },
+    h("div", {}, !isShare && path),
+    h("div", {}, share(route), backend ?? (unavailable ? "No backend" : "Redirect"), small(notes)),
+    (backend || unavailable) &&
+      h("div", {}, unavailable && h("p", { class: "bad" }, unavailable), endpoints(addresses)),
+    isLast && accessRules(route.access_rules),
+  );
+}
+
+/** @type {(route: Route, other: Route | undefined) => boolean} */
+function haveSameRule(route, other) {
+  /** @param {Route} route */
+  const rule = ({ kind, ingress, path, path_type, conditions, access_rules, total_weight }) =>
+    JSON.stringify([kind, ingress, path, path_type, conditions, access_rules, total_weight]);
+  return other?.total_weight !== undefined && rule(route) === rule(other);
+}
+
+/** @param {Weighted} backend */
+export function share({ weight, total_weight: total }) {
+  if (weight === undefined || !total) return null;
+  const percent = weight > 0 && weight < total / 1000 ? "<0.1" : Math.round((weight * 1000) / total) / 10;
+  return [h("strong", { title: `Weight ${weight} of ${total}` }, `${percent}%`), " "];
+}
+
+/** @param {AccessRule[]} rules */
+export function accessRules(rules) {
+  /** @param {AccessRule} rule */
+  const item = ({ text }) => h("li", {}, text);
+  const choice = rules.filter(({ required }) => !required).map(item);
+  const required = rules.filter(({ required }) => required).map(item);
+  const alternatives = choice.length > 0 && h("li", {}, "One of these is enough:", h("ul", {}, choice));
+  return (
+    rules.length > 0 && h("div", { class: "access" }, h("span", {}, "Access"), h("ul", {}, required, alternatives))
+  );
+}
+
+/** @param {Address[]} addresses */
+export function endpoints(addresses) {
   const rest = addresses.slice(VISIBLE_ENDPOINTS);
-  const endpoints = [
-    unavailable && h("p", { class: "bad" }, unavailable),
+  return [
     endpointList(addresses.slice(0, VISIBLE_ENDPOINTS)),
     rest.length > 0 && h("details", {}, h("summary", {}, plural(rest.length, "more endpoint")), endpointList(rest)),
   ];
-  return h(
-    "li",
-    {},
-    h("div", {}, h("strong", {}, route.path), small(commas([route.path_type, ...route.conditions]))),
-    h("div", {}, backend ?? (unavailable ? "No backend" : "Redirect"), small(notes)),
-    (backend || unavailable) && h("div", {}, endpoints),
-  );
 }
 
 /** @param {Address[]} addresses */

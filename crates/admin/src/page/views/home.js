@@ -8,10 +8,12 @@ import { changeList } from "../parts/changes.js";
 import { charts } from "../parts/charts.js";
 import { ROWS, TONES, columns, counted, hostName, section, titleBar } from "../parts/common.js";
 import { hostTable } from "../parts/hosts.js";
+import { portTable } from "../parts/ports.js";
 import { diagnosticArticle, explainedSteps, problemArticle } from "../parts/problems.js";
 import { hostLink, link } from "../place.js";
 
 const RESULTS = 20;
+const SERVICES = 10;
 /** A scheme, or a name with a dot before a slash; `shop/web` is the name of an object. */
 const LOOKS_LIKE_URL = /^(https?:\/\/|[^\s/]+\.[^\s/]+\/)/i;
 
@@ -53,10 +55,20 @@ function sentence({ sentence: clauses, newest }) {
 /** @param {Place} place */
 async function hosts(place) {
   const { q, cause, sort } = place.query;
-  return hostTable(await read("verdicts", { ...place.query, group: !q && !cause && !sort, limit: ROWS }), place);
+  const answer = await read("verdicts", { ...place.query, group: !q && !cause && !sort, limit: ROWS });
+  const { services, more_services: more } = answer;
+  const title = counted("TCP and UDP services", services.length + more);
+  const relayed = services.length > 0 && excerpt(title, "ports", portTable(services.slice(0, SERVICES)));
+  // A broken service must not stand below a hundred hosts that work.
+  const isUrgent = services.some(({ state }) => state !== "works");
+  return [
+    h("div", {}, isUrgent && relayed),
+    (answer.rows > 0 || !relayed) && hostTable(answer, place),
+    !isUrgent && relayed,
+  ];
 }
 
-/** @type {(title: string, view: string, list: Element) => Element} */
+/** @type {(title: Child, view: string, list: Element) => Element} */
 function excerpt(title, view, list) {
   return h("section", {}, titleBar(title, h("a", { href: link(view), "aria-label": `All ${view}` }, "All")), list);
 }

@@ -6,7 +6,7 @@ import { distance } from "../format.js";
 import { certificateDetails } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
 import { charts } from "../parts/charts.js";
-import { columns, empty, mark, section, when } from "../parts/common.js";
+import { columns, empty, faint, mark, section, when } from "../parts/common.js";
 import { diagnosticArticle, explainedSteps, problemArticle, repairBox } from "../parts/problems.js";
 import { errorTable, routeList } from "../parts/routes.js";
 
@@ -22,9 +22,10 @@ export async function hostView({ name, query }) {
   const [worst, ...others] = problems;
   const recent = worst ? host.changes.slice(0, BESIDE_REPAIR) : host.changes;
   const changes = section("Changes", changeList(recent, { withoutHosts: true }));
+  const listeners = host.listeners.length > 0 && faint(`Listeners: ${host.listeners.join(", ")}`);
   const evidence = [
     section("What happens to a URL", urlForm(url), explainedSteps(explanation, problems)),
-    section("Routes", routeList(host.routes)),
+    section("Routes", routeList(host.routes), listeners),
     section("Last errors", errors.length > 0 ? errorTable(errors) : empty("No recent errors.")),
     section("Denied clients", denied.length > 0 ? errorTable(denied) : empty("No client was denied recently.")),
     diagnostics.length > 0 && section("Other problems of its objects", diagnostics.map(diagnosticArticle)),

@@ -1,23 +1,32 @@
-// The views that are one list: problems, certificates and changes.
+// The views that are one list: ports, problems, certificates and changes.
 
 import { read } from "../api.js";
 import { h } from "../dom.js";
 import { isoDate, whole } from "../format.js";
 import { certificateTable, weekHistogram } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
-import { ROWS, empty, pages, section } from "../parts/common.js";
+import { ROWS, empty, faint, pages, section } from "../parts/common.js";
+import { portTable } from "../parts/ports.js";
 import { diagnosticArticle, problemArticle } from "../parts/problems.js";
 import { link } from "../place.js";
 
 const KINDS = {
   "": "All",
-  state: "Hosts",
+  state: "States",
   certificate: "Certificates",
   route: "Routes",
   endpoint: "Endpoints",
   setting: "Settings",
   generation: "Restarts",
 };
+
+/** @type {(place: Place) => Promise<Child>} */
+export async function portsView(place) {
+  const { bind_addresses: addresses, ports, rows } = await read("ports", { offset: place.query.offset, limit: ROWS });
+  const bound = addresses.map((address) => (address === "::" ? "all addresses" : address)).join(", ");
+  const note = faint(`Ports without an address of their own listen on ${bound}.`);
+  return [h("h1", {}, "Ports"), h("section", {}, portTable(ports), pages(place, rows), note)];
+}
 
 /** @returns {Promise<Child>} */
 export async function problemsView() {
@@ -26,7 +35,7 @@ export async function problemsView() {
     h("h1", {}, "Problems"),
     unready && empty(`The gateway is not ready: ${unready}.`),
     !unready && problems.length + diagnostics.length === 0 && empty("No problems."),
-    problems.length > 0 && section("Problems of hosts", problems.map(problemArticle)),
+    problems.length > 0 && section("Problems of hosts and ports", problems.map(problemArticle)),
     diagnostics.length > 0 && section("Other errors and warnings", diagnostics.map(diagnosticArticle)),
     more > 0 && empty(`${whole(more)} more. Search to find one.`),
   ];

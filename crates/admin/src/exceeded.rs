@@ -1,0 +1,78 @@
+//! Requests that recently exceeded a size limit or a timeout, as rows of `problems`. Any client can cause them, so they
+//! are only warnings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use http::StatusCode;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_telemetry::reasons::Cause;
+
+use crate::monitor::errors::RecentErrors;
+use crate::monitor::reasons::describe;
+
+/// How long a row stays, in seconds.
+const RECENT: i64 = 300;
+const NAMED_HOSTS: usize = 5;
+
+pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
+    let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
+    for (host, counted) in errors.all().filter(|(_, counted)| now - counted.last <= RECENT) {
+        let cause = counted.error.cause;
+        if let Some((status, advice)) = counted.error.status.and_then(|it| Some((it, advice(it, cause)?))) {
+            hosts.entry((status.as_u16(), describe(cause), advice)).or_default().insert(host);
+        }
+    }
+    let rows = hosts.into_iter().map(|((status, why, (reason, repair)), hosts)| {
+        let mut named =
+            hosts.iter().take(NAMED_HOSTS).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        if hosts.len() > NAMED_HOSTS {
+            named += &format!(" and {} more", hosts.len() - NAMED_HOSTS);
+        }
+        let message = format!("Requests for {named} got {status} in the last 5 minutes. {why} {repair}");
+        Diagnostic {
+            severity: Severity::Warning,
+            file: None,
+            object: None,
+            field: String::new(),
+            reason,
+            message,
+        }
+    });
+    rows.collect()
+}
+
+/// Reason and repair of the row.
+fn advice(status: StatusCode, cause: Cause) -> Option<(&'static str, &'static str)> {
+    match (status, cause.name()) {
+        (_, "body_too_large") => Some(("BodyTooLarge", "Raise that annotation or setting, or set it to 0.")),
+        (_, "auth_filter_body_too_large") => Some(("BodyTooLarge", "Raise it, or remove forwardBody.")),
+        (StatusCode::GATEWAY_TIMEOUT, "upstream_timeout" | "upstream_send_timeout") => {
+            Some(("BackendTimeout", "Find out why the backend is slow, or raise the timeout."))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_base::names::HostPattern;
+    use portcullis_telemetry::host_events::HostError;
+    use portcullis_telemetry::reasons::Reason;
+
+    use super::*;
+
+    #[test]
+    fn a_limit_has_one_row_for_five_minutes() {
+        let host = |number: u8| HostPattern::parse(&format!("{number}.example")).unwrap();
+        let refused = |reason: Reason| HostError::new(Cause::Refusal(reason), Some(reason.status()));
+        let mut errors = RecentErrors::default();
+        errors.add((0..7).map(|number| ((host(number), refused(Reason::BodyTooLarge)), 1)), 0);
+        errors.add([((host(0), refused(Reason::NoRoute)), 1)], 0);
+        let rows = diagnostics(&errors, RECENT);
+        assert!(
+            matches!(&rows[..], [row] if row.message.contains("4.example and 2 more got 413")),
+            "{rows:?}"
+        );
+        assert!(diagnostics(&errors, RECENT + 1).is_empty());
+    }
+}

@@ -1,0 +1,143 @@
+//! Ports that relay TCP or UDP to a backend without a host name: the services of the ConfigMaps, and the listeners of
+//! Gateways for TCPRoutes and UDPRoutes.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap};
+use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::hosts::Passthrough;
+use portcullis_snapshot::paths::PathMatch;
+use serde::Serialize;
+
+use super::hosts::{Weight, shares_of};
+use super::problem::{Problem, State};
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Transport {
+    Tcp,
+    Udp,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Port {
+    #[serde(rename = "port")]
+    pub number: u16,
+    pub transport: Transport,
+    /// `None` for those of `bind-address`.
+    pub address: Option<IpAddr>,
+}
+
+pub struct Relay {
+    pub port: Port,
+    /// The ConfigMap or route. `None` for a listener without a route.
+    pub owner: Option<ObjectRef>,
+    /// The ID of the listener.
+    pub listener: Option<Arc<str>>,
+    pub route: Option<Arc<Passthrough>>,
+    pub backends: Vec<RelayBackend>,
+    /// The worst first.
+    pub problems: Box<[Arc<Problem>]>,
+}
+
+pub struct RelayBackend {
+    /// `None` if the reference is invalid.
+    pub key: Option<Arc<ClusterKey>>,
+    pub cluster: Option<Arc<Cluster>>,
+    pub weight: Option<Weight>,
+}
+
+impl Port {
+    pub fn of_site(site: SiteKey, snapshot: &Snapshot) -> Self {
+        let (number, address) = match site {
+            SiteKey::Http => (snapshot.settings.http_port, None),
+            SiteKey::Https => (snapshot.settings.https_port, None),
+            SiteKey::Own(address) => (address.port(), Some(address.ip())),
+        };
+        Self { number, transport: Transport::Tcp, address }
+    }
+}
+
+impl fmt::Display for Port {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let transport = if self.transport == Transport::Tcp { "TCP" } else { "UDP" };
+        write!(f, "{transport} port {}", self.number)?;
+        self.address.filter(|it| !it.is_unspecified()).map_or(Ok(()), |address| write!(f, " of {address}"))
+    }
+}
+
+impl Relay {
+    pub fn state(&self) -> State {
+        self.problems.first().map_or(State::Works, |problem| problem.state)
+    }
+
+    fn of_service(
+        (number, transport): (u16, Transport),
+        config_map: Option<&ObjectName>,
+        key: &Arc<ClusterKey>,
+        cluster: Option<&Arc<Cluster>>,
+    ) -> Self {
+        Self {
+            port: Port { number, transport, address: None },
+            owner: config_map.map(|name| ObjectRef::new(Kind::ConfigMap, name)),
+            listener: None,
+            route: None,
+            backends: vec![RelayBackend { key: Some(key.clone()), cluster: cluster.cloned(), weight: None }],
+            problems: Box::default(),
+        }
+    }
+
+    fn of_listener(
+        port: Port,
+        id: &Arc<str>,
+        route: Option<&Arc<Passthrough>>,
+        clusters: &ClusterMap,
+    ) -> Self {
+        let shares = route.into_iter().flat_map(|it| shares_of(PathMatch::Prefix, &it.route));
+        let backends = shares.map(|served| RelayBackend {
+            key: served.backend().cloned(),
+            cluster: served.backend().and_then(|key| clusters.get(key)).cloned(),
+            weight: served.weight,
+        });
+        Self {
+            port,
+            owner: route.map(|it| ObjectRef::new(it.route.kind, &it.route.ingress)),
+            listener: Some(id.clone()),
+            route: route.cloned(),
+            backends: backends.collect(),
+            problems: Box::default(),
+        }
+    }
+}
+
+/// Sorted by port, and without their problems.
+pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
+    let Snapshot { settings, streams, clusters, .. } = snapshot;
+    let mut all = Vec::new();
+    for (number, service) in &streams.tcp {
+        let (config_map, key) = (settings.tcp_services_configmap.as_ref(), &service.cluster);
+        all.push(Relay::of_service((*number, Transport::Tcp), config_map, key, clusters.get(key)));
+    }
+    for (number, cluster) in &streams.udp {
+        let config_map = settings.udp_services_configmap.as_ref();
+        all.push(Relay::of_service((*number, Transport::Udp), config_map, &cluster.key, Some(cluster)));
+    }
+    for (key, site) in &snapshot.gateways.0 {
+        if let Some(listener) = site.listener(None).filter(|listener| listener.mode == ListenerMode::Tcp) {
+            let route = listener.backends.covering(None).next();
+            all.push(Relay::of_listener(Port::of_site(*key, snapshot), &listener.id, route, clusters));
+        }
+    }
+    for (address, listener) in &snapshot.udp_listeners.0 {
+        let port = Port { number: address.port(), transport: Transport::Udp, address: Some(address.ip()) };
+        all.push(Relay::of_listener(port, &listener.id, listener.route.as_ref(), &listener.clusters));
+    }
+    all.sort_by_key(|relay| relay.port);
+    all
+}

@@ -1,0 +1,161 @@
+//! Repairs of certificates, which depend on the issuers that are enabled.
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::domains::{is_for_development, is_private};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+
+use super::{Mode, Repairs, example_name, quote, reachable};
+use crate::monitor::problem::Repair;
+
+impl Repairs<'_> {
+    pub fn certificate(self, secret: &ObjectName) -> Repair {
+        if secret.namespace.is_empty() && secret.name.starts_with('/') {
+            let code = format!("ls -l {}", quote(&secret.name));
+            return Repair { text: "Replace the certificate and its key in these files".into(), code };
+        }
+        // Certificates of ACME and the local CA have no real Secret.
+        if secret.namespace.is_empty() {
+            return Repair {
+                text: "The gateway renews this certificate itself. For errors of its issuer".into(),
+                code: self.command("problems"),
+            };
+        }
+        let text = format!("Put a valid certificate and its key into Secret {secret}");
+        let (namespace, name) = (quote(&secret.namespace), quote(&secret.name));
+        if self.is_cluster() {
+            let code = format!(
+                "kubectl -n {namespace} create secret tls {name} --cert=tls.crt --key=tls.key \\\n  \
+                 --dry-run=client -o yaml | kubectl apply -f -"
+            );
+            return Repair { text, code };
+        }
+        let object = ObjectRef::new(Kind::Secret, secret);
+        if self.file_of(&object).is_some() {
+            return self.edit(&object, "Replace the certificate and key");
+        }
+        let code = format!(
+            "apiVersion: v1\nkind: Secret\nmetadata: {{ name: {name}, namespace: {namespace} }}\n\
+             type: kubernetes.io/tls\ndata:\n  tls.crt: # base64 -w0 tls.crt\n  tls.key: # base64 -w0 tls.key"
+        );
+        Repair { text, code }
+    }
+
+    pub fn renewal(self, secret: &ObjectName) -> Repair {
+        let Repair { text, code } = self.certificate(secret);
+        if secret.namespace.is_empty() && !secret.name.starts_with('/') {
+            return Repair { text, code };
+        }
+        Repair {
+            text: format!(
+                "Force a renewal in the ACME client that issued it, such as cert-manager or certbot. {text}"
+            ),
+            code,
+        }
+    }
+
+    /// An Ingress names a Secret that does not exist.
+    pub fn missing_secret(self, secret: &ObjectName, host: &HostPattern) -> Repair {
+        let Repair { text, code } = self.certificate(secret);
+        let text = match self.missing_flag(host) {
+            None => format!("Remove secretName, so that the gateway gets a certificate itself. Or: {text}"),
+            Some(flag) if self.mode() == Mode::Folder => {
+                format!("Remove secretName and start the gateway with {flag}. Or: {text}")
+            }
+            Some(_) => text,
+        };
+        Repair { text, code }
+    }
+
+    /// No Secret is named for the host of an Ingress, and no certificate covers it.
+    pub fn no_certificate(self, host: &HostPattern) -> Repair {
+        let has_tls = self.0.snapshot.hosts.find(&host.to_string()).is_some_and(|host| host.has_tls);
+        match (self.missing_flag(host), self.mode()) {
+            (None, _) if has_tls => Repair {
+                text: "Wait until the gateway has a certificate for the host, which must be in spec.tls. To check".into(),
+                code: self.command("certs"),
+            },
+            (None, _) => Repair {
+                text: "List the host in its Ingress, so that the gateway gets a certificate for it".into(),
+                code: format!("spec:\n  tls:\n  - hosts: [\"{host}\"]"),
+            },
+            (Some(flag), Mode::Folder) => {
+                let listed = if has_tls { "" } else { ", and list the host in spec.tls of its Ingress" };
+                Repair {
+                    text: format!("Copy a certificate and its key into the folder. Or add {flag} to the command{listed}"),
+                    code: format!("portcullis serve {} {flag}", self.folders()),
+                }
+            }
+            (Some(flag), Mode::Proxy) => Repair {
+                text: format!("Add {flag} to the command"),
+                code: format!("portcullis proxy {} TARGET {flag}", quote(&host.to_string())),
+            },
+            (Some(_), Mode::Cluster | Mode::Demo) => {
+                secret_entry("Name a Secret with a certificate for this host in its Ingress", host)
+            }
+        }
+    }
+
+    /// An issuer has reported an error for the host of an Ingress.
+    pub fn not_issued(self, host: &HostPattern) -> Repair {
+        match self.mode() {
+            Mode::Folder | Mode::Proxy if self.missing_flag(host).is_some() => self.no_certificate(host),
+            Mode::Proxy => Repair {
+                text: "Remove the cause of this error; the gateway tries again. To check".into(),
+                code: self.command("certs"),
+            },
+            _ => secret_entry(
+                "Remove the cause of this error, or name a Secret with a certificate in the Ingress",
+                host,
+            ),
+        }
+    }
+
+    pub fn handshakes(self, host: &HostPattern) -> Repair {
+        let (settings, name) = (self.settings(), example_name(host));
+        let certificates = self.0.snapshot.certificates.find(&name);
+        let secret = certificates.and_then(|it| it.iter().next()?.certificate.secret.as_ref());
+        let is_issued = secret.is_some_and(|secret| secret.namespace.is_empty());
+        if is_issued && settings.local_ca && (!self.has_acme() || is_for_development(&name)) {
+            let folder =
+                settings.state_dir.iter().map(|it| format!(" --state-dir {}", quote(&it.to_string_lossy())));
+            return Repair {
+                text: "Install the root of the local CA, so that clients trust it".into(),
+                code: format!("portcullis trust{}", folder.collect::<String>()),
+            };
+        }
+        let address = match settings.bind_address.first().filter(|_| !self.is_cluster()) {
+            Some(address) => reachable(*address, settings.https_port).to_string(),
+            None => format!("{name}:443"),
+        };
+        let text = match self.mode() {
+            Mode::Demo => "Give clients ca.crt from the folder of the demo. To see the chain",
+            _ => "Check that the chain is complete and that clients trust its CA",
+        };
+        let (address, name) = (quote(&address), quote(&name));
+        let code = format!("openssl s_client -connect {address} -servername {name} -showcerts </dev/null");
+        Repair { text: text.into(), code }
+    }
+
+    fn has_acme(self) -> bool {
+        self.settings().acme_email.is_some() || self.settings().acme_accounts.is_some()
+    }
+
+    /// The flag for the issuer that suits the host, unless that is enabled.
+    fn missing_flag(self, host: &HostPattern) -> Option<&'static str> {
+        let (name, has_local_ca) = (host.to_string(), self.settings().local_ca);
+        if is_for_development(&name) || !self.has_acme() && is_private(&name) {
+            (!has_local_ca).then_some("--local-ca")
+        } else {
+            (!self.has_acme()).then_some("--acme-email EMAIL")
+        }
+    }
+}
+
+fn secret_entry(text: &str, host: &HostPattern) -> Repair {
+    Repair {
+        text: text.into(),
+        code: format!("spec:\n  tls:\n  - hosts: [\"{host}\"]\n    secretName: SECRET"),
+    }
+}

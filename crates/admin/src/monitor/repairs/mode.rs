@@ -1,0 +1,33 @@
+//! How the gateway was started.
+
+use std::path::Path;
+
+use portcullis_settings::Settings;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Cluster,
+    Folder,
+    /// `portcullis proxy` generates the manifests, so edits of them would be lost.
+    Proxy,
+    /// The manifests can be edited, but the flags are fixed.
+    Demo,
+}
+
+impl Mode {
+    /// `proxy` and `demo` run `serve`, and are recognized by the names of their temporary folders.
+    pub fn of(settings: &Settings) -> Self {
+        let is_in = |path: &Path, prefix: &str| {
+            path.ancestors()
+                .take(2)
+                .filter_map(|it| it.file_name()?.to_str())
+                .any(|name| name.starts_with(prefix))
+        };
+        match settings.manifests.first() {
+            _ if settings.source.capabilities().api_server => Self::Cluster,
+            Some(path) if is_in(path, "portcullis-running-") => Self::Proxy,
+            Some(path) if is_in(path, "portcullis-demo-") => Self::Demo,
+            _ => Self::Folder,
+        }
+    }
+}

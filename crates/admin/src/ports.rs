@@ -1,0 +1,236 @@
+//! `/api/v1/ports`: the ports of the settings, the listeners of Gateways, and TCP and UDP services.
+
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_snapshot::gateways::{Listener, ListenerMode};
+use serde::Serialize;
+
+use super::access::{Access, RuleJson};
+use super::query::{Query, Rejection, Search};
+use super::routes::{Address, EndpointCounts, PerBackend, addresses};
+use super::{AdminState, rfc3339, to_json};
+use crate::monitor::configuration::Configuration;
+use crate::monitor::hosts::Weight;
+use crate::monitor::problem::{State, sentence};
+use crate::monitor::relays::{Port, Relay, Transport};
+use crate::monitor::survey::Survey;
+
+#[derive(Serialize)]
+pub struct PortJson<'a> {
+    #[serde(flatten)]
+    port: Port,
+    protocol: &'static str,
+    setting: Option<&'static str>,
+    listener: Option<&'a str>,
+    hostname: Option<&'a HostPattern>,
+    /// Hosts with routes on a listener.
+    hosts: Option<usize>,
+    /// The ConfigMap or route with the backends.
+    object: Option<String>,
+    state: State,
+    cause: Option<String>,
+    message: Option<String>,
+    #[serde(serialize_with = "rfc3339::seconds_or_null")]
+    since: Option<i64>,
+    access_rules: Vec<RuleJson>,
+    backends: Vec<BackendJson>,
+}
+
+#[derive(Serialize)]
+struct BackendJson {
+    backend: Option<String>,
+    #[serde(flatten)]
+    weight: Option<Weight>,
+    endpoints: EndpointCounts,
+    addresses: Rc<[Address]>,
+}
+
+/// Only the rows of the requested page become JSON.
+#[derive(Clone, Copy)]
+enum Row<'a> {
+    Setting { port: Port, protocol: &'static str, key: &'static str },
+    Listener { port: Port, is_tls: bool, listener: &'a Listener },
+    Relay(&'a Relay),
+}
+
+pub fn ports(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        bind_addresses: &'a [IpAddr],
+        rows: usize,
+        ports: Vec<PortJson<'a>>,
+    }
+    let observed = state.monitor.observe(now);
+    let (survey, offset) = (&observed.survey, query.parse("offset", "a number")?.unwrap_or(0));
+    let snapshot = &*survey.configuration.snapshot;
+    let listeners = snapshot.gateways.0.iter().flat_map(|(key, site)| {
+        let (port, is_tls) = (Port::of_site(*key, snapshot), site.is_tls);
+        let named = site.listeners.values().filter(|listener| listener.mode != ListenerMode::Tcp);
+        named.map(move |listener| Row::Listener { port, is_tls, listener })
+    });
+    let all = of_settings(&snapshot.settings).chain(listeners).chain(survey.relays.iter().map(Row::Relay));
+    let (ports, rows) = page(all, &survey.configuration, query, offset)?;
+    Ok(to_json(&Answer { bind_addresses: &snapshot.settings.bind_address, rows, ports }))
+}
+
+/// The first TCP and UDP services, and the number of the others.
+pub fn services<'a>(
+    survey: &'a Survey,
+    query: &Query,
+    is_listed: impl Fn(&Relay) -> bool,
+) -> Result<(Vec<PortJson<'a>>, usize), Rejection> {
+    let all = survey.relays.iter().filter(|relay| is_listed(relay)).map(Row::Relay);
+    let (first, rows) = page(all, &survey.configuration, query, 0)?;
+    let more = rows - first.len();
+    Ok((first, more))
+}
+
+/// The worst first, then by port. Also returns the number of rows that match the search.
+fn page<'a>(
+    all: impl Iterator<Item = Row<'a>>,
+    configuration: &'a Configuration,
+    query: &Query,
+    offset: usize,
+) -> Result<(Vec<PortJson<'a>>, usize), Rejection> {
+    let search = query.search();
+    let mut rows: Vec<_> =
+        all.filter(|row| search.as_ref().is_none_or(|it| row.matches(it, configuration))).collect();
+    rows.sort_by_cached_key(|row| (row.state(configuration), row.port(), row.listener()));
+    let shown = rows.iter().skip(offset).take(query.limit()?);
+    let backends =
+        shown.clone().map(|row| if let Row::Relay(relay) = row { relay.backends.len() } else { 0 });
+    let backends = backends.sum();
+    // A Service can have other endpoints for UDP on the same port.
+    let mut lists = [PerBackend::new(backends), PerBackend::new(backends)];
+    Ok((shown.map(|row| row.json(configuration, &mut lists)).collect(), rows.len()))
+}
+
+fn of_settings<'a>(settings: &Settings) -> impl Iterator<Item = Row<'a>> + use<'a> {
+    let tcp = |address, number| Port { number, transport: Transport::Tcp, address };
+    let (https, ca) = (tcp(None, settings.https_port), Some(settings.ca_bind_address));
+    let webhook = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server);
+    let all = [
+        ("http-port", "HTTP", Some(tcp(None, settings.http_port))),
+        ("https-port", "HTTPS", Some(https)),
+        ("use-http3", "HTTP/3", settings.use_http3.then_some(Port { transport: Transport::Udp, ..https })),
+        ("mesh-port", "HTTPS", settings.mesh_port.map(|number| tcp(None, number))),
+        ("hbone-port", "HBONE", settings.hbone_port.map(|number| tcp(None, number))),
+        ("admin-port", "HTTP", Some(tcp(Some(settings.admin_bind_address), settings.admin_port))),
+        ("ca-port", "gRPC", settings.ca.then(|| tcp(ca, settings.ca_port))),
+        (
+            "ca-bundle-port",
+            "HTTP",
+            settings.ca_bundle_port.filter(|_| settings.ca).map(|number| tcp(ca, number)),
+        ),
+        ("validating-webhook", "HTTPS", webhook.map(|address| tcp(Some(address.ip()), address.port()))),
+    ];
+    all.into_iter().filter_map(|(key, protocol, port)| Some(Row::Setting { port: port?, protocol, key }))
+}
+
+impl<'a> Row<'a> {
+    fn port(self) -> Port {
+        match self {
+            Self::Setting { port, .. } | Self::Listener { port, .. } => port,
+            Self::Relay(relay) => relay.port,
+        }
+    }
+
+    fn listener(self) -> Option<&'a str> {
+        match self {
+            Self::Setting { .. } => None,
+            Self::Listener { listener, .. } => Some(&listener.id),
+            Self::Relay(relay) => relay.listener.as_deref(),
+        }
+    }
+
+    fn protocol(self) -> &'static str {
+        match self {
+            Self::Setting { protocol, .. } => protocol,
+            Self::Listener { listener, is_tls, .. } => match listener.mode {
+                ListenerMode::TlsPassthrough => "TLS passthrough",
+                ListenerMode::TlsTerminate => "TLS",
+                _ if is_tls => "HTTPS",
+                _ => "HTTP",
+            },
+            Self::Relay(relay) if relay.port.transport == Transport::Udp => "UDP",
+            Self::Relay(_) => "TCP",
+        }
+    }
+
+    /// A listener with an error may still serve, with its last good certificate. Its hosts have the exact state.
+    fn state(self, configuration: &Configuration) -> State {
+        match self {
+            Self::Relay(relay) => relay.state(),
+            _ if self.listener().and_then(|id| configuration.listener_error(id)).is_some() => State::Degraded,
+            _ => State::Works,
+        }
+    }
+
+    fn matches(self, search: &Search, configuration: &Configuration) -> bool {
+        let is_own = match self {
+            Self::Setting { key, .. } => search.finds(key),
+            Self::Listener { listener, .. } => {
+                configuration.inventory.listener(&listener.id).is_some_and(|it| search.finds(&it.host))
+            }
+            Self::Relay(relay) => {
+                relay.owner.iter().any(|owner| search.finds(owner))
+                    || relay.backends.iter().flat_map(|backend| &backend.key).any(|key| search.finds(key))
+                    || relay.problems.iter().any(|problem| search.finds(&problem.message))
+            }
+        };
+        is_own || search.finds(self.port()) || self.listener().is_some_and(|id| search.finds(id))
+    }
+
+    fn json(
+        self,
+        configuration: &'a Configuration,
+        [tcp, udp]: &mut [PerBackend<Address>; 2],
+    ) -> PortJson<'a> {
+        let mut json = PortJson {
+            port: self.port(),
+            protocol: self.protocol(),
+            setting: None,
+            listener: self.listener(),
+            hostname: None,
+            hosts: None,
+            object: None,
+            state: self.state(configuration),
+            cause: None,
+            message: None,
+            since: None,
+            access_rules: Vec::new(),
+            backends: Vec::new(),
+        };
+        match self {
+            Self::Setting { key, .. } => json.setting = Some(key),
+            Self::Listener { listener, .. } => {
+                json.hostname = configuration.inventory.listener(&listener.id).map(|source| &source.host);
+                json.hosts = Some(listener.hosts.values().count() + listener.backends.values().count());
+                json.message =
+                    configuration.listener_error(&listener.id).map(|error| sentence(&error.message));
+            }
+            Self::Relay(relay) => {
+                let (problem, lists) =
+                    (relay.problems.first(), if json.port.transport == Transport::Tcp { tcp } else { udp });
+                json.object = relay.owner.as_ref().map(ToString::to_string);
+                json.cause = problem.map(|problem| problem.cause());
+                json.message = problem.map(|problem| problem.message.clone());
+                json.since = problem.map(|problem| problem.since);
+                let access = relay.route.as_ref().map(|it| Access::of_relayed(&it.route.policy));
+                json.access_rules = access.unwrap_or_default().rules(&configuration.snapshot.settings);
+                let backends = relay.backends.iter().map(|backend| BackendJson {
+                    backend: backend.key.as_ref().map(ToString::to_string),
+                    weight: backend.weight,
+                    endpoints: EndpointCounts::of_clusters(backend.cluster.iter(), configuration),
+                    addresses: lists
+                        .of(backend.cluster.as_ref(), |cluster| addresses(cluster, configuration)),
+                });
+                json.backends = backends.collect();
+            }
+        }
+        json
+    }
+}

@@ -1,0 +1,54 @@
+//! The table of ports in `portcullis status` and `portcullis hosts`.
+
+use std::net::{IpAddr, SocketAddr};
+
+use serde_json::Value;
+
+use super::fields::{list, number, share, state, string};
+use super::table::{Table, colors};
+
+/// The rows that a command prints.
+pub const LIMIT: usize = 100;
+
+/// Starts with an empty line. Empty without ports. `more` counts those that are left out.
+pub fn table(ports: &[Value], more: u64) -> String {
+    if ports.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(["PORT", "PROTOCOL", "STATE", "DEFINED BY", "SERVES", "CAUSE"]);
+    for port in ports {
+        let origin = ["listener", "setting", "object"].into_iter().find_map(|key| port[key].as_str());
+        table.add([
+            address(port).into(),
+            string(port, "protocol").into(),
+            state(string(port, "state")),
+            origin.unwrap_or_default().into(),
+            served(port).into(),
+            port["cause"].as_str().unwrap_or(string(port, "message")).into(),
+        ]);
+    }
+    let rest = if more > 0 { format!("{more} more ports are in /api/v1/ports.\n") } else { String::new() };
+    format!("\n{}{rest}", table.render(colors()))
+}
+
+fn address(port: &Value) -> String {
+    let address = string(port, "address").parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
+    let number = u16::try_from(number(port, "port")).unwrap_or_default();
+    address.map_or(number.to_string(), |address| SocketAddr::new(address, number).to_string())
+}
+
+fn served(port: &Value) -> String {
+    let backends = list(port, "backends").iter().map(|backend| {
+        let (name, endpoints) = (backend["backend"].as_str().unwrap_or("no backend"), &backend["endpoints"]);
+        let text = format!(
+            "{} {name} ({}/{})",
+            share(backend),
+            number(endpoints, "ready"),
+            number(endpoints, "all")
+        );
+        text.trim_start().to_owned()
+    });
+    let hosts =
+        port["hosts"].as_u64().map(|count| format!("{count} host{}", if count == 1 { "" } else { "s" }));
+    backends.chain(hosts).collect::<Vec<_>>().join(", ")
+}

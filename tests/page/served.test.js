@@ -1,0 +1,95 @@
+// Besides hosts, the page shows ports, listeners, TCP services, weights and access rules.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import http from "node:http";
+import net from "node:net";
+import { after, afterEach, test } from "node:test";
+
+import { DESKTOP, PHONE, assertAccessible, openPage, screenshot, shows } from "./browser.js";
+import { Gateway, reservePort, startBackend } from "./gateway.js";
+import { Authority, DAY, httpRoute, ingress, secret, service } from "./objects.js";
+
+const gateway = new Gateway();
+const authority = new Authority(gateway.folder);
+const [backend, database] = [await startBackend(), await startBackend()];
+const [databasePort, cachePort] = [await reservePort(), await reservePort()];
+
+for (const name of ["shop", "api"]) {
+  const certificate = secret(name, authority.issue(`${name}.example.com`, 60 * DAY));
+  gateway.write(`${name}-service`, [certificate, ...service(name, [backend.port])]);
+}
+const access = { "allowlist-source-range": "10.0.0.0/8", "auth-type": "basic", "auth-secret": "users", satisfy: "any" };
+const users = { auth: "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=" };
+const canary = ingress("shop", ["shop.example.com"], {
+  canary: "true",
+  "canary-weight": "10",
+  "canary-by-cookie": "beta",
+});
+gateway.write("shop", [
+  ingress("shop", ["shop.example.com"], access),
+  { apiVersion: "v1", kind: "Secret", metadata: { namespace: "shop", name: "users" }, stringData: users },
+  ...[canary, ...service("shop", [backend.port])].map((it) =>
+    JSON.parse(JSON.stringify(it).replaceAll('"web"', '"next"')),
+  ),
+]);
+gateway.write("api", httpRoute("api", "api.example.com"));
+const data = { [databasePort]: "database/web:80", [cachePort]: "cache/web:80" };
+gateway.write("tcp", [
+  { apiVersion: "v1", kind: "ConfigMap", metadata: { namespace: "edge", name: "tcp" }, data },
+  ...service("database", [database.port]),
+  ...service("cache", [backend.port]),
+]);
+await gateway.start("--tcp-services-configmap=edge/tcp");
+const { browser, page, faults } = await openPage(gateway.url);
+const client = new http.Agent({ keepAlive: true });
+const traffic = setInterval(() => gateway.request(client, "shop.example.com"), 100);
+
+afterEach(() => assert.deepEqual(faults.splice(0), []));
+after(async () => {
+  clearInterval(traffic);
+  await browser.close();
+  await gateway.stop();
+});
+
+/** @param {string} name */
+async function assertAccessibleEverywhere(name) {
+  await page.setViewportSize(PHONE);
+  await assertAccessible(page);
+  await screenshot(page, `${name}-phone`, true);
+  await page.setViewportSize(DESKTOP);
+  await assertAccessible(page);
+  await screenshot(page, name, true);
+}
+
+test("a route shows its weights and who may enter", async () => {
+  await shows(page, "tr.works", "shop.example.com", "address or password");
+  await page.locator("[data-row]", { hasText: "shop.example.com" }).click();
+  await shows(page, ".routes li", "90% shop/web:80");
+  await shows(page, ".routes li", "10% shop/next:80", "canary (also by cookie beta)");
+  await shows(page, ".access", /One of these is enough.*10\.0\.0\.0\/8.*password/);
+  assert.equal(await page.locator(".access").count(), 1);
+  await assertAccessibleEverywhere("routes");
+});
+
+test("charts have a scale and fill their width from the first sample on", async () => {
+  await shows(page, "#charts", "Since the start");
+  await shows(page, ".plot .scale", /^[\d.]+\/s$/);
+  const [plot, line] = await Promise.all([".plot", ".plot .line"].map((it) => page.locator(it).first().boundingBox()));
+  assert.ok(plot && line && line.width >= plot.width - 1, JSON.stringify([plot, line]));
+});
+
+test("a TCP service without a reachable endpoint leads to its repair", async () => {
+  database.stop();
+  await once(net.connect(databasePort, "127.0.0.1").resume(), "close");
+  await page.goto(`${gateway.url}#/`);
+  await shows(page, "h1", `All 2 hosts work and TCP port ${databasePort} fails`);
+  await shows(page, "section", /^TCP and UDP services 2/, "database/web:80", "cache/web:80");
+  await assertAccessibleEverywhere("services");
+  await page.locator("h1 a.bad").click();
+  await shows(page, ".ports tr", String(gateway.ports.https), "Gateway api/web/https", "1 host");
+  await shows(page, ".ports tr", String(gateway.ports.admin), "admin-port");
+  await assertAccessibleEverywhere("ports");
+  await page.getByRole("link", { name: "Repair" }).click();
+  await shows(page, ".problem", `TCP port ${databasePort}`, `Start the backend at 127.0.0.1:${database.port}`);
+});
