@@ -1,6 +1,7 @@
 //! Integration tests of the binary and the public API, one module per area.
 
 mod access;
+mod access_log;
 mod acme;
 mod admin;
 mod admin_routes;
@@ -85,6 +86,7 @@ mod revocation;
 mod rewrites;
 mod rotation;
 mod routing;
+mod served;
 mod site;
 mod sizes;
 mod slow_clients;

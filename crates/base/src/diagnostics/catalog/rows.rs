@@ -124,6 +124,9 @@ topics! {
             "Provide it.";
         BackendIsGateway: "A backend has the address and port of the gateway itself.",
             "Correct its port, or move the gateway to another.";
+        BackendTimeout: "Requests got 504, because the backend exceeded a timeout.",
+            "Find out why it is slow, or raise the timeout.";
+        BodyTooLarge: "Requests got 413, because their body exceeded a limit.", "Raise the limit in the message.";
         ClientAuthUsageMissing: "The client certificate for backends lacks the usage `clientAuth`.",
             "Use a certificate of a private CA.";
         EndpointUnhealthy: "An endpoint is unreachable, fails its health check or is ejected.",

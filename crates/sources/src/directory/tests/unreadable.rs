@@ -60,8 +60,10 @@ impl Fixture {
         }
     }
 
+    /// Without the warning that the folder has no objects.
     fn reasons(&self) -> Vec<&str> {
-        self.diagnostics.values().flatten().map(|diagnostic| diagnostic.reason).collect()
+        let all = self.diagnostics.values().flatten().map(|diagnostic| diagnostic.reason);
+        all.filter(|reason| *reason != "NoManifests").collect()
     }
 
     fn data(&self, name: &str) -> Option<&str> {
