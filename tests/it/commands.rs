@@ -116,7 +116,7 @@ fn check_reports_the_same_settings_problems_as_serve() {
     assert_eq!(keys("info"), ["map-hash-bucket-size", "ssl-ciphers"]);
     let text = run(folder.path(), &["check", ".", "--settings", "settings.txt"]);
     let text = String::from_utf8(text.stdout).unwrap();
-    assert!(text.ends_with("0 objects read, 0 errors, 2 warnings, 2 infos\n"), "{text}");
+    assert!(text.ends_with("1 object read, 0 errors, 2 warnings, 2 infos\n"), "{text}");
 }
 
 #[test]
