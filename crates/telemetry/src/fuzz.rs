@@ -18,7 +18,7 @@ pub fn otlp_reply(bytes: &[u8]) {
         _ = add("grpc-status", (code % 18).to_string().as_bytes());
     }
     let encoded = BASE64_NOPAD.encode(rest);
-    _ = add("grpc-status-details-bin", if status % 2 == 0 { encoded.as_bytes() } else { rest });
+    _ = add("grpc-status-details-bin", if status.is_multiple_of(2) { encoded.as_bytes() } else { rest });
     _ = add("grpc-message", rest);
     _ = add("retry-after", rest);
     let status = StatusCode::from_u16(400 + u16::from(*status)).unwrap_or_default();

@@ -32,7 +32,7 @@ pub struct Journal {
     access_log: AccessLog,
     /// `None` if the access log is off.
     logging: RefCell<Option<AccessLogOptions>>,
-    #[expect(clippy::vec_box, reason = "they move into records, which must stay small")]
+    #[allow(clippy::vec_box, reason = "they move into records, which must stay small")]
     spare: RefCell<Vec<Box<LogFields>>>,
     /// The next tick writes the log.
     deadlines: Deadlines,

@@ -1,4 +1,4 @@
-//! Numbers, durations and addresses as `fmt` prints them, at a tenth of its cost.
+//! Numbers, durations and addresses as `fmt` prints them, without its cost.
 
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -12,8 +12,8 @@ pub fn number(out: &mut Vec<u8>, number: u64) {
 }
 
 /// The last three digits.
-pub fn three(number: u32) -> [u8; 3] {
-    [number / 100 % 10, number / 10 % 10, number % 10].map(|digit| b'0' + digit as u8)
+pub const fn three(number: u32) -> [u8; 3] {
+    [b'0' + (number / 100 % 10) as u8, b'0' + (number / 10 % 10) as u8, b'0' + (number % 10) as u8]
 }
 
 /// With three decimals.
@@ -64,14 +64,29 @@ pub fn socket(out: &mut Vec<u8>, socket: SocketAddr) {
     number(out, socket.port().into());
 }
 
+/// The digits of each octet with a dot, and their length.
+static OCTETS: [([u8; 4], u8); 256] = {
+    let mut all = [([0; 4], 0); 256];
+    let mut octet = 0;
+    while octet < all.len() {
+        let [hundreds, tens, ones] = three(octet as u32);
+        all[octet] = match octet {
+            0..10 => ([ones, b'.', 0, 0], 2),
+            10..100 => ([tens, ones, b'.', 0], 3),
+            _ => ([hundreds, tens, ones, b'.'], 4),
+        };
+        octet += 1;
+    }
+    all
+};
+
 fn ipv4(out: &mut Vec<u8>, address: Ipv4Addr) {
     for octet in address.octets() {
-        let [hundreds, tens, ones] = three(octet.into());
-        match octet {
-            0..10 => out.extend_from_slice(&[ones, b'.']),
-            10..100 => out.extend_from_slice(&[tens, ones, b'.']),
-            100.. => out.extend_from_slice(&[hundreds, tens, ones, b'.']),
-        }
+        let (text, length) = OCTETS[usize::from(octet)];
+        let end = out.len() + usize::from(length);
+        // A copy of constant length needs no call.
+        out.extend_from_slice(&text);
+        out.truncate(end);
     }
     out.pop();
 }
