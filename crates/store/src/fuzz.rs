@@ -18,3 +18,8 @@ pub fn annotation(bytes: &[u8]) {
     let all = [(key, String::from_utf8_lossy(value).into_owned())].into();
     annotations::read(&object, &all, &annotations::AnnotationOptions::default(), &[]).stated.finish(&[]);
 }
+
+/// The fast YAML parser must agree with the complete one.
+pub fn plain_yaml(bytes: &[u8]) {
+    crate::manifest::compare_parsers(&String::from_utf8_lossy(bytes));
+}

@@ -4,6 +4,7 @@
 
 mod expansion;
 mod mistakes;
+mod plain;
 
 use std::path::Path;
 
@@ -48,7 +49,7 @@ pub fn documents_if<'a, G>(
         let mut documents = Vec::new();
         let Some(_guard) = guard(line, chunk) else { return documents };
         if !(starts_like_json(chunk) && parse_json(line, chunk, &mut documents)) {
-            match parse_yaml(line, chunk, &expansion) {
+            match plain::parse(chunk).map_or_else(|| parse_yaml(line, chunk, &expansion), Ok) {
                 Ok(Element::Null) => {}
                 content => documents.push(Document { line, content }),
             }
@@ -126,6 +127,16 @@ fn parse_yaml<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Result<El
     // A snippet would quote the text.
     options.with_snippet = false;
     serde_saphyr::from_str_with_options(chunk, options).map_err(|error| fault(line, chunk, &error))
+}
+
+/// Panics if the fast parser accepts a document for which the complete one has another result.
+#[cfg(any(test, feature = "testing"))]
+pub(crate) fn compare_parsers(text: &str) {
+    for (line, chunk) in chunks(text) {
+        if let Some(fast) = plain::parse(chunk) {
+            assert!(parse_yaml(line, chunk, &Expansion::default()) == Ok(fast), "{chunk:?}");
+        }
+    }
 }
 
 fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {

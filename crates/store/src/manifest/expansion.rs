@@ -11,7 +11,7 @@ const MAX_DEPTH: usize = 64;
 /// In one document. The parser keeps a copy for each enclosing anchor, and several during a merge.
 const MAX_ANCHORED: usize = 50_000;
 /// Manifests without aliases have more text for each value.
-const BYTES_PER_VALUE: usize = 4;
+pub(super) const BYTES_PER_VALUE: usize = 4;
 
 pub(super) const TOO_DEEP: &str = "the document is nested more than 64 levels deep";
 pub(super) const LARGE_ANCHORS: &str =

@@ -1,0 +1,219 @@
+//! Fast parser for the YAML of ordinary manifests: block collections, and flow collections and scalars within one line.
+//!
+//! It reports no errors. It declines everything else, including all that is ambiguous or near a limit, and the complete
+//! parser then reads the document.
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+use portcullis_base::document::Element;
+
+use super::expansion::BYTES_PER_VALUE;
+
+const MAX_DEPTH: usize = 24;
+/// Of one mapping, because the search for duplicate keys is quadratic.
+const MAX_ENTRIES: usize = 64;
+/// YAML limits keys to 1,024 characters.
+const MAX_KEY: usize = 512;
+/// The complete parser limits consecutive comments.
+const MAX_COMMENTS: usize = 16;
+/// Words that are not strings in some version of YAML, in any case.
+const RESERVED: [&str; 12] =
+    ["true", "false", "yes", "no", "on", "off", "y", "n", "null", "nan", "inf", "infinity"];
+
+type Entries<'a> = Vec<(Cow<'a, str>, Element<'a>)>;
+
+/// `text` is one document.
+pub(super) fn parse(text: &str) -> Option<Element<'_>> {
+    // Without an early exit, the loop is vectorized.
+    if !text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~' | b'\n')) {
+        return None;
+    }
+    let start = if text.starts_with("---\n") { 4 } else { 0 };
+    let mut parser = Parser { text, at: start, line_start: start, values: 1, comments: 0 };
+    parser.skip_blank();
+    let document = parser.mapping(0)?;
+    // Denser documents count against the limit for the growth of their file.
+    let is_sparse = parser.values <= text.len() / BYTES_PER_VALUE;
+    (parser.peek().is_none() && is_sparse && parser.comments <= MAX_COMMENTS).then_some(document)
+}
+
+/// Block collections start and end at the first character of a line's content.
+struct Parser<'a> {
+    text: &'a str,
+    at: usize,
+    line_start: usize,
+    values: usize,
+    comments: usize,
+}
+
+impl<'a> Parser<'a> {
+    fn rest(&self) -> &'a [u8] {
+        self.text.as_bytes().get(self.at..).unwrap_or_default()
+    }
+
+    fn peek(&self) -> Option<u8> {
+        self.rest().first().copied()
+    }
+
+    fn eat(&mut self, byte: u8) -> bool {
+        let is_next = self.peek() == Some(byte);
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    /// `None` at the end of the text, which is less than any column.
+    fn column(&self) -> Option<usize> {
+        self.peek().map(|_| self.at - self.line_start)
+    }
+
+    fn is_at_item(&self) -> bool {
+        self.rest().starts_with(b"- ")
+    }
+
+    fn skip_spaces(&mut self) {
+        while self.eat(b' ') {}
+    }
+
+    /// Skips spaces, comments and line breaks. Returns whether the line has ended.
+    fn skip_blank(&mut self) -> bool {
+        let line = self.line_start;
+        loop {
+            let start = self.at;
+            self.skip_spaces();
+            if self.peek() == Some(b'#') && (self.at > start || self.at == self.line_start) {
+                self.comments += 1;
+                self.at += self.rest().iter().take_while(|byte| **byte != b'\n').count();
+            }
+            if !self.eat(b'\n') {
+                return self.line_start != line || self.peek().is_none();
+            }
+            self.line_start = self.at;
+        }
+    }
+
+    fn mapping(&mut self, depth: usize) -> Option<Element<'a>> {
+        let column = Some(self.column().filter(|_| depth < MAX_DEPTH)?);
+        let mut entries = Vec::new();
+        while self.column() == column {
+            let key = self.key(&entries)?;
+            let value = if !self.skip_blank() {
+                self.rest_of_line(depth)?
+            } else if self.column() >= column && self.is_at_item() {
+                self.sequence(depth + 1)?
+            } else if self.column() > column {
+                self.mapping(depth + 1)?
+            } else {
+                Element::Null
+            };
+            entries.push((key, value));
+        }
+        (self.column() < column).then_some(Element::Map(entries))
+    }
+
+    fn sequence(&mut self, depth: usize) -> Option<Element<'a>> {
+        let (column, mut items) = (self.column(), Vec::with_capacity(1));
+        while self.column() == column && self.is_at_item() {
+            self.values += 1;
+            self.at += 1;
+            self.skip_spaces();
+            let start = self.at;
+            let is_mapping = self.scalar().is_some() && self.peek() == Some(b':');
+            self.at = start;
+            items.push(if is_mapping { self.mapping(depth + 1)? } else { self.rest_of_line(depth)? });
+        }
+        (self.column() <= column).then_some(Element::List(items))
+    }
+
+    fn rest_of_line(&mut self, depth: usize) -> Option<Element<'a>> {
+        self.inline(depth + 1).filter(|_| self.skip_blank())
+    }
+
+    /// A new key for `entries`, with its colon.
+    fn key(&mut self, entries: &Entries<'a>) -> Option<Cow<'a, str>> {
+        self.values += 2;
+        let Element::String(key) = self.scalar()? else { return None };
+        let is_new = entries.len() < MAX_ENTRIES && entries.iter().all(|(other, _)| *other != key);
+        let has_colon = self.eat(b':') && matches!(self.peek(), None | Some(b' ' | b'\n'));
+        (is_new && has_colon && key.len() <= MAX_KEY && key != "<<").then_some(key)
+    }
+
+    fn inline(&mut self, depth: usize) -> Option<Element<'a>> {
+        if depth >= MAX_DEPTH {
+            None
+        } else if self.eat(b'[') {
+            let mut items = Vec::with_capacity(1);
+            while self.has_next(items.is_empty(), b']')? {
+                self.values += 1;
+                items.push(self.inline(depth + 1)?);
+            }
+            Some(Element::List(items))
+        } else if self.eat(b'{') {
+            let mut entries = Vec::new();
+            while self.has_next(entries.is_empty(), b'}')? {
+                let key = self.key(&entries)?;
+                self.skip_spaces();
+                entries.push((key, self.inline(depth + 1)?));
+            }
+            Some(Element::Map(entries))
+        } else {
+            self.scalar()
+        }
+    }
+
+    /// Moves to the next entry of a flow collection, or past its `end`.
+    fn has_next(&mut self, is_first: bool, end: u8) -> Option<bool> {
+        self.skip_spaces();
+        if self.eat(end) {
+            return Some(false);
+        }
+        let is_separated = is_first || self.eat(b',');
+        self.skip_spaces();
+        is_separated.then_some(true)
+    }
+
+    /// Without escapes, and without spaces unless it is quoted. The caller declines whatever else follows.
+    fn scalar(&mut self) -> Option<Element<'a>> {
+        let (start, rest) = (self.at, self.rest());
+        if let [quote @ (b'"' | b'\''), inner @ ..] = rest {
+            let length = inner.iter().position(|byte| byte == quote || matches!(byte, b'\\' | b'\n'))?;
+            self.at += 1 + length;
+            let text = self.text.get(start + 1..self.at)?;
+            return self.eat(*quote).then_some(Element::String(Cow::Borrowed(text)));
+        }
+        let length = rest.iter().take_while(|byte| IS_IN_WORD[usize::from(**byte)]).count();
+        let word = self.text.get(start..start + length)?;
+        let word = word.strip_suffix(':').unwrap_or(word);
+        self.at += word.len();
+        resolve(word)
+    }
+}
+
+const IS_IN_WORD: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0_u8);
+    while byte < 128 {
+        table[byte as usize] =
+            byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'/' | b'+' | b'=' | b':');
+        byte += 1;
+    }
+    table
+};
+
+/// The value of an unquoted scalar.
+fn resolve(word: &str) -> Option<Element<'_>> {
+    let is_string = match word.as_bytes() {
+        b"true" => return Some(Element::Bool(true)),
+        b"false" => return Some(Element::Bool(false)),
+        b"null" => return Some(Element::Null),
+        b"0" => return Some(Element::Integer(0)),
+        [.., b':'] => false,
+        // No number has two dots; addresses and host names do.
+        [b'0'..=b'9', ..] if word.matches('.').nth(1).is_some() => true,
+        [b'1'..=b'9', ..] => return word.parse().ok().map(Element::Integer),
+        [b'a'..=b'z' | b'A'..=b'Z' | b'/', ..] => !RESERVED.iter().any(|it| it.eq_ignore_ascii_case(word)),
+        _ => false,
+    };
+    is_string.then_some(Element::String(Cow::Borrowed(word)))
+}
