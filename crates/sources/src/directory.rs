@@ -1,7 +1,7 @@
 //! The directory source: watches folders with Kubernetes manifests and certificate files.
 //!
 //! A task on the control runtime. It checks the path of an event immediately, and collects the events that follow, so
-//! that a burst causes few batches. Every 30 seconds it checks the metadata of all files, because events can be lost.
+//! that a burst causes few batches. Every 30 seconds it checks the metadata of files, because some changes have no event.
 //! Invalid files, unreadable folders and missing roots keep their last good objects.
 
 mod claims;
@@ -36,7 +36,7 @@ use tree::Tree;
 use unit::Unit;
 use watch::{Inbox, Touch, Touched, Watcher};
 
-/// Interval of checking all files.
+/// Interval of [`Tree::rescan`].
 const RESCAN: Duration = Duration::from_secs(30);
 /// Initial and maximum pause after a batch, in which further changes are collected.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(50));
@@ -121,7 +121,7 @@ impl Directory {
             }
             // Only now, so that a single change costs no timer.
             sleep_until(gather_until.into()).await;
-            let touched = inbox.take();
+            let mut touched = inbox.take();
             // More than one change in a pause is a burst. Temporary files do not count.
             pause = match touched.paths.keys().filter(|path| Unit::of(path).is_some()).count() {
                 0 | 1 => PAUSE.0,
@@ -134,6 +134,7 @@ impl Directory {
             let all = touched.lost || Instant::now() >= rescan;
             if all && !tree.has_watcher() {
                 tree.watch(Watcher::new(inbox.clone()));
+                touched.lost = true;
             }
             tree = if all || tree.is_expensive(&touched, Instant::now()) {
                 if let Some(batch) = tree.last_good_before(touched.paths.keys()) {
@@ -152,10 +153,13 @@ impl Directory {
     }
 }
 
-/// Checks the touched paths and the scheduled ones; with `all`, every file.
-fn follow(tree: &mut Tree, touched: Touched, all: bool) {
+/// Checks the touched paths and the scheduled ones; with `rescan`, also the others.
+fn follow(tree: &mut Tree, touched: Touched, rescan: bool) {
     let now = Instant::now();
-    for (path, touch) in touched.paths {
+    let mut paths: Vec<_> = touched.paths.into_iter().collect();
+    // One file of a pair may be complete while the other is still open.
+    paths.sort_by_key(|(_, touch)| *touch != Touch::Writing);
+    for (path, touch) in paths {
         match touch {
             Touch::Done => tree.touch(&path, now),
             Touch::Gone => tree.remove(&path, now),
@@ -163,8 +167,10 @@ fn follow(tree: &mut Tree, touched: Touched, all: bool) {
         }
     }
     tree.tick(now);
-    if all {
+    if touched.lost {
         tree.scan(now);
+    } else if rescan {
+        tree.rescan(now);
     }
 }
 

@@ -7,6 +7,8 @@
 //!
 //! Only missing folders are dropped. An unreadable folder is reported and keeps its files.
 
+mod rotation;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::io;
@@ -37,7 +39,18 @@ struct Folder {
     root: usize,
     /// The path contains a symbolic link below the root.
     linked: bool,
+    /// It contains symbolic links, whose targets can change without an event.
+    has_links: bool,
+    /// Its file system reports all changes.
+    is_local: bool,
     units: BTreeSet<Arc<Place>>,
+}
+
+/// The subfolders that are listed with a folder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subfolders {
+    All,
+    New,
 }
 
 /// Reason for a missing watch.
@@ -71,6 +84,7 @@ pub struct Folders {
     problems: BTreeMap<PathBuf, Diagnostic>,
     /// Paths whose diagnostics may have changed.
     dirty: BTreeSet<PathBuf>,
+    position: Option<rotation::Position>,
 }
 
 impl Folders {
@@ -119,6 +133,17 @@ impl Folders {
     /// Lists `folder` and its subfolders. Returns the current units and those that were removed. `touched` replaces
     /// the watches, because a path can lead to a new folder with the same inode.
     pub fn scan(&mut self, root: usize, top: &Path, folder: &Path, touched: bool) -> Vec<Arc<Place>> {
+        self.walk(root, top, folder, touched, Subfolders::All)
+    }
+
+    fn walk(
+        &mut self,
+        root: usize,
+        top: &Path,
+        folder: &Path,
+        touched: bool,
+        subfolders: Subfolders,
+    ) -> Vec<Arc<Place>> {
         let mut units = Vec::new();
         let mut pending = vec![folder.to_owned()];
         while let Some(folder) = pending.pop() {
@@ -146,16 +171,17 @@ impl Folders {
                     self.alternatives.insert(old, identity);
                 }
             }
-            self.enter(&folder, Folder { identity, root, linked, units: BTreeSet::new() }, touched);
+            self.enter(&folder, identity, root, linked, touched);
             match found(self.list(&folder)) {
                 Ok(Some(listing)) => {
                     self.solved(&folder);
-                    units.extend(self.update(root, &folder, listing.units));
+                    units.extend(self.update(&folder, listing.units, listing.has_links));
                     for gone in self.children_besides(&folder, &listing.folders) {
                         units.extend(self.drop(&gone));
                     }
                     listing.strays.into_iter().for_each(|(file, warning)| self.problem(&file, warning));
-                    pending.extend(listing.folders.into_iter().rev());
+                    let is_due = |path: &PathBuf| subfolders == Subfolders::All || !self.contains(path);
+                    pending.extend(listing.folders.into_iter().rev().filter(is_due));
                 }
                 Ok(None) => units.extend(self.drop(&folder)),
                 Err(error) => self.unreadable(&folder, &error),
@@ -321,12 +347,13 @@ impl Folders {
     }
 
     /// Adds the folder and its watch.
-    fn enter(&mut self, path: &Path, folder: Folder, touched: bool) {
-        let identity = folder.identity;
+    fn enter(&mut self, path: &Path, identity: Identity, root: usize, linked: bool, touched: bool) {
         let before = self.known.remove(path);
         let known = before.as_ref().map(|before| before.identity);
-        let units = before.map(|before| before.units).unwrap_or_default();
-        self.known.insert(path.to_owned(), Folder { units, ..folder });
+        let same = before.as_ref().filter(|before| before.identity == identity);
+        let is_local = same.map_or_else(|| rotation::is_local(path), |same| same.is_local);
+        let (has_links, units) = before.map(|before| (before.has_links, before.units)).unwrap_or_default();
+        self.known.insert(path.to_owned(), Folder { identity, root, linked, has_links, is_local, units });
         if known == Some(identity) && !touched {
             return;
         }
@@ -358,6 +385,7 @@ impl Folders {
             }
             let unit = Unit::of(&path);
             let kind = entry.file_type()?;
+            listing.has_links |= kind.is_symlink();
             let is_folder = kind.is_dir()
                 || kind.is_symlink()
                     && match found(fs::metadata(&path)) {
@@ -368,19 +396,28 @@ impl Folders {
             if is_folder {
                 listing.folders.insert(path);
             } else if let Some(unit) = unit {
-                listing.units.insert(unit);
+                listing.units.push(unit);
             } else if let Some(warning) = misnamed(&path) {
                 listing.strays.push((path, warning));
             }
         }
+        listing.units.sort_unstable();
+        listing.units.dedup();
         Ok(listing)
     }
 
     /// Replaces the units of `folder`. Returns the current ones and those that were removed.
-    fn update(&mut self, root: usize, folder: &Path, units: BTreeSet<Unit>) -> Vec<Arc<Place>> {
-        let units = units.into_iter().map(|unit| Arc::new(Place { root, unit })).collect();
+    fn update(&mut self, folder: &Path, units: Vec<Unit>, has_links: bool) -> Vec<Arc<Place>> {
         let Some(known) = self.known.get_mut(folder) else { return Vec::new() };
-        let before = std::mem::replace(&mut known.units, units);
+        let (root, before) = (known.root, std::mem::take(&mut known.units));
+        let mut rest = before.iter().peekable();
+        // Known places are kept, because other tables refer to them.
+        let shared = |unit| {
+            let place = Place { root, unit };
+            while rest.next_if(|known| ***known < place).is_some() {}
+            rest.next_if(|known| ***known == place).cloned().unwrap_or_else(|| Arc::new(place))
+        };
+        (known.units, known.has_links) = (units.into_iter().map(shared).collect(), has_links);
         known.units.union(&before).cloned().collect()
     }
 
@@ -412,7 +449,9 @@ fn is_still(path: &Path, identity: Identity) -> bool {
 
 #[derive(Default)]
 struct Listing {
-    units: BTreeSet<Unit>,
+    /// Sorted.
+    units: Vec<Unit>,
     folders: BTreeSet<PathBuf>,
     strays: Vec<(PathBuf, Diagnostic)>,
+    has_links: bool,
 }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -18,14 +19,14 @@ pub const MAX_FILE_SIZE: u64 = 8 << 20;
 /// Digest of the device, inode, size and times of a file, to detect changes without reading it. The time of the last
 /// status change also covers files that are written with an old modification time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stamp(u64);
+pub struct Stamp(NonZeroU64);
 
 impl Stamp {
     fn of(metadata: &fs::Metadata) -> Self {
         let modified = (metadata.mtime(), metadata.mtime_nsec());
         let changed = (metadata.ctime(), metadata.ctime_nsec());
         let facts = (metadata.dev(), metadata.ino(), metadata.size(), modified, changed);
-        Self(DIGESTS.hash_one(facts))
+        Self(NonZeroU64::MIN | DIGESTS.hash_one(facts))
     }
 }
 
@@ -183,8 +184,14 @@ pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> 
         return Err(failed(FileProblem::TooLarge));
     }
     // Enough capacity, because a reallocation would leave a copy of the key in memory.
-    let mut content = Zeroizing::new(Vec::with_capacity(metadata.len() as usize + 64));
-    file.take(MAX_FILE_SIZE + 1).read_to_end(&mut content).map_err(io)?;
+    let mut content = Zeroizing::new(vec![0; metadata.len() as usize + 64]);
+    // After an error, the next attempt reports it or succeeds.
+    let length = (&file).read(&mut content).unwrap_or(0);
+    content.truncate(length);
+    // A short read that ends at the known size needs no second one to find the end.
+    if length == 0 || length as u64 != metadata.len() {
+        file.take(MAX_FILE_SIZE + 1).read_to_end(&mut content).map_err(io)?;
+    }
     if content.len() as u64 > MAX_FILE_SIZE {
         return Err(failed(FileProblem::TooLarge));
     }

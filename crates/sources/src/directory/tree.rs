@@ -1,13 +1,14 @@
 //! State of the folders: the objects, file metadata and diagnostics of each unit. All functions block.
 //! [`Directory`](super::Directory) calls them for events and timers, and sends the result of [`Tree::take_batch`].
 //!
-//! Invariant: `served` equals the objects of the receiver, and an invalid or unreadable unit keeps its last good
+//! Invariant: the versions in `objects` are those of the receiver, and an invalid or unreadable unit keeps its last good
 //! objects.
 
 mod batches;
 mod objects;
 mod pairing;
 mod parallel;
+mod rescan;
 #[cfg(test)]
 mod tests;
 
@@ -83,10 +84,10 @@ pub struct Tree {
     hasher: ahash::RandomState,
     folders: Folders,
     halves: Halves,
-    units: AHashMap<Arc<Place>, Loaded>,
+    /// Boxed, because up to half of the slots are empty.
+    units: AHashMap<Arc<Place>, Box<Loaded>>,
     objects: Claims<ObjectId, Place>,
     unknown: Claims<Unknown, Place>,
-    served: AHashMap<ObjectId, u64>,
     /// Only units that have some.
     refusals: AHashMap<Arc<Place>, Vec<Refusal>>,
     schedule: Schedule,
@@ -242,8 +243,13 @@ impl Tree {
         if is_hidden(path) {
             return;
         }
-        let place = Unit::of(path).map(|unit| Arc::new(Place { root, unit }));
+        self.folders.note_if_link(path);
+        let place = Unit::of(path).map(|unit| self.shared(Place { root, unit }));
         if let Some(place) = place.as_ref().filter(|place| self.is_read(place)) {
+            if self.schedule.is_being_written(&place.unit) {
+                // The other file of the pair is still open. Both are read when it is closed.
+                return;
+            }
             // Usually it is still a file, so its metadata is not needed.
             self.check_all(std::slice::from_ref(place), Check::Touched, now);
             if self.is_read(place) || !path.is_dir() {
@@ -267,6 +273,11 @@ impl Tree {
             self.folders.problem(path, warning);
         }
         self.check_all(place.as_slice(), Check::Touched, now);
+    }
+
+    /// The known copy of `place`, so that its paths are in memory once.
+    fn shared(&self, place: Place) -> Arc<Place> {
+        self.units.get_key_value(&place).map_or_else(|| Arc::new(place), |(known, _)| known.clone())
     }
 
     /// Whether `place` has files that could be read last time.

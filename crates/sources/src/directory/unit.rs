@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::ffi::OsStr;
 use std::hash::{Hash, Hasher};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use portcullis_certs::keys::Part;
 use portcullis_store::manifest::has_manifest_extension;
@@ -12,8 +13,8 @@ use portcullis_store::objects::PairFields;
 /// Files that are read together.
 #[derive(Clone, Debug)]
 pub struct Unit {
-    /// The manifest or the certificate.
-    pub path: PathBuf,
+    /// The manifest or the certificate. Shared with the origins of its objects.
+    pub path: Arc<PathBuf>,
     /// The conventional name of the private key of a certificate.
     pub key: Option<PathBuf>,
 }
@@ -76,10 +77,10 @@ impl Unit {
                 path.with_file_name(format!("{stem}.{extension}"))
             }
         };
-        let pair = |certificate, key| Some(Self { path: certificate, key: Some(key) });
+        let pair = |certificate, key| Some(Self { path: Arc::new(certificate), key: Some(key) });
         let pem = |certificate: &str, key: &str| pair(named(certificate, "pem"), named(key, "pem"));
         match (stem, &*extension) {
-            _ if has_manifest_extension(path) => Some(Self { path: path.to_owned(), key: None }),
+            _ if has_manifest_extension(path) => Some(Self { path: Arc::new(path.to_owned()), key: None }),
             // Names of certbot. `chain.pem` and `cert.pem` are parts of `fullchain.pem`.
             ("fullchain" | "privkey", "pem") => pem("fullchain", "privkey"),
             ("cert" | "key", "pem") => pem("cert", "key"),
@@ -104,7 +105,7 @@ impl Unit {
     pub fn secret_name(&self) -> String {
         let stem = self.path.file_stem().and_then(OsStr::to_str).unwrap_or_default();
         // `.` has no file name.
-        let path = std::path::absolute(&self.path).unwrap_or_default();
+        let path = std::path::absolute(&*self.path).unwrap_or_default();
         let folder = path.parent().and_then(|parent| parent.file_name()).and_then(OsStr::to_str);
         let name = match stem {
             "tls" | "fullchain" | "cert" => folder.unwrap_or(stem),
@@ -134,7 +135,7 @@ impl Unit {
     }
 
     pub fn files(&self) -> impl Iterator<Item = &Path> {
-        std::iter::once(&*self.path).chain(self.key.as_deref())
+        std::iter::once(self.path.as_path()).chain(self.key.as_deref())
     }
 }
 

@@ -88,7 +88,7 @@ impl Tree {
     /// Whether there is neither an object nor a file whose diagnostics explain that.
     fn has_nothing(&self) -> bool {
         self.synced
-            && self.served.is_empty()
+            && self.objects.is_empty()
             && self.units.values().all(|unit| unit.diagnostics.is_empty() && unit.unknown.is_empty())
     }
 
@@ -127,7 +127,7 @@ impl Tree {
             known.digest.is_none() || unreadable.iter().any(|folder| place.unit.path.starts_with(folder))
         });
         let last_good = outdated.filter_map(|(place, known)| {
-            Some(LastGood { path: place.unit.path.clone(), text: known.text.clone()? })
+            Some(LastGood { path: place.unit.path.to_path_buf(), text: known.text.clone()? })
         });
         Some(last_good.collect())
     }

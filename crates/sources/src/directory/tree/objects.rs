@@ -30,7 +30,8 @@ impl Tree {
         let known = self.units.get(place);
         let before = known.map(|known| known.objects.clone()).unwrap_or_default();
         let last_good = known.and_then(|known| known.text.clone());
-        self.outdated |= content.broken || known.is_some_and(|known| known.digest.is_none());
+        let is_or_was_invalid = content.broken || known.is_some_and(|known| known.digest.is_none());
+        self.outdated |= is_or_was_invalid && place.unit.key.is_none();
         if content.empty && !before.is_empty() {
             let message = "the file is empty: its objects stay as they were; delete the file to remove them";
             let diagnostic = file_error("EmptyFile", message.into());
@@ -83,7 +84,7 @@ impl Tree {
         if was_reported || !loaded.diagnostics.is_empty() || !loaded.unknown.is_empty() {
             self.dirty.insert(place.clone());
         }
-        self.units.insert(place.clone(), loaded);
+        self.units.insert(place.clone(), Box::new(loaded));
         if content.broken { _ = self.schedule.retry(place, false, now) } else { self.schedule.solved(place) }
     }
 
@@ -109,21 +110,21 @@ impl Tree {
             return;
         }
         if before.as_ref() != Some(place) {
-            self.origins.push((object_ref(&id), Some(Arc::new(place.unit.path.clone()))));
+            self.origins.push((object_ref(&id), Some(place.unit.path.clone())));
             if before.is_some() {
                 self.update_duplicates(&id);
             }
         }
-        if self.served.get(&id) != Some(&defined.digest) {
-            self.served.insert(id, defined.digest);
+        if self.objects.set_version(&id, defined.digest) {
             self.events.push(event(defined.object));
         }
     }
 
     fn withdraw(&mut self, place: &Arc<Place>, id: &ObjectId) {
+        let was_served = self.objects.first(id).is_some();
         match self.objects.withdraw(id, place).cloned() {
             Some(other) => {
-                self.origins.push((object_ref(id), Some(Arc::new(other.unit.path.clone()))));
+                self.origins.push((object_ref(id), Some(other.unit.path.clone())));
                 self.update_duplicates(id);
                 // Forces decoding, even if the files are unchanged or only readable later.
                 if let Some(known) = self.units.get_mut(&other) {
@@ -132,7 +133,7 @@ impl Tree {
                 self.again.push(other);
             }
             None => {
-                if self.served.remove(id).is_some() {
+                if was_served {
                     self.origins.push((object_ref(id), None));
                     self.events.push(Event::Delete(id.0, id.1.clone()));
                 }
@@ -187,7 +188,8 @@ impl Tree {
         let known = self.units.entry(place.clone()).or_default();
         known.stamps = stamps;
         (known.digest, known.invalid_digest) = (None, None);
-        self.outdated = true;
+        // A pair has no text to pass on, and the pause after a batch would delay its second file.
+        self.outdated |= place.unit.key.is_none();
     }
 
     pub(super) fn missing(&mut self, place: &Arc<Place>, now: Instant) {

@@ -23,7 +23,7 @@ impl Tree {
         let unit = &place.unit;
         let file = match (&unit.key, stamps) {
             (Some(key), [None, Some(_)]) => Some(key),
-            (Some(key), [Some(_), stamp]) if stamp.is_none() || *key == unit.path => Some(&unit.path),
+            (Some(key), [Some(_), stamp]) if stamp.is_none() || *key == *unit.path => Some(&*unit.path),
             _ => None,
         };
         if let Some(file) = file {
@@ -40,7 +40,7 @@ impl Tree {
         // Other extensions are also common for CA bundles and DH parameters.
         let expects_pair = self.units.get(place).is_some_and(|known| !known.objects.is_empty())
             || file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("crt"))
-            || file != place.unit.path;
+            || file != *place.unit.path;
         let failed = |problem| Err(ReadError { file: file.to_owned(), problem });
         match (half.contents, self.halves.counterpart(&half)) {
             (FileContents::Both, _) => Ok(Read::Contents([bytes.clone(), bytes])),
@@ -65,7 +65,7 @@ impl Tree {
             (FileContents::Certificates { .. }, None) => Ok(unused(&FileProblem::KeyMissing.to_string())),
             (FileContents::Pkcs12, _) => Ok(Read::Contents([bytes.clone(), bytes])),
             // Decoding reports why the key is invalid, and in which line.
-            (FileContents::Other, _) if file == place.unit.path && has_key_block(&bytes) => {
+            (FileContents::Other, _) if file == *place.unit.path && has_key_block(&bytes) => {
                 Ok(Read::Contents([bytes.clone(), bytes]))
             }
             (FileContents::Other, _) if expects_pair => failed(FileProblem::Unrecognized),

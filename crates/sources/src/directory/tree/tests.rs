@@ -246,3 +246,52 @@ fn a_retry_does_not_parse_the_same_invalid_manifest_again() {
     tree.tick(now + Duration::from_secs(20));
     assert_eq!(outcome(&mut tree), (Some(true), vec![]));
 }
+
+#[test]
+fn a_file_has_one_copy_of_its_path() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut tree = tree(folder.path());
+    let listed = tree.list();
+    assert!(tree.units.keys().map(Arc::as_ptr).eq(listed.iter().map(Arc::as_ptr)));
+}
+
+/// A tree with a pair, and the next certificate and key.
+fn rotation(folder: &Path) -> (Tree, [(PathBuf, String); 2]) {
+    let authority = portcullis_certs::testing::certificates::Authority::new("test");
+    let files = || {
+        let pair = authority.leaf(&["a.test"]).issue();
+        [(folder.join("a.crt"), pair.certificates_pem()), (folder.join("a.key"), pair.key_pem.to_string())]
+    };
+    files().iter().for_each(|(path, text)| fs::write(path, text).unwrap());
+    let mut tree = Tree::new(vec![folder.into()], "pem");
+    tree.scan(Instant::now());
+    assert_eq!(tree.take_batch().unwrap().events.len(), 1);
+    (tree, files())
+}
+
+/// The source pauses after each batch.
+#[test]
+fn the_first_file_of_a_rotated_pair_causes_no_batch() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut tree, files) = rotation(folder.path());
+    let batches = files.map(|(path, text)| {
+        fs::write(&path, text).unwrap();
+        tree.touch(&path, Instant::now());
+        tree.take_batch().map(|batch| batch.events.len())
+    });
+    assert_eq!(batches, [None, Some(1)]);
+}
+
+/// The beginning of a chain is a valid certificate too.
+#[test]
+fn a_pair_is_not_read_while_one_of_its_files_is_open() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let (mut tree, files) = rotation(folder.path());
+    files.iter().for_each(|(path, text)| fs::write(path, text).unwrap());
+    let [(certificate, _), (key, _)] = files;
+    tree.write_started(certificate.clone(), now);
+    tree.touch(&key, now);
+    assert!(tree.take_batch().is_none());
+    tree.touch(&certificate, now);
+    assert_eq!(tree.take_batch().unwrap().events.len(), 1);
+}
