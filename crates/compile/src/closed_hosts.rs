@@ -55,8 +55,10 @@ impl ClosedBackends {
                 |cluster: &&Arc<Cluster>| all || addresses(cluster).any(|at| changes.pods.contains(&at.ip()));
             keys.extend(snapshot.clusters.0.values().filter(is_affected).map(|cluster| cluster.key.clone()));
         }
-        let has_new_routes =
-            changes.gateways || !changes.gateway_objects.is_empty() || !changes.hosts.is_empty();
+        let has_new_routes = changes.gateways
+            || !changes.listener_sets.is_empty()
+            || !changes.gateway_objects.is_empty()
+            || !changes.hosts.is_empty();
         let mut changed = all || (!self.0.is_empty() && has_new_routes);
         for key in keys {
             let is_closed =

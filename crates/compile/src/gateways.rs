@@ -23,6 +23,7 @@ pub mod features;
 mod hosts;
 mod last_good;
 mod listeners;
+mod occupancy;
 mod parents;
 mod protocol;
 mod redirects;
@@ -30,6 +31,7 @@ mod requesters;
 mod rules;
 pub mod services;
 mod sharing;
+mod single_sets;
 mod sites;
 mod state;
 mod status;
@@ -41,12 +43,17 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
+use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_store::{Changes, Store};
 
 use super::classes::Classes;
 use super::report::Subject;
 use super::staples::StapleChanges;
 use super::{Compiled, Scope};
+use occupancy::Occupancy;
+#[cfg(test)]
+pub(crate) use parents::CHECKED;
+use parents::Parent;
 use state::Dirty;
 pub(super) use state::GatewayState;
 
@@ -65,15 +72,19 @@ impl Compiled {
         // TCP and UDP services compete with listeners for ports.
         let checks_listeners = scope.gateways || scope.streams || changes.gateways;
         self.gateways.track_challenges(&self.snapshot.hosts, &scope.hosts, &mut dirty);
-        if !checks_listeners && dirty == Dirty::default() {
+        if !checks_listeners && changes.listener_sets.is_empty() && dirty == Dirty::default() {
             return dirty.hosts;
         }
         let before = self.gateways.parents.clone();
-        if checks_listeners {
+        let check_sets = || self.gateways.check_sets(store, &self.snapshot, &changes.listener_sets);
+        if let Some(sets) = (!checks_listeners).then(check_sets).flatten() {
+            self.check_listener_certificates(store, &dirty);
+            let changed = self.replace_parents(store, sets, false, &mut dirty);
+            self.gateways.update_index(&before, &changed);
+            self.gateways.track_cessions(&before, &changed, &mut dirty);
+        } else {
             self.check_listeners(store, scope.gateways, &mut dirty);
             self.update_class_status(store);
-        } else {
-            self.check_listener_certificates(store, &dirty);
         }
         dirty.parents.iter().for_each(|key| self.gateways.track_last_good(key));
         let added = self.gateways.attach_routes(store, &mut dirty);
@@ -109,16 +120,34 @@ impl Compiled {
         dirty
     }
 
-    /// Listeners of different objects can conflict, so all are checked together. Routes are compiled again only if the
-    /// result for their parent differs, or if the defaults of `all_routes` changed.
+    /// Listeners of different objects can conflict, so all are checked together.
     fn check_listeners(&mut self, store: &Store, all_routes: bool, dirty: &mut Dirty) {
         let inherited = std::mem::take(&mut self.gateways.inherited);
-        let mut checked = parents::check_all(store, &self.snapshot, &self.gateways.parents, &inherited);
-        let (before, mut changed) = (self.gateways.parents.clone(), Vec::new());
-        let known = &mut self.gateways.parents;
-        let removed = known.keys().filter(|key| !checked.contains_key(key));
-        for key in removed.chain(checked.keys()).cloned().collect::<Vec<_>>() {
-            let (old, new) = (known.get(&key).map(Arc::as_ref), checked.remove(&key));
+        let checked = parents::check_all(store, &self.snapshot, &self.gateways.parents, &inherited);
+        self.gateways.occupancy = Occupancy::of(checked.values()).into();
+        let before = self.gateways.parents.clone();
+        let removed = before.keys().filter(|key| !checked.contains_key(key));
+        let mut all: Vec<_> = removed.map(|key| (key.clone(), None)).collect();
+        all.extend(checked.into_iter().map(|(key, parent)| (key, Some(parent))));
+        let changed = self.replace_parents(store, all, all_routes, dirty);
+        if !changed.is_empty() {
+            self.gateways.rebuild_index();
+        }
+        self.gateways.track_cessions(&before, &changed, dirty);
+    }
+
+    /// Returns the parents whose routes are compiled again: those with a different result for them, or all if the
+    /// defaults of `all_routes` changed.
+    fn replace_parents(
+        &mut self,
+        store: &Store,
+        parents: Vec<(ObjectKey, Option<Parent>)>,
+        all_routes: bool,
+        dirty: &mut Dirty,
+    ) -> Vec<ObjectKey> {
+        let (known, mut changed) = (&mut self.gateways.parents, Vec::new());
+        for (key, new) in parents {
+            let old = known.get(&key).map(Arc::as_ref);
             if all_routes || !old.zip(new.as_ref()).is_some_and(|(old, new)| old.routes_like(new)) {
                 dirty.routes.extend(store.gateways().routes_using(&key));
                 changed.push(key.clone());
@@ -128,7 +157,7 @@ impl Compiled {
                 dirty.parents.insert(key);
             }
         }
-        self.gateways.track_cessions(&before, &changed, dirty);
+        changed
     }
 
     fn check_listener_certificates(&mut self, store: &Store, dirty: &Dirty) {

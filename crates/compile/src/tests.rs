@@ -14,6 +14,7 @@ mod gateway_limits;
 mod gateway_owners;
 mod gateways;
 mod incremental;
+mod listener_sets;
 mod mutations;
 mod objects;
 mod owners;

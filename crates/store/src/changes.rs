@@ -38,6 +38,8 @@ pub struct Changes {
     pub trust: bool,
     /// The listeners of all Gateways must be checked again.
     pub gateways: bool,
+    /// ListenerSets whose listeners must be checked again.
+    pub listener_sets: HashSet<ObjectName>,
     /// Changed routes, BackendTLSPolicies and Namespaces, and parents whose certificates may have changed.
     pub gateway_objects: HashSet<(Kind, ObjectName)>,
     /// Routes that share the budget of a changed file, or no longer do.
@@ -65,6 +67,7 @@ impl Changes {
             && self.services.is_empty()
             && !self.trust
             && !self.gateways
+            && self.listener_sets.is_empty()
             && self.gateway_objects.is_empty()
             && self.routes_of_files.is_empty()
             && self.refusals.is_empty()

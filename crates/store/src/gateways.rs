@@ -90,7 +90,7 @@ impl GatewayObjects {
         for (set, entry) in self.sets.replace(&key.1, new) {
             self.index(key, &*set, entry);
             self.count(clusters_of_listeners(&set.listeners), entry, changes);
-            changes.gateways = true;
+            changes.listener_sets.insert(key.1.clone());
         }
     }
 
@@ -158,6 +158,8 @@ impl GatewayObjects {
             // The certificate of a listener affects no other object.
             if changed.0 == Kind::Secret && client.is_none_or(|client| client.name != changed.1) {
                 changes.gateway_objects.insert(key);
+            } else if key.0 == Kind::ListenerSet {
+                changes.listener_sets.insert(key.1);
             } else {
                 changes.gateways = true;
             }
@@ -217,6 +219,10 @@ impl GatewayObjects {
     pub fn sets_of(&self, gateway: &ObjectName) -> Vec<&Arc<ListenerSet>> {
         let keys = self.dependents(&(Kind::Gateway, gateway.clone()), [Kind::ListenerSet]);
         oldest_first(keys.iter().filter_map(|(_, name)| self.sets.get(name)), |it| it.metadata.age_order())
+    }
+
+    pub fn listener_set(&self, name: &ObjectName) -> Option<&Arc<ListenerSet>> {
+        self.sets.get(name)
     }
 
     pub fn tls_policy(&self, name: &ObjectName) -> Option<&Arc<BackendTlsPolicy>> {

@@ -1,7 +1,6 @@
 //! Facts from the store that explain a problem, but that the data plane does not need. The cost of an update depends
 //! on the size of the change.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -13,6 +12,7 @@ use portcullis_base::shared_map::SharedMap;
 use portcullis_compile::not_ready_endpoints;
 use portcullis_compile::report::{Report, Subject};
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::{Changes, Store};
 
 #[derive(Clone, Default)]
@@ -21,7 +21,9 @@ pub struct Inventory {
     /// Only for hosts with a diagnostic about their certificate.
     secrets: SharedMap<HostPattern, ObjectName>,
     /// By the ID of the listener.
-    listeners: Arc<BTreeMap<String, ListenerSource>>,
+    listeners: SharedMap<Arc<str>, Arc<ListenerSource>>,
+    /// The IDs of the listeners of each Gateway and ListenerSet.
+    ids: SharedMap<Arc<ObjectRef>, Arc<[Arc<str>]>>,
 }
 
 /// Where a listener of the Gateway API is defined.
@@ -55,6 +57,10 @@ impl Inventory {
         if changes.gateways {
             self.update_gateways(store);
         }
+        for name in &changes.listener_sets {
+            let set = store.gateways().listener_set(name);
+            self.set_listeners(ObjectRef::new(Kind::ListenerSet, name), set.map_or(&[], |it| &it.listeners));
+        }
     }
 
     fn update_gateways(&mut self, store: &Store) {
@@ -62,22 +68,30 @@ impl Inventory {
         let sets = objects.gateways().into_iter().flat_map(|it| objects.sets_of(&it.metadata.name));
         let gateways = objects.gateways().into_iter().map(|it| (Kind::Gateway, &it.metadata, &it.listeners));
         let sets = sets.map(|it| (Kind::ListenerSet, &it.metadata, &it.listeners));
-        let mut sources = Vec::new();
+        (self.listeners, self.ids) = Default::default();
         for (kind, metadata, listeners) in gateways.chain(sets) {
-            for (index, listener) in listeners.iter().enumerate() {
-                let source = ListenerSource {
-                    owner: ObjectRef::new(kind, &metadata.name),
-                    field: format!("spec.listeners[{index}]"),
-                    host: listener.host.clone(),
-                    secret: listener
-                        .tls
-                        .as_ref()
-                        .and_then(|tls| Some(tls.certificates.first()?.name.clone())),
-                };
-                sources.push((format!("{}/{}", source.owner, listener.name), source));
-            }
+            self.set_listeners(ObjectRef::new(kind, &metadata.name), listeners);
         }
-        self.listeners = Arc::new(sources.into_iter().collect());
+    }
+
+    fn set_listeners(&mut self, owner: ObjectRef, listeners: &[Arc<ListenerSpec>]) {
+        for id in self.ids.remove(&owner).unwrap_or_default().iter() {
+            self.listeners.remove(id);
+        }
+        let ids: Arc<[Arc<str>]> = listeners.iter().map(|it| format!("{owner}/{}", it.name).into()).collect();
+        for (index, (listener, id)) in listeners.iter().zip(ids.iter()).enumerate() {
+            let secret = listener.tls.as_ref().and_then(|tls| Some(tls.certificates.first()?.name.clone()));
+            let source = ListenerSource {
+                owner: owner.clone(),
+                field: format!("spec.listeners[{index}]"),
+                host: listener.host.clone(),
+                secret,
+            };
+            self.listeners.insert(id.clone(), source.into());
+        }
+        if !ids.is_empty() {
+            self.ids.insert(owner.into(), ids);
+        }
     }
 
     pub fn not_ready(&self, key: &ClusterKey) -> &[SocketAddr] {
@@ -90,7 +104,7 @@ impl Inventory {
     }
 
     pub fn listener(&self, id: &str) -> Option<&ListenerSource> {
-        self.listeners.get(id)
+        self.listeners.get(id).map(Arc::as_ref)
     }
 }
 

@@ -22,12 +22,8 @@ pub(super) struct Cession<'a> {
     pub keeper: &'a Attachment,
 }
 
-fn index(parents: &Parents) -> ListenerIndex {
-    let mut by_hostname = ahash::HashMap::<_, Vec<_>>::default();
-    for listener in parents.values().flat_map(|parent| &parent.listeners).filter(|it| !it.sites.is_empty()) {
-        by_hostname.entry(listener.spec.host.clone()).or_default().push(listener.id.clone());
-    }
-    by_hostname.into_iter().collect()
+fn served(parent: &Parent) -> impl Iterator<Item = &CheckedListener> {
+    parent.listeners.iter().filter(|listener| !listener.sites.is_empty())
 }
 
 /// The listeners that cede `host`, which has these attachments.
@@ -75,19 +71,48 @@ pub(super) fn cessions<'a>(
 }
 
 impl GatewayState {
-    /// Marks the hosts whose cessions depend on the listeners of the `changed` parents, in their old or new version.
-    pub(super) fn track_cessions(&mut self, before: &Parents, changed: &[ObjectKey], dirty: &mut Dirty) {
-        if changed.is_empty() {
-            return;
+    pub(super) fn rebuild_index(&mut self) {
+        let mut by_hostname = ahash::HashMap::<_, Vec<_>>::default();
+        for listener in self.parents.values().flat_map(|parent| served(parent)) {
+            by_hostname.entry(listener.spec.host.clone()).or_default().push(listener.id.clone());
         }
-        self.by_hostname = index(&self.parents).into();
+        self.by_hostname = Arc::new(by_hostname.into_iter().collect());
+    }
+
+    /// The same result, in a time that depends only on the `changed` parents.
+    pub(super) fn update_index(&mut self, before: &Parents, changed: &[ObjectKey]) {
+        for key in changed {
+            let index = Arc::make_mut(&mut self.by_hostname);
+            for listener in before.get(key).into_iter().flat_map(|parent| served(parent)) {
+                let mut ids = index.remove(&listener.spec.host).unwrap_or_default();
+                ids.retain(|id| *id != listener.id);
+                if !ids.is_empty() {
+                    index.insert(listener.spec.host.clone(), ids);
+                }
+            }
+            for listener in self.parents.get(key).into_iter().flat_map(|parent| served(parent)) {
+                let mut ids = index.remove(&listener.spec.host).unwrap_or_default();
+                ids.insert(ids.partition_point(|id| id.parent <= *key), listener.id.clone());
+                index.insert(listener.spec.host.clone(), ids);
+            }
+        }
+    }
+
+    /// Marks the hosts whose cessions depend on the listeners of the `changed` parents, in their old or new version.
+    pub(super) fn track_cessions(&self, before: &Parents, changed: &[ObjectKey], dirty: &mut Dirty) {
         let versions = changed.iter().flat_map(|key| [before.get(key), self.parents.get(key)]).flatten();
-        let hostnames = versions.flat_map(|parent| &parent.listeners).map(|it| (it.spec.host.clone(), ()));
-        // A listener without a hostname has no wider one.
-        let hostnames: HostTree<()> = hostnames.filter(|(host, ())| *host != HostPattern::Any).collect();
-        if !hostnames.is_empty() {
+        let mut wildcards = HostTree::default();
+        for host in versions.flat_map(|parent| &parent.listeners).map(|listener| &listener.spec.host) {
+            match host {
+                HostPattern::Exact(_) if self.has_host(host) => _ = dirty.hosts.insert(host.clone()),
+                HostPattern::Wildcard(_) => wildcards.insert(host.clone(), ()),
+                // A listener without a hostname has no wider one.
+                HostPattern::Exact(_) | HostPattern::Any => {}
+            }
+        }
+        if !wildcards.is_empty() {
             let is_covered =
-                |host: &&HostPattern| hostnames.covering(Some(&host.to_string())).next().is_some();
+                |host: &&HostPattern| wildcards.covering(Some(&host.to_string())).next().is_some();
             dirty.hosts.extend(self.hosts.keys().filter(is_covered).cloned());
         }
     }

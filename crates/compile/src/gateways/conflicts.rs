@@ -10,6 +10,9 @@ use super::assessments::GatewayProblem;
 use super::listeners::CheckedListener;
 use super::protocol::Protocol;
 
+pub(super) const PROTOCOL_CONFLICT: &str = "ProtocolConflict";
+pub(super) const HOSTNAME_CONFLICT: &str = "HostnameConflict";
+
 /// Rejects conflicting listeners and marks overlapping ones. In a conflict between objects, the first listener is
 /// served; within one object, none is.
 pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
@@ -103,14 +106,14 @@ impl<'a> Rivals<'a> {
         if let Some((_, (at, rival))) = self.protocols.iter().find(|(other, _)| *other != protocol) {
             let advice = advice(checked, rival, "port");
             let message = format!("{} has another protocol on port {port}. {advice}", name(rival));
-            return Some((*at, GatewayProblem::new("ProtocolConflict", message)));
+            return Some((*at, GatewayProblem::new(PROTOCOL_CONFLICT, message)));
         }
         let is_named = !matches!(checked.protocol, Some(Protocol::Tcp | Protocol::Udp));
         let (first, second) = self.hosts.get(&checked.spec.host)?;
         let (at, rival) = Some(first).filter(|(other, _)| *other != index).or(second.as_ref())?;
         let advice = advice(checked, rival, if is_named { "hostname" } else { "port" });
         let message = format!("{} has the same hostname on port {port}. {advice}", name(rival));
-        Some((*at, GatewayProblem::new("HostnameConflict", message)))
+        Some((*at, GatewayProblem::new(HOSTNAME_CONFLICT, message)))
     }
 }
 
@@ -128,6 +131,6 @@ fn advice(checked: &CheckedListener, rival: &CheckedListener, field: &str) -> St
 }
 
 /// Listeners with TLS can share a port, because the server name selects one.
-fn shared_protocol(checked: &CheckedListener) -> Option<Protocol> {
+pub(super) fn shared_protocol(checked: &CheckedListener) -> Option<Protocol> {
     checked.protocol.map(|protocol| if protocol.is_tls() { Protocol::Https } else { protocol })
 }

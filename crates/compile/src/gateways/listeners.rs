@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-
 use portcullis_settings::Settings;
 use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
 use portcullis_snapshot::gateways::{ListenerFilters, SiteKey};
@@ -114,8 +114,18 @@ impl CheckedListener {
         }
     }
 
-    /// Returns the value for `opened`.
-    pub fn check_ports(&self, store: &Store) -> Option<ConditionResult> {
+    /// The checks after those for conflicts: a listener that is closed or has no valid CA keeps its hostname.
+    pub fn conclude(&mut self, store: &Store) {
+        self.opened = self.check_ports(store);
+        if let (Ok(()), Some(problem)) = (&self.accepted, &self.closed_by) {
+            self.accepted = Err(problem.clone());
+        }
+        if let (Ok(()), Some(clients)) = (&self.accepted, &self.clients) {
+            self.accepted = clients.accepted.clone();
+        }
+    }
+
+    fn check_ports(&self, store: &Store) -> Option<ConditionResult> {
         if self.sites.is_empty() && self.accepted.is_ok() {
             return Some(Err(GatewayProblem::new(PENDING, "The Gateway has no address with this port yet.")));
         }
@@ -130,6 +140,15 @@ impl CheckedListener {
             }
         }
         Some(Ok(()))
+    }
+
+    pub fn is_https(&self) -> bool {
+        self.protocol == Some(Protocol::Https)
+    }
+
+    /// Whether it has a hostname, and that is no wildcard.
+    pub fn is_exact(&self) -> bool {
+        matches!(self.spec.host, HostPattern::Exact(_))
     }
 
     pub fn terminates_tls(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::iter::once;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -11,7 +12,7 @@ use portcullis_certs::map::HostCertificates;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::ListenerSpec;
-use portcullis_store::objects::{Gateway, GatewayClass, Metadata};
+use portcullis_store::objects::{Gateway, GatewayClass, ListenerSet, Metadata};
 use portcullis_store::routes::Owner;
 use portcullis_store::routes::gateway::ObjectKey;
 
@@ -124,17 +125,22 @@ pub(super) fn check_all(
 
     let mut listeners: Vec<_> = parents.iter_mut().flat_map(|(_, parent)| &mut parent.listeners).collect();
     conflicts::resolve(&mut listeners);
-    for listener in listeners {
-        listener.opened = listener.check_ports(store);
-        // After the conflicts: a listener that is closed or has no valid CA keeps its hostname.
-        if let (Ok(()), Some(problem)) = (&listener.accepted, &listener.closed_by) {
-            listener.accepted = Err(problem.clone());
-        }
-        if let (Ok(()), Some(clients)) = (&listener.accepted, &listener.clients) {
-            listener.accepted = clients.accepted.clone();
-        }
-    }
+    listeners.into_iter().for_each(|listener| listener.conclude(store));
     parents.into_iter().collect()
+}
+
+/// A ListenerSet without regard to other listeners. `None` if it or its Gateway does not exist, or if that belongs to
+/// another controller.
+pub(super) fn check_set(
+    store: &Store,
+    snapshot: &Snapshot,
+    parents: &Parents,
+    name: &ObjectName,
+) -> Option<Parent> {
+    let set = store.gateways().listener_set(name)?;
+    let gateway = parents.get(&(Kind::Gateway, set.parent.name.clone()))?;
+    let checker = Checker { store, snapshot, previous: parents, inherited: &[], tls: RefCell::default() };
+    Some(checker.set(set, gateway, &mut BTreeMap::new()))
 }
 
 struct Checker<'a> {
@@ -179,37 +185,48 @@ impl Checker<'_> {
                 &LastServed::new(previous),
             ),
         });
-        let mut clients = BTreeMap::new();
-        let mut parent =
-            |kind, metadata: &Metadata, generation, accepted, listeners: &[Arc<ListenerSpec>]| {
-                let key = (kind, metadata.name.clone());
-                let positions = Arc::new(listeners.iter().map(|it| it.name.clone()).zip(0..).collect());
-                let served = self.previous.get(&key).into_iter().flat_map(|parent| parent.certificates());
-                let served = LastServed::new(served.chain(self.inherited));
-                let listeners = listeners
-                    .iter()
-                    .map(|it| self.listener(&key, it, &gateway, &served, &mut clients))
-                    .collect();
-                let object = Owner { kind, name: key.1.clone(), created: metadata.created };
-                (key, Parent { object, generation, gateway: gateway.clone(), accepted, listeners, positions })
-            };
-        let mut parents =
-            vec![parent(Kind::Gateway, &spec.metadata, spec.generation, accepted.clone(), &spec.listeners)];
-        for set in store.gateways().sets_of(name) {
-            let accepted = if is_allowed(&spec.sets, &name.namespace, store, &set.metadata.name.namespace) {
-                accepted
-                    .clone()
-                    .map_err(|_| GatewayProblem::new("ParentNotAccepted", "The Gateway is not accepted."))
-            } else {
-                Err(GatewayProblem::new(
-                    "NotAllowed",
-                    "spec.allowedListeners of the Gateway excludes this namespace.",
-                ))
-            };
-            let listeners = if accepted.is_ok() { &set.listeners[..] } else { &[] };
-            parents.push(parent(Kind::ListenerSet, &set.metadata, set.generation, accepted, listeners));
-        }
-        parents
+        let (object, mut clients) = (owner(Kind::Gateway, &spec.metadata), BTreeMap::new());
+        let own = self.parent(object, spec.generation, &gateway, accepted, &spec.listeners, &mut clients);
+        let sets = store.gateways().sets_of(name).into_iter();
+        let sets: Vec<_> = sets.map(|set| self.set(set, &own, &mut clients)).collect();
+        once(own).chain(sets).map(|it| ((it.object.kind, it.object.name.clone()), it)).collect()
+    }
+
+    fn set(&self, set: &ListenerSet, of: &Parent, clients: &mut BTreeMap<u16, Arc<Clients>>) -> Parent {
+        let (own, other) = (&of.gateway_name().namespace, &set.metadata.name.namespace);
+        let accepted = if is_allowed(&of.gateway.spec.sets, own, self.store, other) {
+            of.accepted
+                .clone()
+                .map_err(|_| GatewayProblem::new("ParentNotAccepted", "The Gateway is not accepted."))
+        } else {
+            Err(GatewayProblem::new(
+                "NotAllowed",
+                "spec.allowedListeners of the Gateway excludes this namespace.",
+            ))
+        };
+        let listeners = if accepted.is_ok() { &set.listeners[..] } else { &[] };
+        let object = owner(Kind::ListenerSet, &set.metadata);
+        self.parent(object, set.generation, &of.gateway, accepted, listeners, clients)
+    }
+
+    fn parent(
+        &self,
+        object: Owner,
+        generation: i64,
+        gateway: &Arc<CheckedGateway>,
+        accepted: ConditionResult,
+        listeners: &[Arc<ListenerSpec>],
+        clients: &mut BTreeMap<u16, Arc<Clients>>,
+    ) -> Parent {
+        #[cfg(test)]
+        CHECKED.set(CHECKED.get() + 1);
+        let key = (object.kind, object.name.clone());
+        let positions = Arc::new(listeners.iter().map(|it| it.name.clone()).zip(0..).collect());
+        let served = self.previous.get(&key).into_iter().flat_map(|parent| parent.certificates());
+        let served = LastServed::new(served.chain(self.inherited));
+        let listeners =
+            listeners.iter().map(|it| self.listener(&key, it, gateway, &served, clients)).collect();
+        Parent { object, generation, gateway: gateway.clone(), accepted, listeners, positions }
     }
 
     /// `clients` is a cache by port.
@@ -243,4 +260,14 @@ impl Checker<'_> {
         }
         listener
     }
+}
+
+fn owner(kind: Kind, metadata: &Metadata) -> Owner {
+    Owner { kind, name: metadata.name.clone(), created: metadata.created }
+}
+
+#[cfg(test)]
+thread_local! {
+    /// Number of parents that this thread has checked.
+    pub(crate) static CHECKED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }

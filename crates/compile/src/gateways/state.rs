@@ -16,6 +16,7 @@ use portcullis_telemetry::route_stats::RouteStats;
 use super::assessments::Assessments;
 use super::fan_out::FanOut;
 use super::listeners::{CheckedListener, ListenerId};
+use super::occupancy::Occupancy;
 use super::parents::{Parent, Parents};
 use super::unattached::Unattached;
 
@@ -23,6 +24,7 @@ use super::unattached::Unattached;
 pub(crate) struct GatewayState {
     pub(super) parents: Parents,
     pub(super) by_hostname: Arc<ListenerIndex>,
+    pub(super) occupancy: Arc<Occupancy>,
     /// Routes with at least one attachment.
     pub(super) routes: OrdMap<ObjectKey, Arc<[Arc<Attachment>]>>,
     pub(super) fan_out: FanOut,

@@ -56,7 +56,8 @@ impl Compiled {
             gateways.extend(old.into_iter().chain(new));
         }
         gateways.iter().for_each(|name| self.update_gateway_status(store, name));
-        dirty.routes.iter().for_each(|key| self.update_route_status(store, key));
+        let mut last = None;
+        dirty.routes.iter().for_each(|key| self.update_route_status(store, key, &mut last));
         tls_policies.iter().for_each(|name| self.update_policy_status(store, name));
     }
 
@@ -102,7 +103,13 @@ impl Compiled {
         }
     }
 
-    fn update_route_status(&mut self, store: &Store, key: &ObjectKey) {
+    /// Most routes of a namespace have the same assessment, so the `last` one is shared.
+    fn update_route_status(
+        &mut self,
+        store: &Store,
+        key: &ObjectKey,
+        last: &mut Option<Arc<RouteAssessment>>,
+    ) {
         let (route, object) = (store.gateways().route(key), ObjectRef::new(key.0, &key.1));
         let assessment = route.map(|route| self.gateways.route_assessment(store, route));
         let mut diagnostics = Vec::new();
@@ -117,7 +124,12 @@ impl Compiled {
         }
         self.report.set(Subject::Object(object), diagnostics);
         if differs(&self.gateways.assessments.routes, key, assessment.as_ref()) {
-            state::set(&mut self.assessments().routes, key, assessment);
+            *last =
+                assessment.map(|new| last.take().filter(|last| **last == new).unwrap_or_else(|| new.into()));
+            match last {
+                Some(assessment) => self.assessments().routes.insert(key.clone(), assessment.clone()),
+                None => self.assessments().routes.remove(key),
+            };
         }
     }
 

@@ -1,0 +1,48 @@
+//! Facts from the last check of all listeners. A check of single ListenerSets neither causes nor ends a conflict.
+
+use std::collections::BTreeMap;
+
+use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::host_tree::HostTree;
+
+use super::conflicts::{HOSTNAME_CONFLICT, PROTOCOL_CONFLICT, shared_protocol};
+use super::listeners::CheckedListener;
+use super::parents::Parent;
+use super::protocol::Protocol;
+
+#[derive(Default)]
+pub(super) struct Occupancy {
+    /// The protocol of each TCP port that had a listener.
+    protocols: BTreeMap<SiteKey, Option<Protocol>>,
+    has_protocol_conflict: bool,
+    /// Hostnames of the listeners that lost a conflict, if they can affect a listener with an exact hostname.
+    contested: HostTree<()>,
+}
+
+impl Occupancy {
+    pub fn of<'a>(parents: impl Iterator<Item = &'a Parent>) -> Self {
+        let mut occupancy = Self::default();
+        for listener in parents.flat_map(|parent| &parent.listeners) {
+            let host = &listener.spec.host;
+            match listener.accepted.as_ref().err().map(|problem| problem.reason) {
+                Some(PROTOCOL_CONFLICT) => occupancy.has_protocol_conflict = true,
+                Some(HOSTNAME_CONFLICT) if listener.is_https() || listener.is_exact() => {
+                    occupancy.contested.insert(host.clone(), ());
+                }
+                _ if listener.protocol == Some(Protocol::Udp) => {}
+                _ => occupancy
+                    .protocols
+                    .extend(listener.sites.iter().map(|it| (*it, shared_protocol(listener)))),
+            }
+        }
+        occupancy
+    }
+
+    /// Whether `listener` is involved in no conflict that exists, and has the protocol of its ports.
+    pub fn admits(&self, listener: &CheckedListener) -> bool {
+        !self.has_protocol_conflict
+            && listener.is_exact()
+            && self.contested.covering(Some(&listener.spec.host.to_string())).next().is_none()
+            && listener.sites.iter().all(|site| self.protocols.get(site) == Some(&shared_protocol(listener)))
+    }
+}
