@@ -5,7 +5,7 @@
 //! counters of workers ──► History ───┘
 //! ```
 //!
-//! One thread samples the counters and surveys all hosts every 15 s. After a change, it checks the affected hosts.
+//! One thread samples the counters and surveys the hosts every 15 s. After a change, it checks the affected hosts.
 //! Workers never wait for it. See ADR 34.
 
 pub mod affected;
@@ -136,8 +136,12 @@ impl Monitor {
             wanted.add(mem::take(&mut input.affected));
             input.configuration.clone()
         };
-        if survey.at == now && survey.is_complete_for(&configuration) {
+        let was_complete = survey.is_complete_for(&configuration);
+        if survey.at == now && was_complete {
             return observed;
+        }
+        if was_complete {
+            wanted = survey.unsteady(history, now);
         }
         let onsets = lock(&self.saved).onsets.clone();
         let before = survey.take(&wanted);
@@ -149,6 +153,7 @@ impl Monitor {
         }
         let keeps_onsets = wanted != Affected::All && !before.has_problems() && !after.has_problems();
         survey.merge(after, &wanted);
+        survey.is_partial &= !was_complete;
         if is_served && !keeps_onsets {
             let onsets = Arc::new(survey.onsets());
             lock(&self.saved).onsets = onsets;

@@ -14,7 +14,6 @@ const MAX_HOSTS: usize = 100;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Affected {
-    /// Exact hosts of Ingresses.
     Hosts(BTreeSet<HostPattern>),
     All,
 }

@@ -49,6 +49,13 @@ impl History {
         self.hosts.get(host)?.series.as_deref()
     }
 
+    /// Hosts with server errors or failed handshakes in the last minute.
+    pub(super) fn hosts_with_errors(&self) -> impl Iterator<Item = &HostPattern> {
+        let has_errors =
+            |host: &HostHistory| host.series.as_ref().is_some_and(|it| it.last_minute().errors() > 0);
+        self.hosts.iter().filter(move |(_, host)| has_errors(host)).map(|(pattern, _)| pattern)
+    }
+
     /// Rate of a count of the last minute, which is shorter just after the start.
     pub fn per_second(&self, count: u64) -> f64 {
         count as f64 / self.connections.len().clamp(1, PER_MINUTE) as f64 / f64::from(STEP)

@@ -85,6 +85,9 @@ pub fn served_hosts(snapshot: &Snapshot) -> Vec<ServedHost> {
 }
 
 pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<ServedHost> {
+    if *wanted == Affected::default() {
+        return Vec::new();
+    }
     let ingresses = &snapshot.hosts;
     let mut of_ingresses: Vec<_> = match wanted {
         Affected::All => {
@@ -264,6 +267,14 @@ impl ServedRoute {
             RouteAction::Forward(key) => Some(key),
             _ => None,
         }
+    }
+
+    /// Whether it depends on an identity provider or on the server for shared rate limits.
+    pub(super) fn needs_external_server(&self) -> bool {
+        let policy = &self.route.policy;
+        policy.token.is_some()
+            || policy.oidc.is_some()
+            || policy.limits.as_ref().is_some_and(|limits| limits.has_shared_rate())
     }
 
     pub fn conditions(&self) -> Option<&Conditions> {

@@ -9,6 +9,7 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::Certificate;
+use portcullis_snapshot::clusters::ClusterKey;
 
 use super::affected::Affected;
 use super::checks::Checks;
@@ -47,6 +48,8 @@ pub struct HostVerdict {
     pub problems: Box<[Arc<Problem>]>,
     /// Until then, errors in the traffic are attributed to a known problem.
     explained_until: i64,
+    /// Until then, only a new configuration, a failing endpoint or errors in the traffic can change the verdict.
+    steady_until: i64,
 }
 
 impl Survey {
@@ -56,6 +59,24 @@ impl Survey {
 
     pub(super) fn is_complete_for(&self, configuration: &Arc<Configuration>) -> bool {
         !self.is_partial && Arc::ptr_eq(&self.configuration, configuration)
+    }
+
+    /// The hosts whose verdict can differ at `now`, with the same configuration.
+    pub(super) fn unsteady(&self, history: &History, now: i64) -> Affected {
+        let clusters = self.configuration.snapshot.clusters.0.iter();
+        let failing = clusters.filter(|(_, cluster)| cluster.failing().next().is_some());
+        let failing: HashSet<&ClusterKey> = failing.map(|(key, _)| &**key).collect();
+        let is_unsteady = |verdict: &&HostVerdict| {
+            let mut backends = verdict.host.routes.iter().filter_map(ServedRoute::backend);
+            now > verdict.steady_until || !failing.is_empty() && backends.any(|key| failing.contains(&**key))
+        };
+        let hosts = self.verdicts.iter().filter(is_unsteady).map(|verdict| &verdict.host.pattern);
+        let hosts: Vec<_> = hosts.chain(history.hosts_with_errors()).collect();
+        // If the clock was set back, any certificate may not be valid yet. Only a full survey checks relays.
+        if now < self.at || !self.relays.is_empty() || 2 * hosts.len() >= self.verdicts.len() {
+            return Affected::All;
+        }
+        Affected::Hosts(hosts.into_iter().cloned().collect())
     }
 
     /// A survey with only the verdicts of `hosts`. [`merge`](Self::merge) must follow.
@@ -114,7 +135,7 @@ impl Survey {
             relay.problems = by_cause(checks.relay(relay)).map(&mut shared).collect();
         }
         let verdicts = hosts.into_iter().map(|host| {
-            let Tls { state: tls, certificate, problem } = checks.tls(&host);
+            let Tls { state: tls, certificate, problem, valid_until } = checks.tls(&host);
             let mut problems: Vec<_> = problem.into_iter().chain(checks.requests(&host)).collect();
             let mut explained_until = earlier(&host.pattern).map_or(0, |verdict| verdict.explained_until);
             if problems.iter().any(|problem| problem.state == State::Fails) {
@@ -122,8 +143,11 @@ impl Survey {
             } else if now >= explained_until {
                 problems.extend(checks.traffic(&host, history));
             }
+            let is_steady =
+                problems.is_empty() && !host.routes.iter().any(ServedRoute::needs_external_server);
+            let steady_until = if is_steady { valid_until } else { i64::MIN };
             let problems = by_cause(problems).map(&mut shared).collect();
-            HostVerdict { host, tls, certificate, problems, explained_until }
+            HostVerdict { host, tls, certificate, problems, explained_until, steady_until }
         });
         Self {
             at: now,

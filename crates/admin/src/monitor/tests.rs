@@ -5,6 +5,7 @@ use portcullis_compile::{Compiled, compile};
 use portcullis_settings::Settings;
 use portcullis_store::objects::{Decoded, Diagnostics, Kind, Object, ObjectName};
 use portcullis_store::{Event, Store};
+use portcullis_telemetry::route_stats::Observation;
 use portcullis_tls::tickets::Tickets;
 use serde_json::{Value, json};
 
@@ -137,4 +138,92 @@ fn the_admin_port_finds_what_a_partial_survey_has_missed() {
     assert_eq!(gateway.partial.survey(Affected::default(), gateway.now).survey.verdicts.len(), 1);
     assert_eq!(gateway.partial.observe(gateway.now).survey.verdicts.len(), 0);
     assert_eq!(gateway.partial.changes().iter().next().unwrap().text, "Route removed");
+}
+
+/// Ten working hosts, of which `h0.example` has a backend of its own and a certificate that expires in 1,000 s.
+fn steady_gateway() -> Gateway {
+    let mut gateway = Gateway::new();
+    let pair =
+        Authority::new("test").leaf(&["h0.example"]).valid(gateway.now - 1000, gateway.now + 1000).issue();
+    let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
+    let expiring = apply("v1", "Secret", "h0", json!({ "type": "kubernetes.io/tls", "stringData": data }));
+    let others = (1..10).flat_map(|it| {
+        let (name, host) = (format!("h{it}"), format!("h{it}.example"));
+        [ingress(&name, &host, "web"), secret(&name, &host)]
+    });
+    let services = ["web", "own"].into_iter().flat_map(|name| service(name, &["192.0.2.1"]));
+    gateway.change(services.chain(others).chain([ingress("h0", "h0.example", "own"), expiring]));
+    gateway
+}
+
+impl Gateway {
+    /// The number of hosts that a survey checks after some `seconds`, and the problems that it finds.
+    fn idle(&mut self, seconds: i64) -> (Option<usize>, Vec<String>) {
+        self.now += seconds;
+        let checked = {
+            let Observed { survey, history } = &*lock(&self.complete.observed);
+            match survey.unsteady(history, self.now) {
+                Affected::Hosts(hosts) => Some(hosts.len()),
+                Affected::All => None,
+            }
+        };
+        let observed = self.complete.observe(self.now);
+        assert!(observed.survey.verdicts.len() == 10 && !observed.survey.is_partial);
+        let verdicts = observed.survey.verdicts.iter();
+        let problems = verdicts.flat_map(|it| {
+            it.problems.iter().map(|problem| format!("{} {}", it.host.pattern, problem.reason))
+        });
+        (checked, problems.collect())
+    }
+}
+
+#[test]
+fn an_idle_survey_checks_only_hosts_whose_certificate_has_expired() {
+    let mut gateway = steady_gateway();
+    assert_eq!(gateway.idle(999), (Some(0), vec![]));
+    assert_eq!(gateway.idle(1), (Some(1), vec!["h0.example CertificateExpired".into()]));
+    assert_eq!(gateway.idle(-500), (None, vec![]), "the clock was set back");
+}
+
+#[test]
+fn an_idle_survey_checks_only_hosts_whose_endpoints_fail_or_recover() {
+    let mut gateway = steady_gateway();
+    let clusters = gateway.compiled.snapshot.clusters.clone();
+    let own = clusters.0.values().find(|cluster| &*cluster.key.service.name == "own").unwrap();
+    own.health(0).unwrap().check_failed(gateway.now);
+    assert_eq!(gateway.idle(15), (Some(1), vec!["h0.example EndpointUnhealthy".into()]));
+    own.health(0).unwrap().check_passed();
+    assert_eq!(gateway.idle(15), (Some(1), vec![]));
+    assert_eq!(gateway.idle(15), (Some(0), vec![]));
+}
+
+#[test]
+fn an_idle_survey_checks_only_hosts_with_errors_in_their_traffic() {
+    let mut gateway = steady_gateway();
+    for (host, status) in
+        [("h1.example", http::StatusCode::BAD_GATEWAY), ("h2.example", http::StatusCode::OK)]
+    {
+        let route = gateway.compiled.snapshot.hosts.find(host).unwrap().routes.find("/").unwrap();
+        let (method, duration) = (&http::Method::GET, Duration::ZERO);
+        let request = Observation { method, status, duration, upstream: None, received: 0, sent: 0 };
+        (0..10).for_each(|_| route.stats.observe(&request));
+    }
+    gateway.complete.sample(gateway.now);
+    assert_eq!(gateway.idle(15), (Some(1), vec!["h1.example ServerErrors".into()]));
+}
+
+#[test]
+fn an_idle_survey_checks_tcp_services() {
+    let mut gateway = steady_gateway();
+    let name = Some(ObjectName::new("default", "tcp"));
+    Arc::make_mut(&mut gateway.compiled.snapshot.settings).tcp_services_configmap.clone_from(&name);
+    gateway.store = mem::take(&mut gateway.store).with_services(name, None);
+    let services = apply("v1", "ConfigMap", "tcp", json!({ "data": { "9000": "default/db:80" } }));
+    gateway.change(service("db", &["192.0.2.2"]).into_iter().chain([services]));
+    let clusters = gateway.compiled.snapshot.clusters.clone();
+    let db = clusters.0.values().find(|cluster| &*cluster.key.service.name == "db").unwrap();
+    db.health(0).unwrap().check_failed(gateway.now);
+    let observed = gateway.complete.observe(gateway.now + 15);
+    let problems = observed.survey.relays.iter().flat_map(|relay| relay.problems.iter());
+    assert_eq!(problems.map(|problem| problem.reason).collect::<Vec<_>>(), ["EndpointUnhealthy"]);
 }

@@ -38,6 +38,8 @@ pub struct Tls {
     pub state: TlsState,
     pub certificate: Option<Arc<Certificate>>,
     pub problem: Option<Problem>,
+    /// When the first of the certificates that were checked expires, in Unix seconds.
+    pub valid_until: i64,
 }
 
 impl TlsState {
@@ -80,7 +82,7 @@ impl Checks<'_> {
         let (map, pattern) = (&self.configuration.snapshot.certificates, &host.pattern);
         // As a server name, `*.example.com` finds the wildcard of `example.com`.
         let name = pattern.to_string();
-        let without = |state| Tls { state, certificate: None, problem: None };
+        let without = |state| Tls { state, certificate: None, problem: None, valid_until: i64::MAX };
         let of_listeners = host.tls_listeners.iter().map(|listener| {
             if listener.mode == ListenerMode::TlsPassthrough {
                 return without(TlsState::Passthrough);
@@ -120,7 +122,8 @@ impl Checks<'_> {
         let problem = certificate.and_then(|certificate| self.of_certificate(state, certificate));
         let problem = problem.or_else(|| self.of_reference(state, host, listener));
         let problem = problem.or_else(|| self.of_renewal(certificate?));
-        Tls { state, certificate: certificate.cloned(), problem }
+        let valid_until = certificate.map_or(i64::MAX, |it| it.pair.accepted_until);
+        Tls { state, certificate: certificate.cloned(), problem, valid_until }
     }
 
     /// ACME or the local CA cannot issue or renew the certificate.
@@ -259,5 +262,9 @@ impl Checks<'_> {
 }
 
 fn worst(all: impl Iterator<Item = Tls>) -> Option<Tls> {
-    all.min_by_key(|tls| tls.problem.as_ref().map_or(State::Works, |problem| problem.state))
+    let state = |tls: &Tls| tls.problem.as_ref().map_or(State::Works, |problem| problem.state);
+    all.reduce(|first, second| {
+        let valid_until = first.valid_until.min(second.valid_until);
+        Tls { valid_until, ..std::cmp::min_by_key(first, second, state) }
+    })
 }
