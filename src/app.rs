@@ -352,6 +352,7 @@ impl Control {
             ca.start()?;
         }
         self.start_webhook();
+        start::release_memory();
         self.handover.serving = true;
         self.announcement.log(&self.compiled.snapshot);
         self.record_generation();

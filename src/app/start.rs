@@ -88,3 +88,14 @@ impl Control {
         self.settings.state_dir.as_deref().filter(|_| kept).map(config_map::object_cache_folder)
     }
 }
+
+/// Returns the temporary memory of the start to the kernel: now that of the first compile, and later that of the first
+/// survey and of the second scan of the folders.
+pub(super) fn release_memory() {
+    tokio::task::spawn_local(async {
+        for seconds in [0, 1, 10] {
+            tokio::time::sleep(std::time::Duration::from_secs(seconds)).await;
+            tokio::task::spawn_blocking(portcullis_net::memory::release_free_pages);
+        }
+    });
+}

@@ -7,6 +7,7 @@ pub mod domains;
 pub mod kind;
 pub mod object;
 pub mod responder;
+mod shared;
 pub mod socket;
 
 use std::borrow::{Borrow, Cow};
@@ -15,6 +16,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
+
+pub use self::shared::shared_name;
 
 /// In canonical form, cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,10 +83,11 @@ pub enum HostPattern {
 impl HostPattern {
     /// Parses the host of an Ingress rule or a DNS name of a certificate.
     pub fn parse(input: &str) -> Result<Self, HostNameError> {
+        let name = |text| canonical_host(text).map(|host| HostName(shared_name(&host)));
         match input.strip_prefix("*.") {
             _ if input.is_empty() => Ok(Self::Any),
-            Some(parent) => HostName::new(parent).map(Self::Wildcard),
-            None => HostName::new(input).map(Self::Exact),
+            Some(parent) => name(parent).map(Self::Wildcard),
+            None => name(input).map(Self::Exact),
         }
     }
 

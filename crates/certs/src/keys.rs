@@ -76,8 +76,8 @@ pub struct KeyPair {
     pub warnings: Box<[KeyPairWarning]>,
     /// The leaf's issuer, if the chain does not contain it.
     missing_issuer: Option<NameId>,
-    /// Second copy of the private key, because rustls does not return the first.
-    key: KeyDer,
+    /// The encoded private key, which rustls does not return.
+    key: Arc<KeyDer>,
 }
 
 impl KeyPair {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
-use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use portcullis_base::names::{HostPattern, shared_name};
 
 use super::objects::{self, Ingress, IngressPath, Kind, PathType};
 use crate::annotations::{self, AnnotationOptions};
@@ -143,7 +143,7 @@ pub(crate) fn class(ingress: &Ingress) -> Class {
 fn answer(backend: &objects::IngressBackend, owner: &ObjectName, effects: &Effects) -> RuleAction {
     match backend {
         objects::IngressBackend::Service { name, port } => RuleAction::Forward(ServiceBackend {
-            service: ObjectName::new(owner.namespace.clone(), name.as_str()),
+            service: ObjectName::new(owner.namespace.clone(), shared_name(name)),
             port: port.clone(),
         }),
         objects::IngressBackend::Resource => RuleAction::NotFound,
@@ -179,7 +179,7 @@ fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
         secret: match &entry.secret {
             objects::TlsSecretName::Default => TlsSecret::Default,
             objects::TlsSecretName::Named(name) => {
-                TlsSecret::Named(ObjectName::new(owner.namespace.clone(), name.as_str()))
+                TlsSecret::Named(ObjectName::new(owner.namespace.clone(), shared_name(name)))
             }
             objects::TlsSecretName::Unusable => TlsSecret::Invalid,
         },

@@ -1,14 +1,15 @@
 //! Parser for private keys in PKCS#1, SEC1 and PKCS#8. Type and size are checked before aws-lc parses the key, so that
 //! errors have a clear reason and oversized keys cost nothing.
 
-use std::sync::Arc;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
 
-use rustls::SignatureScheme;
 use rustls::crypto::aws_lc_rs::sign;
 use rustls::pki_types::{
     PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer, SubjectPublicKeyInfoDer,
 };
-use rustls::sign::SigningKey;
+use rustls::sign::{Signer, SigningKey};
+use rustls::{SignatureAlgorithm, SignatureScheme};
 use x509_parser::asn1_rs::{Any, Class, FromDer, Tag};
 use x509_parser::x509::SubjectPublicKeyInfo;
 use zeroize::Zeroizing;
@@ -19,7 +20,7 @@ use super::{Algorithm, MAX_PEM_BYTES, pem};
 pub(super) struct PrivateKey {
     pub signing: Arc<dyn SigningKey>,
     pub algorithm: Algorithm,
-    pub der: KeyDer,
+    pub der: Arc<KeyDer>,
     /// The `subjectPublicKey` bits as in a certificate.
     pub public: Vec<u8>,
 }
@@ -29,6 +30,43 @@ pub(super) struct KeyDer {
     /// PEM label.
     pub label: &'static str,
     pub der: Zeroizing<Vec<u8>>,
+    /// For ECDSA, from the first signature on.
+    loaded: OnceLock<Option<Arc<dyn SigningKey>>>,
+}
+
+impl KeyDer {
+    /// A loaded ECDSA key takes five times the memory of its encoding, and loading it costs less than a handshake. So
+    /// it is dropped after the checks, and hosts without traffic never need it again.
+    fn ecdsa(&self) -> Option<&dyn SigningKey> {
+        let load = || {
+            let key = match self.label {
+                "EC PRIVATE KEY" => PrivateKeyDer::Sec1(self.der.as_slice().into()),
+                _ => PrivateKeyDer::Pkcs8(self.der.as_slice().into()),
+            };
+            sign::any_ecdsa_type(&key).ok()
+        };
+        self.loaded.get_or_init(load).as_deref()
+    }
+}
+
+impl SigningKey for KeyDer {
+    fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        self.ecdsa()?.choose_scheme(offered)
+    }
+
+    fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
+        self.ecdsa()?.public_key()
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        SignatureAlgorithm::ECDSA
+    }
+}
+
+impl fmt::Debug for KeyDer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyDer").field("is_loaded", &self.loaded.get().is_some()).finish_non_exhaustive()
+    }
 }
 
 impl PrivateKey {
@@ -82,7 +120,9 @@ impl PrivateKey {
         let algorithm = algorithm_of(&*signing).ok_or_else(invalid)?;
         let public = signing.public_key().as_ref().and_then(public_bits).ok_or_else(invalid)?;
         drop(key);
-        Ok(Self { signing, algorithm, der: KeyDer { label, der }, public })
+        let der = Arc::new(KeyDer { label, der, loaded: OnceLock::new() });
+        let signing: Arc<dyn SigningKey> = if matches!(kind, Kind::Ecdsa) { der.clone() } else { signing };
+        Ok(Self { signing, algorithm, der, public })
     }
 }
 

@@ -512,3 +512,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_ecdsa_key_is_loaded_for_its_first_signature() {
+    use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
+    for key in [fixture!("p256.pkcs8"), fixture!("p256.sec1")] {
+        let pair = parse(fixture!("p256.crt"), key).unwrap();
+        let (key, (_, leaf)) = (&pair.certified.key, X509Certificate::from_der(pair.leaf()).unwrap());
+        assert_eq!(format!("{key:?}"), "KeyDer { is_loaded: false, .. }");
+        let signer = key.choose_scheme(&[rustls::SignatureScheme::ECDSA_NISTP256_SHA256]).unwrap();
+        let public =
+            UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, &leaf.public_key().subject_public_key.data);
+        public.verify(b"message", &signer.sign(b"message").unwrap()).unwrap();
+        assert_eq!(format!("{key:?}"), "KeyDer { is_loaded: true, .. }");
+        pair.certified.keys_match().unwrap();
+    }
+}

@@ -19,7 +19,7 @@ use super::gateway_fields::{self as fields, check, check_object};
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName};
 use crate::near_misses::words::literal_path;
 use crate::routes::Owner;
-use crate::routes::gateway::{GatewayRoute, GatewayRule, ParentRef, RuleMatch};
+use crate::routes::gateway::{Filters, GatewayRoute, GatewayRule, ParentRef, RuleMatch};
 use filters::{FilterContext, decode_backend, decode_filters};
 use matches::PatternText;
 use values::list;
@@ -149,10 +149,12 @@ fn decode_rule(
         rule.backends =
             list.list(diagnostics, |item, diagnostics| decode_backend(item, context, diagnostics)).into();
     }
-    match decode_filters(item, context, &mut rule.filters).and_then(|()| attempts::decode(item)) {
+    let mut filters = Filters::default();
+    match decode_filters(item, context, &mut filters).and_then(|()| attempts::decode(item)) {
         Ok(attempts) => rule.attempts = attempts,
         Err(unsupported) => rule.unsupported = Some(unsupported),
     }
+    rule.filters = filters.shared();
     rule.unsupported = rule.unsupported.or_else(|| check(item, fields::rule(kind)));
     if let Some(unsupported) = &rule.unsupported {
         diagnostics.error(item, "UnsupportedValue", format!("{unsupported}; its requests get 500"));

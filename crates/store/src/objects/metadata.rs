@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use portcullis_base::names::shared_name;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -74,12 +75,13 @@ fn decode_name(
     if kind.is_cluster_scoped() {
         return Some(ObjectName::new("", name));
     }
+    let named = |namespace| Some(ObjectName::new(shared_name(namespace), shared_name(name)));
     let Some(field) = metadata.get("namespace") else {
-        return Some(ObjectName::new(default_namespace, name));
+        return named(default_namespace);
     };
     match field.text(diagnostics)? {
-        "" => Some(ObjectName::new(default_namespace, name)),
-        namespace if is_label(namespace) => Some(ObjectName::new(namespace, name)),
+        "" => named(default_namespace),
+        namespace if is_label(namespace) => named(namespace),
         namespace => {
             let message =
                 format!("the namespace {} of {kind} {name} is not an RFC 1123 label", quoted(namespace));

@@ -1,5 +1,7 @@
 use std::sync::Arc;
 
+use portcullis_base::names::shared_name;
+
 use super::gateway_fields::{GRANT_FROM, GRANT_TO, REFERENCE_GRANT, check, check_object};
 use super::{Diagnostics, Field, Kind, Metadata, ObjectName};
 
@@ -77,7 +79,7 @@ pub(super) fn decode_referent(
     let name = item.member("name").some_text(diagnostics)?;
     let namespace = text("namespace", namespace, diagnostics);
     let (group, kind) = (text("group", "", diagnostics), text("kind", kind, diagnostics));
-    Some(Referent { group, kind, name: ObjectName::new(namespace, name) })
+    Some(Referent { group, kind, name: ObjectName::new(shared_name(&namespace), shared_name(name)) })
 }
 
 /// `None` if there are `problems` in `field`, which could narrow what it permits.

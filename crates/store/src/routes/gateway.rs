@@ -141,7 +141,7 @@ pub struct ParentRef {
 pub struct GatewayRule {
     /// At least one.
     pub matches: Box<[RuleMatch]>,
-    pub filters: Filters,
+    pub filters: Arc<Filters>,
     pub backends: Box<[BackendRef]>,
     /// `retry` and `timeouts`.
     pub attempts: Option<Arc<AttemptRules>>,
@@ -189,6 +189,14 @@ pub struct Filters {
     pub size: usize,
 }
 
+impl Filters {
+    /// Most rules and backends have no filters, and share one value.
+    pub(crate) fn shared(self) -> Arc<Self> {
+        static NONE: LazyLock<Arc<Filters>> = LazyLock::new(Arc::default);
+        if self == **NONE { NONE.clone() } else { self.into() }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct AuthFilterRef {
     pub backend: BackendRef,
@@ -234,7 +242,7 @@ pub struct BackendRef {
     pub name: ObjectName,
     pub port: Option<u16>,
     pub weight: u32,
-    pub filters: Filters,
+    pub filters: Arc<Filters>,
     /// A value in `filters` that is not supported: its share of the requests gets 500.
     pub unsupported: Option<Box<str>>,
 }

@@ -103,5 +103,13 @@ fn backend(reference: &Field<'_>, namespace: &str) -> Result<BackendRef, Unsuppo
     let port = reference.get("port").and_then(|port| port.port(unused));
     let to = to.filter(|_| port.is_some()).ok_or_else(|| format!("{reference} needs a name and a port"))?;
     let (group, kind, name) = (to.group, to.kind, to.name);
-    Ok(BackendRef { group, kind, name, port, weight: 1, filters: Filters::default(), unsupported: None })
+    Ok(BackendRef {
+        group,
+        kind,
+        name,
+        port,
+        weight: 1,
+        filters: Filters::default().shared(),
+        unsupported: None,
+    })
 }

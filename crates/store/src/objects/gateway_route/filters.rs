@@ -57,7 +57,15 @@ pub(super) fn decode_backend(
         diagnostics.error(item, "UnsupportedValue", format!("{unsupported}; its requests get 500"));
     }
     let port = item.get("port").and_then(|port| port.port(diagnostics));
-    Some(BackendRef { group: to.group, kind: to.kind, name: to.name, port, weight, filters, unsupported })
+    Some(BackendRef {
+        group: to.group,
+        kind: to.kind,
+        name: to.name,
+        port,
+        weight,
+        filters: filters.shared(),
+        unsupported,
+    })
 }
 
 pub(super) fn decode_filters(
