@@ -57,6 +57,7 @@ mod load_balancing;
 mod log;
 mod long_lived;
 mod manifests;
+mod manual;
 mod matching_limit;
 mod mesh;
 mod metrics;
