@@ -76,7 +76,7 @@ fn section(page: &mut String, annotation: &Annotation) {
     let Annotation { name, doc, expects, default, example, on_invalid, apply: _ } = annotation;
     let _ = writeln!(
         page,
-        "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{name}: \"{example}\"`"
+        "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`"
     );
     let consequence = match on_invalid {
         OnInvalid::Ignored => None,
