@@ -1,10 +1,14 @@
 //! Subcommands.
 
+#[macro_use]
+mod output;
+
 pub mod admin;
 pub mod arguments;
 pub mod ca;
 pub mod certs;
 pub mod check;
+pub mod command_line;
 pub mod demo;
 pub mod diff;
 mod examine;
@@ -14,6 +18,7 @@ pub mod generation;
 pub mod hosts;
 pub mod manual;
 pub mod migrate;
+mod mistakes;
 pub mod policy;
 mod ports;
 pub mod problems;

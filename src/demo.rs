@@ -14,7 +14,6 @@ mod terminal;
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::bail;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep_until};
@@ -22,9 +21,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep_unti
 use ca::{DemoCa, KeyType};
 use files::{DemoFiles, ROTATED};
 use gateway::Gateway;
-pub use gateway::Ports;
+pub use gateway::{GatewayFailure, Ports};
 use load::Clients;
 use terminal::Terminal;
+
+use crate::running;
 
 pub struct DemoOptions {
     pub ports: Ports,
@@ -56,6 +57,9 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
     let mut gateway = Gateway::start(&files, options.ports)?;
     let clients = Rc::new(Clients::new(gateway.https(), authority.der().clone()));
     let first_serial = gateway.until_ready(&clients).await?;
+    // Only for commands such as `problems`, so the demo also runs without a home directory.
+    let _entry = running::default_state_dir()
+        .and_then(|folder| running::Registry::lock(&folder).ok()?.add("demo", gateway.admin().port()).ok());
     terminal.print_introduction(&files, &gateway, options.rotate_every);
 
     let mut load = JoinSet::new();
@@ -73,7 +77,7 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
             _ = interrupt.recv() => break,
             _ = terminate.recv() => break,
             () = at(options.duration.map(|duration| started + duration)) => break,
-            status = gateway.wait_for_exit() => bail!("the gateway exited unexpectedly ({status}):\n{}", gateway.log()),
+            status = gateway.wait_for_exit() => return Err(gateway.failure(format!("exited unexpectedly ({status})"))),
             _ = rotation.tick() => {
                 rotations.rotate(&authority, &files, &clients).await?;
                 terminal.print_rotation(&rotations, &clients.stats);

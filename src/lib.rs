@@ -9,6 +9,7 @@
 pub mod app;
 pub mod cli;
 pub mod demo;
+mod running;
 pub mod supervisor;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

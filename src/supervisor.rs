@@ -6,6 +6,7 @@
 //! restart loses no connections: the new generation accepts from the same sockets before the old one stops.
 
 pub mod channel;
+mod deadlines;
 mod generation;
 pub mod handover_state;
 mod image;
@@ -62,12 +63,21 @@ const KILL_GRACE: Duration = Duration::from_secs(10);
 /// sends none.
 const TRAFFIC_STATE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What a command adds to the shutdown.
+#[derive(Default)]
+pub struct Shutdown {
+    /// Limits draining after SIGINT, which is Ctrl-C.
+    pub interrupt_timeout: Option<Duration>,
+    /// Called when the ports for traffic are about to close.
+    pub on_start: Option<Box<dyn FnOnce()>>,
+}
+
 /// Runs the gateway until it is stopped. `arguments` are those of `serve`; every generation gets them.
 ///
 /// # Errors
 /// A system call failed at the start. Invalid settings are reported by the first generation, whose exit code this
 /// process returns.
-pub fn run(arguments: Vec<OsString>, logging: Rc<Logging>) -> anyhow::Result<ExitCode> {
+pub fn run(arguments: Vec<OsString>, logging: Rc<Logging>, shutdown: Shutdown) -> anyhow::Result<ExitCode> {
     let activated = socket_activation::take_sockets().context("cannot use the sockets from systemd")?;
     let (image, path) = Image::own().context("cannot open the executable of this process in /proc")?;
     let runtime =
@@ -87,6 +97,8 @@ pub fn run(arguments: Vec<OsString>, logging: Rc<Logging>) -> anyhow::Result<Exi
             last_good: LastGood::default(),
             status: Status::default(),
             last_crash: None,
+            shutdown,
+            kill_at: None,
             replace_at: None,
             successor: None,
             retry: RestartRetry::default(),
@@ -117,6 +129,8 @@ struct Supervisor {
     /// As last sent to the generations.
     status: Status,
     last_crash: Option<Crash>,
+    shutdown: Shutdown,
+    kill_at: Option<Instant>,
     replace_at: Option<Instant>,
     /// The generation that is ready and waits for the traffic state, and until when.
     successor: Option<(u64, Instant)>,
@@ -162,7 +176,10 @@ impl Supervisor {
             let next = self.next_deadline();
             actions = tokio::select! {
                 _ = terminate.recv() => self.stop("SIGTERM"),
-                _ = interrupt.recv() => self.stop("SIGINT"),
+                _ = interrupt.recv() => {
+                    self.kill_at = self.shutdown.interrupt_timeout.map(|timeout| Instant::now() + timeout);
+                    self.stop("SIGINT")
+                }
                 _ = hang_up.recv() => self.upgrade(),
                 _ = child.recv() => self.reap(),
                 Some((number, event)) = events.recv() => self.handle(number, event),
@@ -172,7 +189,13 @@ impl Supervisor {
     }
 
     fn stop(&mut self, signal: &str) -> Vec<Action> {
-        tracing::info!(signal, "stopping: waiting for open connections to finish");
+        tracing::info!(
+            signal,
+            "stopping: waiting for open connections to finish; a second signal closes them"
+        );
+        if let Some(notify) = self.shutdown.on_start.take() {
+            notify();
+        }
         self.systemd.stopping();
         self.replace_at = None;
         // No generation will accept further connections.
@@ -559,45 +582,6 @@ impl Supervisor {
         let listeners = living.flat_map(|(_, generation)| &generation.listeners);
         let wanted: Vec<_> = listeners.chain(&self.last_good.listeners).cloned().collect();
         self.sockets.keep(&wanted);
-    }
-
-    fn next_deadline(&self) -> Instant {
-        const LONG: Duration = Duration::from_secs(3600);
-        let deadlines = self.generations.values().filter_map(|generation| generation.deadline);
-        let others = [self.replace_at, self.retry.at(), self.successor.map(|(_, until)| until)];
-        deadlines.chain(others.into_iter().flatten()).min().unwrap_or_else(|| Instant::now() + LONG)
-    }
-
-    fn time_out(&mut self) -> Vec<Action> {
-        let now = Instant::now();
-        let mut actions = Vec::new();
-        if self.replace_at.take_if(|at| *at <= now).is_some() {
-            actions.extend(self.lifecycle.replace());
-        }
-        if self.successor.is_some_and(|(_, until)| until <= now) {
-            actions.extend(self.promote_successor());
-        }
-        if self.retry.take_due(now) {
-            tracing::info!("changed settings still require a restart: trying again");
-            actions.extend(self.lifecycle.restart());
-        }
-        for (number, generation) in &mut self.generations {
-            if generation.deadline.take_if(|at| *at <= now).is_none() {
-                continue;
-            }
-            match self.lifecycle.state(*number) {
-                Some(GenerationState::Starting) => {
-                    let limit = self.last_good.settings.restart_timeout.as_secs_f32();
-                    let waiting = generation.waiting_for.as_deref().unwrap_or("it reported no reason");
-                    let reason = format!("generation {number}: not ready within {limit} s: {waiting}");
-                    tracing::error!("{reason}");
-                    self.retry.failed(now);
-                    actions.extend(self.lifecycle.timed_out(*number, reason));
-                }
-                _ => generation.kill(),
-            }
-        }
-        actions
     }
 
     /// Sends the status to the serving generations if it has changed.

@@ -116,6 +116,7 @@ impl DynamicPorts {
             Requested::Open { address, kind, .. } => {
                 // The request used this setting only as a placeholder.
                 let reason = reason.replace(&format!(" ({})", Port::HttpPort.as_str()), "");
+                let reason = reason.replace(&format!(" with --{}", Port::HttpPort.as_str()), "");
                 self.refused.insert(address, Refused { kind, reason, is_due: false });
                 Some(Some((address, kind)))
             }

@@ -20,7 +20,10 @@ use super::workload_ca::WorkloadCa;
 use super::{Cluster, Control, api_addresses, config_map};
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("no manifests: set a folder with --manifests DIR")]
+#[error(
+    "no manifests: name a folder, as in portcullis serve DIR, or use --source kubernetes in a cluster. For one site without \
+     files: portcullis proxy app.localhost 3000"
+)]
 pub struct NoManifests;
 
 /// Creates the state directory. The gateway also works without one.

@@ -13,7 +13,8 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::admin::AdminArgs;
-use super::table::{Cell, Table, Tone, colors};
+use super::output::{Text, Tone, colors};
+use super::table::{Cell, Table};
 
 /// List the certificates of a running gateway
 #[derive(Args, Clone, Debug)]
@@ -108,20 +109,20 @@ fn now() -> OffsetDateTime {
     OffsetDateTime::UNIX_EPOCH + clock::since_epoch()
 }
 
-fn table(answer: &Value, now: OffsetDateTime, colors: bool) -> String {
+fn table(answer: &Value, now: OffsetDateTime, colors: bool) -> Text {
     let mut table = Table::new(["NAMES", "SECRET", "SERIAL", "ALGORITHM", "EXPIRES", "OCSP", "HOSTS"]);
     certificates(answer).for_each(|certificate| table.add(cells(&certificate, now)));
     table.render(colors)
 }
 
-fn staples(answer: &Value, colors: bool) -> String {
+fn staples(answer: &Value, colors: bool) -> Text {
     let head = ["NAMES", "SECRET", "OCSP", "THIS UPDATE", "NEXT UPDATE", "NEXT FETCH", "LAST ERROR"];
     let mut table = Table::new(head);
     certificates(answer).for_each(|certificate| table.add(staple_cells(&certificate)));
     table.render(colors)
 }
 
-fn verdicts(answer: &Value, colors: bool) -> String {
+fn verdicts(answer: &Value, colors: bool) -> Text {
     let mut table = Table::new(["NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS"]);
     for Certificate { names, secret, ocsp, revocation, .. } in certificates(answer) {
         let (crl, ari) = (revocation.crl.unwrap_or_default(), revocation.ari.unwrap_or_default());

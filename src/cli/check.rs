@@ -3,21 +3,20 @@
 //! Exit codes: 0 without errors, 1 with errors, 2 for wrong usage.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 use portcullis_base::causes::with_causes;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::text::printable;
 use portcullis_settings::load::{Inputs, LoadError, Loaded, Notice};
 use portcullis_settings::value::Raw;
 use portcullis_sources::acme;
 use serde::Serialize;
 
 use super::examine::{Examined, examine};
-use super::table::{Tone, colored, colors};
+use super::output::{Text, Tone, colors};
 
 /// Validate manifests and print problems
 #[derive(Debug, Args)]
@@ -60,14 +59,13 @@ impl Check {
     /// The settings are invalid, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let loaded = self.settings()?;
+        super::mistakes::warn_about_paths(&self.paths);
         let CheckResult { objects, diagnostics } = check(self.paths, loaded)?;
-        let written = self.output.print(&diagnostics, objects);
-        // The reader may exit early, such as `head`.
-        if let Err(error) = written
-            && error.kind() != io::ErrorKind::BrokenPipe
-        {
-            return Err(error.into());
-        }
+        let text = match self.output {
+            Output::Text => text(&diagnostics, objects, colors()),
+            Output::Json => Text::json(&Json { diagnostics: &diagnostics })?,
+        };
+        text.print()?;
         let failed = diagnostics.iter().any(|it| it.severity == Severity::Error);
         Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
@@ -103,72 +101,50 @@ fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     Ok(CheckResult { objects, diagnostics })
 }
 
-impl Output {
-    fn print(self, diagnostics: &[Diagnostic], objects: usize) -> io::Result<()> {
-        let mut out = io::stdout().lock();
-        match self {
-            Self::Text => {
-                write!(out, "{}", Text { diagnostics, objects, colors: colors() })
-            }
-            Self::Json => {
-                serde_json::to_writer_pretty(&mut out, &Json { diagnostics })?;
-                writeln!(out)
-            }
-        }
-    }
-}
-
 #[derive(Serialize)]
 struct Json<'a> {
     diagnostics: &'a [Diagnostic],
 }
 
 /// Diagnostics by file, sorted by severity, and a summary.
-struct Text<'a> {
-    diagnostics: &'a [Diagnostic],
-    objects: usize,
-    colors: bool,
-}
-
-impl fmt::Display for Text<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut files: BTreeMap<Option<&Path>, Vec<&Diagnostic>> = BTreeMap::new();
-        for diagnostic in self.diagnostics {
-            files.entry(diagnostic.file.as_ref().map(|file| file.as_path())).or_default().push(diagnostic);
-        }
-        for (file, mut diagnostics) in files {
-            let title = file.map_or("objects".into(), |file| file.display().to_string());
-            writeln!(f, "{title}")?;
-            diagnostics.sort_by(|a, b| b.severity.cmp(&a.severity).then_with(|| a.cmp(b)));
-            let rows: Vec<_> = diagnostics.iter().map(|it| (it, subject(it))).collect();
-            let width =
-                |text: &dyn Fn(&(&&Diagnostic, String)) -> usize| rows.iter().map(text).max().unwrap_or(0);
-            let reasons = width(&|(it, _)| it.reason.len());
-            let subjects = width(&|(_, subject)| subject.chars().count()).min(MAX_SUBJECT_WIDTH);
-            for (it, subject) in &rows {
-                let (word, tone) = match it.severity {
-                    Severity::Error => ("error  ", Tone::Bad),
-                    Severity::Warning => ("warning", Tone::Warning),
-                    Severity::Info => ("info   ", Tone::Faint),
-                };
-                let word = colored(word, tone, self.colors);
-                let reason = it.reason;
-                let space = if subject.is_empty() && subjects == 0 { "" } else { "  " };
-                writeln!(f, "  {word}  {reason:<reasons$}{space}{subject:<subjects$}  {}", it.message)?;
-            }
-            f.write_char('\n')?;
-        }
-        let count = |severity| self.diagnostics.iter().filter(|it| it.severity == severity).count();
-        let [errors, warnings, infos] = [Severity::Error, Severity::Warning, Severity::Info].map(count);
-        writeln!(
-            f,
-            "{} read, {}, {}, {}",
-            counted(self.objects, "object"),
-            counted(errors, "error"),
-            counted(warnings, "warning"),
-            counted(infos, "info")
-        )
+fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
+    let mut files: BTreeMap<Option<&Path>, Vec<&Diagnostic>> = BTreeMap::new();
+    for diagnostic in diagnostics {
+        files.entry(diagnostic.file.as_ref().map(|file| file.as_path())).or_default().push(diagnostic);
     }
+    let mut text = Text::default();
+    for (file, mut diagnostics) in files {
+        text.line(file.unwrap_or(Path::new("objects")).display());
+        diagnostics.sort_by(|a, b| b.severity.cmp(&a.severity).then_with(|| a.cmp(b)));
+        let rows: Vec<_> = diagnostics.iter().map(|it| (it, printable(subject(it)))).collect();
+        let width =
+            |text: &dyn Fn(&(&&Diagnostic, String)) -> usize| rows.iter().map(text).max().unwrap_or(0);
+        let reasons = width(&|(it, _)| it.reason.len());
+        let subjects = width(&|(_, subject)| subject.chars().count()).min(MAX_SUBJECT_WIDTH);
+        for (it, subject) in &rows {
+            let (word, tone) = match it.severity {
+                Severity::Error => ("error  ", Tone::Bad),
+                Severity::Warning => ("warning", Tone::Warning),
+                Severity::Info => ("info   ", Tone::Faint),
+            };
+            let reason = it.reason;
+            let space = if subject.is_empty() && subjects == 0 { "" } else { "  " };
+            text.push("  ");
+            text.push_colored(word, tone, colors);
+            text.line(format!("  {reason:<reasons$}{space}{subject:<subjects$}  {}", it.message));
+        }
+        text.line("");
+    }
+    let count = |severity| diagnostics.iter().filter(|it| it.severity == severity).count();
+    let [errors, warnings, infos] = [Severity::Error, Severity::Warning, Severity::Info].map(count);
+    text.line(format!(
+        "{} read, {}, {}, {}",
+        counted(objects, "object"),
+        counted(errors, "error"),
+        counted(warnings, "warning"),
+        counted(infos, "info")
+    ));
+    text
 }
 
 /// Longer subjects shift only their own message.
@@ -202,8 +178,7 @@ mod tests {
         std::fs::write(folder.path().join("b.yaml"), "x: [").unwrap();
         let loaded = Loaded { settings: Settings::default(), notices: Vec::new() };
         let found = check(vec![folder.path().into()], loaded).unwrap();
-        let text =
-            Text { diagnostics: &found.diagnostics, objects: found.objects, colors: false }.to_string();
+        let text = text(&found.diagnostics, found.objects, false);
         let expected = "\
 DIR/a.yaml
   error    InvalidHost   Ingress default/web spec.rules[0].host        \"a b\": the host name has an invalid character: only letters, digits, '-', '_' and '.' are allowed

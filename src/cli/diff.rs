@@ -5,8 +5,7 @@
 
 mod objects;
 
-use std::fmt::Write as _;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -16,6 +15,8 @@ use portcullis_settings::load::{ConfigMapSettings, Inputs, LoadError};
 use portcullis_settings::{Class, SettingChange, Settings};
 use serde::Serialize;
 
+use super::output::Text;
+use super::table::{Cell, Table};
 use objects::{Folder, ObjectChange};
 
 /// Compare two settings files or two folders of manifests
@@ -64,22 +65,17 @@ impl DiffArgs {
     /// # Errors
     /// A file cannot be read or compared, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let report = compare(&self.old, &self.new)?;
+        let report = match compare(&self.old, &self.new) {
+            // Printed as a list.
+            Err(DiffError::Settings(problems)) => return Err(problems.into()),
+            report => report?,
+        };
         let text = match self.output {
             DiffFormat::Text => report.to_table(),
-            DiffFormat::Json => report.to_json(),
+            DiffFormat::Json => Text::json(&report)?,
         };
-        print(&text).map_err(DiffError::Write)?;
+        text.print().map_err(DiffError::Write)?;
         Ok(if report.restart == 0 { ExitCode::SUCCESS } else { ExitCode::from(RESTART_REQUIRING) })
-    }
-}
-
-/// Succeeds if the reader exits early, such as `head`.
-pub(super) fn print(text: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        result => result,
     }
 }
 
@@ -154,28 +150,16 @@ impl Report {
         Self { restart: changes.len() - dynamic, dynamic, changes }
     }
 
-    fn to_json(&self) -> String {
-        let json = serde_json::to_string_pretty(self).unwrap_or_default();
-        json + "\n"
-    }
-
-    fn to_table(&self) -> String {
+    fn to_table(&self) -> Text {
         if self.changes.is_empty() {
-            return "No differences.\n".into();
+            return Text::from_line("No differences.");
         }
-        let head = ["WHAT", "CHANGE", "CLASS", "EFFECT"].map(str::to_owned);
-        let rows: Vec<_> = std::iter::once(head).chain(self.changes.iter().map(Row::cells)).collect();
-        let width = |column: usize| {
-            rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let (item, change, class) = (width(0), width(1), width(2));
-        let mut table = String::new();
-        for [a, b, c, d] in &rows {
-            // Writing to a string cannot fail.
-            let _ = writeln!(table, "{a:<item$}  {b:<change$}  {c:<class$}  {d}");
-        }
-        let _ = writeln!(table, "\n{} dynamic, {} restart-requiring", self.dynamic, self.restart);
-        table
+        let mut table = Table::new(["WHAT", "CHANGE", "CLASS", "EFFECT"]);
+        self.changes.iter().for_each(|row| table.add(row.cells().map(Cell::from)));
+        let mut text = table.render(false);
+        text.line("");
+        text.line(format!("{} dynamic, {} restart-requiring", self.dynamic, self.restart));
+        text
     }
 }
 

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use super::admin::{AdminArgs, AdminError, encoded};
 use super::fields::{list, repair, state, string};
-use super::table::{Table, colors};
+use super::output::{Text, colors};
+use super::table::Table;
 
 /// Show the steps that a request for a URL would take, without sending it
 ///
@@ -39,7 +40,7 @@ impl ExplainArgs {
         path.extend(self.header.iter().map(|header| format!("&header={}", encoded(header))));
         let answer = match self.admin.get(&path) {
             Err(AdminError::Usage(message)) => {
-                eprintln!("error: {message}");
+                errln!("error: {message}");
                 return Ok(2.into());
             }
             answer => answer?,
@@ -49,7 +50,7 @@ impl ExplainArgs {
     }
 }
 
-fn table(answer: &Value) -> String {
+fn table(answer: &Value) -> Text {
     let mut table = Table::new(["STEP", "STATE", "WHAT HAPPENS"]);
     for step in list(answer, "steps") {
         let (text, object) = (string(step, "text"), string(step, "object"));

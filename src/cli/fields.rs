@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::table::{Cell, Tone};
+use super::output::Tone;
+use super::table::Cell;
 
 pub fn string<'a>(value: &'a Value, key: &str) -> &'a str {
     value[key].as_str().unwrap_or_default()

@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::rc::Rc;
 
 use clap::Args;
-use portcullis_base::causes::with_causes;
 use portcullis_settings::Settings;
 use portcullis_settings::flags::ServeArgs;
 use portcullis_settings::load::{LoadError, Loaded};
 use portcullis_telemetry::logging::Logging;
 
+use super::output::error_text;
 use crate::app::{self, NoManifests};
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{FromGeneration, Start};
@@ -32,7 +32,7 @@ impl GenerationArgs {
         let (link, start) = Link::connect()?;
         let link = Rc::new(link);
         let Err(error) = serve(self.args, &link, &start) else { return Ok(ExitCode::SUCCESS) };
-        link.send(&FromGeneration::Failed { reason: with_causes(&error) });
+        link.send(&FromGeneration::Failed { reason: error_text(&error).trim_end().into() });
         Ok(if is_wrong_usage(&error) { ExitCode::from(WRONG_USAGE) } else { ExitCode::FAILURE })
     }
 }

@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use super::admin::{Output, encoded};
 use super::fields::{list, number, share, state, string};
+use super::output::{Text, colors};
 use super::ports;
-use super::table::{Table, colors};
+use super::table::Table;
 use super::watch::WatchArgs;
 
 /// List the hosts and the TCP and UDP services of a running gateway with their state, the worst first
@@ -41,7 +42,7 @@ impl HostsArgs {
     }
 }
 
-fn table(answer: &Value) -> String {
+fn table(answer: &Value) -> Text {
     let mut table = Table::new([
         "HOST",
         "STATE",
@@ -71,10 +72,12 @@ fn table(answer: &Value) -> String {
             string(host, "access").into(),
         ]);
     }
-    table.render(colors()) + &ports::table(list(answer, "services"), number(answer, "more_services"))
+    let mut text = table.render(colors());
+    text.append(&ports::table(list(answer, "services"), number(answer, "more_services")));
+    text
 }
 
-fn route_table(answer: &Value) -> String {
+fn route_table(answer: &Value) -> Text {
     let mut table = Table::new(["HOST", "PATH", "BACKEND", "SHARE", "ACCESS", "DEFINED BY"]);
     for host in list(answer, "hosts") {
         for route in list(host, "routes") {

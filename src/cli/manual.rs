@@ -1,12 +1,13 @@
 //! `portcullis completions` and `portcullis man`, generated from the definition of the command line.
 
-use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Command};
 use clap_complete::Shell;
+
+use super::output::Text;
 
 /// Print the completion script for a shell
 #[derive(Args, Debug)]
@@ -28,10 +29,8 @@ impl CompletionsArgs {
         // Buffered, because the generator panics on a closed pipe.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut command.clone(), command.get_name(), &mut script);
-        match io::stdout().write_all(&script) {
-            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
-            _ => Ok(ExitCode::SUCCESS),
-        }
+        Text::document(&String::from_utf8_lossy(&script)).print()?;
+        Ok(ExitCode::SUCCESS)
     }
 }
 

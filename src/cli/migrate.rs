@@ -32,9 +32,8 @@ use portcullis_sources::foreign_policies;
 use portcullis_store::annotations::misplaced;
 use tokio::task::LocalSet;
 
-use super::diff::print;
 use super::examine::Examined;
-use super::table::colors;
+use super::output::{Text, colors};
 use chart::Values;
 use compatibility::Judge;
 use input::Input;
@@ -111,18 +110,19 @@ impl MigrateArgs {
         let unenforced: Vec<_> = examined.diagnostics.iter().filter(is_unenforced).cloned().collect();
         let unread = unread::unread(&examined, self.values.as_deref());
         if self.convert.to.is_some() {
-            unenforced.iter().for_each(|it| eprintln!("warning: {it}"));
+            unenforced.iter().for_each(|it| errln!("warning: {it}"));
             return self.convert.run(examined, &unread);
         }
         let Installation { controller, mut differences, .. } = installation;
         differences.extend(settings::of_objects(&examined));
         let verdicts = Judge::new(&examined, &controller, &differences).all();
         let report = Report::new(verdicts, differences, unread, unenforced);
-        print(&match self.output {
+        let text = match self.output {
             Output::Text => report.to_text(colors()),
-            Output::Markdown => report.to_markdown(),
-            Output::Json => serde_json::to_string_pretty(&report)? + "\n",
-        })?;
+            Output::Markdown => Text::document(&report.to_markdown()),
+            Output::Json => Text::json(&report)?,
+        };
+        text.print()?;
         Ok(if report.is_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
 

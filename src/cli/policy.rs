@@ -8,7 +8,6 @@ mod explain;
 mod input;
 mod workload;
 
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -21,6 +20,7 @@ use serde_json::{Value, json};
 
 use self::input::Documents;
 use self::workload::WorkloadArgs;
+use super::output::{Text, printable_yaml};
 
 /// Compile, evaluate and explain mTLS policies.
 #[derive(Args, Debug)]
@@ -120,14 +120,23 @@ fn print_documents(args: &CompileArgs, output: Output) -> anyhow::Result<ExitCod
     });
     let printed = printed.map(|policy| &**policy);
     match output {
-        Output::Text => print(&policy_document::to_yaml(printed)?)?,
+        Output::Text => {
+            let mut yaml = Vec::new();
+            for policy in printed {
+                yaml.push(printable_yaml(
+                    policy_document::to_yaml([policy])?,
+                    &policy_document::to_value(policy),
+                )?);
+            }
+            print(&Text::document(&yaml.join("---\n")))?;
+        }
         Output::Json => {
             let printed: Vec<_> = printed.map(policy_document::to_value).collect();
             print_json(json!({ "policies": printed }), &documents, &policies)?;
         }
     }
     if !documents.authorizations.is_empty() {
-        eprintln!("info: Authorization documents are already compiled and are not printed");
+        errln!("info: Authorization documents are already compiled and are not printed");
     }
     Ok(report(&documents, &policies))
 }
@@ -138,7 +147,7 @@ fn print_keys(args: &CompileArgs, workload: &ObjectName, output: Output) -> anyh
     let keys = policies.keys(&workload.namespace, args.workload.labels());
     let keys: Vec<_> = keys.iter().map(ToString::to_string).collect();
     match output {
-        Output::Text => print(&keys.iter().map(|key| format!("{key}\n")).collect::<String>())?,
+        Output::Text => print(&keys.iter().collect())?,
         Output::Json => print_json(json!({ "keys": keys }), &documents, &policies)?,
     }
     Ok(report(&documents, &policies))
@@ -194,7 +203,7 @@ fn diagnostics(documents: &Documents, policies: &Policies) -> Vec<Diagnostic> {
 /// Adds the diagnostics to the object `result`.
 fn print_json(mut result: Value, documents: &Documents, policies: &Policies) -> anyhow::Result<()> {
     result["diagnostics"] = serde_json::to_value(diagnostics(documents, policies))?;
-    print(&format!("{result:#}\n"))
+    print(&Text::json(&result)?)
 }
 
 /// Prints all diagnostics. The exit code is 1 if there is an error.
@@ -214,15 +223,15 @@ fn print_diagnostic(diagnostic: &Diagnostic) {
         Severity::Warning => "warning",
         Severity::Info => "info",
     };
-    eprintln!("{severity}: {diagnostic}");
+    errln!("{severity}: {diagnostic}");
 }
 
 fn wrong_usage(message: &str) -> ExitCode {
-    eprintln!("error: {message}");
+    errln!("error: {message}");
     ExitCode::from(2)
 }
 
-/// Returns an error instead of a panic if the reader exits early.
-fn print(text: &str) -> anyhow::Result<()> {
-    Ok(std::io::stdout().lock().write_all(text.as_bytes())?)
+/// Returns an error if the reader exits early.
+fn print(text: &Text) -> anyhow::Result<()> {
+    Ok(text.print_completely()?)
 }

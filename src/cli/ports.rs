@@ -5,15 +5,16 @@ use std::net::{IpAddr, SocketAddr};
 use serde_json::Value;
 
 use super::fields::{list, number, share, state, string};
-use super::table::{Table, colors};
+use super::output::{Text, colors};
+use super::table::Table;
 
 /// The rows that a command prints.
 pub const LIMIT: usize = 100;
 
 /// Starts with an empty line. Empty without ports. `more` counts those that are left out.
-pub fn table(ports: &[Value], more: u64) -> String {
+pub fn table(ports: &[Value], more: u64) -> Text {
     if ports.is_empty() {
-        return String::new();
+        return Text::default();
     }
     let mut table = Table::new(["PORT", "PROTOCOL", "STATE", "DEFINED BY", "SERVES", "CAUSE"]);
     for port in ports {
@@ -27,8 +28,12 @@ pub fn table(ports: &[Value], more: u64) -> String {
             port["cause"].as_str().unwrap_or(string(port, "message")).into(),
         ]);
     }
-    let rest = if more > 0 { format!("{more} more ports are in /api/v1/ports.\n") } else { String::new() };
-    format!("\n{}{rest}", table.render(colors()))
+    let mut text = Text::from_line("");
+    text.append(&table.render(colors()));
+    if more > 0 {
+        text.line(format_args!("{more} more ports are in /api/v1/ports."));
+    }
+    text
 }
 
 fn address(port: &Value) -> String {

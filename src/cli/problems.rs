@@ -6,7 +6,8 @@ use clap::Args;
 use serde_json::Value;
 
 use super::fields::{list, number, repair, state, string};
-use super::table::{Cell, Table, Tone, colors};
+use super::output::{Text, Tone, colors};
+use super::table::{Cell, Table};
 use super::watch::WatchArgs;
 
 /// List the problems of a running gateway with their repairs, the worst first
@@ -30,11 +31,11 @@ impl ProblemsArgs {
     }
 }
 
-fn table(answer: &Value) -> String {
+fn table(answer: &Value) -> Text {
     let (problems, diagnostics) = (list(answer, "problems"), list(answer, "diagnostics"));
     let unready = answer["not_ready_because"].as_str();
     if unready.is_none() && problems.is_empty() && diagnostics.is_empty() {
-        return "No problems.\n".into();
+        return Text::from_line("No problems.");
     }
     let mut table = Table::new(["STATE", "PROBLEM"]);
     if let Some(reason) = unready {

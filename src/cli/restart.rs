@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::admin::AdminArgs;
 use super::fields::number;
+use super::output::Text;
 
 /// Start a new generation of the gateway on this machine
 ///
@@ -65,8 +66,9 @@ impl RestartArgs {
             // The admin port may be unavailable for a moment between two generations.
             let Ok(status) = self.admin.get("/api/v1/status") else { continue };
             if serving(&status) > old {
-                self.admin
-                    .print(&status, |status| format!("Generation {} is serving.\n", serving(status)))?;
+                self.admin.print(&status, |status| {
+                    Text::from_line(format!("Generation {} is serving.", serving(status)))
+                })?;
                 return Ok(ExitCode::SUCCESS);
             }
             let starting = newest(&status, "starting") > old;
@@ -75,7 +77,7 @@ impl RestartArgs {
                 Some(error)
                     if !starting && (has_started || before["last_restart_error"].as_str() != Some(error)) =>
                 {
-                    return Err(RestartError::Failed(error.into()).into());
+                    return Err(RestartError::Failed(error.replace('\n', "; ")).into());
                 }
                 _ => has_started |= starting,
             }

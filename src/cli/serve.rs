@@ -10,7 +10,8 @@ use portcullis_settings::flags::ServeArgs;
 use portcullis_telemetry::logging::Logging;
 
 use super::arguments::arguments;
-use crate::supervisor;
+use super::mistakes;
+use crate::supervisor::{self, Shutdown};
 
 /// Run the gateway
 #[derive(Parser, Clone, Debug)]
@@ -26,20 +27,30 @@ impl Serve {
     /// # Errors
     /// Logging cannot be initialized.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        self.supervise(arguments().into_iter().skip_while(|argument| argument != "serve").skip(1).collect())
+        let arguments = arguments().into_iter().skip_while(|argument| argument != "serve").skip(1).collect();
+        self.supervise(arguments, Shutdown::default())
     }
 
     /// Runs `serve` with other arguments than those of this process.
-    pub(super) fn run_with(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
-        Self::try_parse_from([&"serve".into()].into_iter().chain(&arguments))?.supervise(arguments)
+    pub(super) fn run_with(arguments: Vec<OsString>, shutdown: Shutdown) -> anyhow::Result<ExitCode> {
+        match Self::try_parse_from([&"serve".into()].into_iter().chain(&arguments)) {
+            Ok(serve) => serve.supervise(arguments, shutdown),
+            Err(error) => {
+                mistakes::describe(error, None).print_to_stderr();
+                Ok(ExitCode::FAILURE)
+            }
+        }
     }
 
-    fn supervise(self, arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
+    fn supervise(self, arguments: Vec<OsString>, shutdown: Shutdown) -> anyhow::Result<ExitCode> {
         // Only for the log format. The generation reports invalid settings.
         let inputs = self.args.inputs(std::env::vars_os());
         let settings = inputs.load().map_or_else(|_| inputs.log_settings(), |loaded| loaded.settings);
         let logging = Rc::new(Logging::start(&settings)?);
-        Ok(supervisor::run(arguments, logging.clone()).unwrap_or_else(|error| {
+        for advice in settings.manifests.iter().filter_map(|path| mistakes::about_path(path)) {
+            tracing::warn!("{advice}");
+        }
+        Ok(supervisor::run(arguments, logging.clone(), shutdown).unwrap_or_else(|error| {
             tracing::error!("not started: {}", with_causes(&error));
             ExitCode::FAILURE
         }))

@@ -1,6 +1,5 @@
 //! `portcullis status`: prints the status of a running gateway.
 
-use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -8,8 +7,9 @@ use serde_json::Value;
 
 use super::admin::{AdminArgs, Output};
 use super::fields::{list, number, string};
+use super::output::{Text, Tone, colors};
 use super::ports;
-use super::table::{Cell, Table, Tone, colored, colors};
+use super::table::{Cell, Table};
 
 /// Show the status of a running gateway: readiness, generation, pending restarts, ports
 #[derive(Args, Clone, Debug)]
@@ -38,15 +38,16 @@ impl StatusArgs {
     }
 }
 
-fn report(status: &Value, ports: &str, colors: bool) -> String {
+fn report(status: &Value, ports: &Text, colors: bool) -> Text {
     let mut facts = Table::new(["ITEM", "VALUE"]);
     for (what, is) in facts_of(status) {
         facts.add([what.into(), is]);
     }
-    let mut text = facts.render(colors) + ports;
-    let mut section = |table: String| {
-        text.push('\n');
-        text.push_str(&table);
+    let mut text = facts.render(colors);
+    text.append(ports);
+    let mut section = |table: Text| {
+        text.line("");
+        text.append(&table);
     };
 
     let mut workers =
@@ -99,12 +100,13 @@ fn report(status: &Value, ports: &str, colors: bool) -> String {
             section(lines.render(colors));
         }
     }
-    let mut hint = String::new();
     if number(&status["diagnostics"], "error") > 0 {
         let advice = "For errors and their repairs, run portcullis problems.";
-        let _ = write!(hint, "\n{}\n", colored(advice, Tone::Faint, colors));
+        text.line("");
+        text.push_colored(advice, Tone::Faint, colors);
+        text.line("");
     }
-    text + &hint
+    text
 }
 
 fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
@@ -165,7 +167,7 @@ fn policies(policies: &Value) -> Vec<(&'static str, Cell)> {
     }
     let mut applied = format!("{} for {} workloads", count("policies"), count("workloads"));
     if count("dry_run") > 0 {
-        let _ = write!(applied, ", {} in dry run", count("dry_run"));
+        applied += &format!(", {} in dry run", count("dry_run"));
     }
     let mut facts = vec![("policies", applied.into()), ("denied", count("denied").to_string().into())];
     if dangling > 0 {
@@ -236,7 +238,7 @@ mod tests {
             "workers": [{ "worker": 0, "pid": 42, "connections": 1, "requests": 8, "requests_in_flight": 1,
                 "handshakes_full": 2, "handshakes_resumed": 3, "handshakes_failed": 4 }],
         });
-        insta::assert_snapshot!(report(&status, "", false), @r"
+        insta::assert_snapshot!(report(&status, &Text::default(), false), @r"
         ITEM          VALUE
         ready         no: draining
         version       0.1.0
@@ -275,7 +277,7 @@ mod tests {
     #[test]
     fn unknown_responses_never_panic() {
         for status in [json!({}), json!([]), json!(null), json!({ "workers": [1], "sources": 2 })] {
-            assert!(report(&status, "", true).contains("ready"));
+            assert!(report(&status, &Text::default(), true).contains("ready"));
         }
     }
 }

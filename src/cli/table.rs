@@ -1,18 +1,8 @@
 //! Text tables with aligned columns, and colors on a terminal.
-//!
-//! Control characters are escaped, because object names could otherwise control the terminal.
 
-use std::fmt::Write as _;
-use std::io::IsTerminal;
+use portcullis_base::text::printable;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
-    Plain,
-    Good,
-    Warning,
-    Bad,
-    Faint,
-}
+use super::output::{Text, Tone};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cell {
@@ -22,15 +12,8 @@ pub struct Cell {
 
 impl Cell {
     pub fn new(text: impl AsRef<str>, tone: Tone) -> Self {
-        let mut shown = String::new();
-        for character in text.as_ref().chars() {
-            if character.is_control() {
-                shown.extend(character.escape_default())
-            } else {
-                shown.push(character)
-            }
-        }
-        Self { text: shown, tone }
+        // Escaped here for its width.
+        Self { text: printable(text.as_ref()), tone }
     }
 }
 
@@ -54,14 +37,14 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
         self.rows.push(row);
     }
 
-    pub fn render(&self, colors: bool) -> String {
+    pub fn render(&self, colors: bool) -> Text {
         let mut widths = [0; COLUMNS];
         for row in &self.rows {
             for (width, cell) in widths.iter_mut().zip(row) {
                 *width = (*width).max(cell.text.chars().take(MAX_WIDTH).count());
             }
         }
-        let mut out = String::new();
+        let mut out = Text::default();
         for row in &self.rows {
             write_row(&mut out, row, &widths, colors);
         }
@@ -72,39 +55,18 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
 /// Longer cells shift only their own row.
 const MAX_WIDTH: usize = 200;
 
-fn write_row(out: &mut String, row: &[Cell], widths: &[usize], colors: bool) {
+fn write_row(out: &mut Text, row: &[Cell], widths: &[usize], colors: bool) {
     let mut gap = 0;
     for (cell, width) in row.iter().zip(widths) {
         if cell.text.is_empty() {
             gap += width + 2;
             continue;
         }
-        let text = colored(&cell.text, cell.tone, colors);
-        // Writing to a string cannot fail.
-        let _ = write!(out, "{:gap$}{text}", "");
+        out.push(" ".repeat(gap));
+        out.push_colored(&cell.text, cell.tone, colors);
         gap = width.saturating_sub(cell.text.chars().count()) + 2;
     }
-    out.push('\n');
-}
-
-pub fn colored(text: &str, tone: Tone, colors: bool) -> String {
-    let code = match tone {
-        _ if !colors => return text.to_owned(),
-        Tone::Plain => return text.to_owned(),
-        Tone::Good => 32,
-        Tone::Warning => 33,
-        Tone::Bad => 31,
-        Tone::Faint => 2,
-    };
-    format!("\x1b[{code}m{text}\x1b[0m")
-}
-
-/// Whether standard output is a terminal with colors and `NO_COLOR` is not set (no-color.org).
-pub fn colors() -> bool {
-    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    std::io::stdout().is_terminal()
-        && set("NO_COLOR").is_none()
-        && set("TERM").is_some_and(|terminal| terminal != "dumb")
+    out.line("");
 }
 
 #[cfg(test)]
@@ -121,7 +83,7 @@ mod tests {
     #[test]
     fn columns_are_aligned_without_trailing_spaces() {
         assert_eq!(
-            table().render(false),
+            &*table().render(false),
             "NAME    STATE  NOTE\n\
              a       good   x\n\
              longer         y\\u{1b}[2J\\n\n"
@@ -130,9 +92,9 @@ mod tests {
 
     #[test]
     fn colors_do_not_affect_the_width() {
-        let colored = table().render(true);
+        let colored = table().render(true).to_string();
         assert!(colored.contains("\x1b[32mgood\x1b[0m   x"), "{colored:?}");
         let plain = ["\x1b[32m", "\x1b[2m", "\x1b[0m"].iter().fold(colored, |text, c| text.replace(c, ""));
-        assert_eq!(plain, table().render(false));
+        assert_eq!(plain, *table().render(false));
     }
 }

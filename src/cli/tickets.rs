@@ -94,7 +94,7 @@ impl TicketsArgs {
             None => args.rotate_in_cluster()?,
         };
         let names: Vec<_> = rotated.data.iter().flatten().rev().map(|(name, _)| name.as_str()).collect();
-        println!("Secret {} has the keys {} (newest first).", args.secret, names.join(", "));
+        outln!("Secret {} has the keys {} (newest first).", args.secret, names.join(", "));
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -2,16 +2,16 @@
 
 mod stores;
 
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::{Args, ValueEnum};
-use portcullis_base::causes::with_causes;
 use portcullis_base::state_files;
 use portcullis_sources::local_ca::{DOMAINS, LocalCa};
 
+use super::output::{Text, print_error};
 use stores::{Step, TrustStore};
 
 /// Install the root certificate of the local CA in the trust stores of the system and of browsers
@@ -64,22 +64,23 @@ impl TrustArgs {
         let plan = |store: &TrustStore| if self.remove { store.removal(ca) } else { store.installation(ca) };
         let plans: Vec<_> = stores.iter().map(plan).filter(|steps| !steps.is_empty()).collect();
         if plans.is_empty() {
-            println!("The root certificate is not installed.");
+            outln!("The root certificate is not installed.");
             return Ok(true);
         }
         if !self.remove {
-            println!("The local CA can only issue certificates for names in:\n  {}", DOMAINS.join(", "));
+            outln!("The local CA can only issue certificates for names in:");
+            outln!("  {}", DOMAINS.join(", "));
         }
-        println!("These commands {} its root certificate:", if self.remove { "remove" } else { "install" });
-        plans.iter().flatten().for_each(|step| println!("  {step}"));
+        outln!("These commands {} its root certificate:", if self.remove { "remove" } else { "install" });
+        plans.iter().flatten().for_each(|step| outln!("  {step}"));
         if !self.yes && !confirm()? {
-            println!("No trust store was changed.");
+            outln!("No trust store was changed.");
             return Ok(false);
         }
         let errors: Vec<_> =
             plans.iter().filter_map(|steps| steps.iter().try_for_each(Step::run).err()).collect();
-        errors.iter().for_each(|error| eprintln!("error: {}", with_causes(error)));
-        println!(
+        errors.iter().for_each(print_error);
+        outln!(
             "Changed {} of {} trust stores. Running programs, such as your browser, need a restart.",
             plans.len() - errors.len(),
             plans.len()
@@ -95,9 +96,7 @@ impl TrustArgs {
         if self.only != Some(Kind::System) {
             stores.extend(std::env::home_dir().iter().flat_map(|home| TrustStore::of_browsers(home)));
             if stores.is_empty() && !self.remove {
-                println!(
-                    "No browser profile was found. Start your browser once, then run `portcullis trust`."
-                );
+                outln!("No browser profile was found. Start your browser once, then run `portcullis trust`.");
             }
         }
         if self.only != Some(Kind::Browsers) {
@@ -108,8 +107,9 @@ impl TrustArgs {
 }
 
 fn confirm() -> io::Result<bool> {
-    print!("Run them? [y/N] ");
-    io::stdout().flush()?;
+    let mut question = Text::default();
+    question.push("Run them? [y/N] ");
+    question.print()?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     Ok(matches!(&*answer.trim().to_ascii_lowercase(), "y" | "yes"))

@@ -1,6 +1,6 @@
 //! Prints a report of a running gateway once, or whenever it changes.
 
-use std::io::{self, IsTerminal, Write};
+use std::io;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use clap::Args;
 use serde_json::Value;
 
 use super::admin::{AdminArgs, AdminError, Output};
+use super::output::Text;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 #[derive(Args, Clone, Debug)]
 pub struct WatchArgs {
@@ -23,21 +23,24 @@ pub struct WatchArgs {
 
 impl WatchArgs {
     /// Returns the last answer. After the first one, a watch continues while the gateway does not respond.
-    pub fn print(&self, path: &str, table: impl Fn(&Value) -> String) -> Result<Value, AdminError> {
+    pub(super) fn print(&self, path: &str, table: impl Fn(&Value) -> Text) -> Result<Value, AdminError> {
         let mut answer = self.admin.get(path)?;
         if !self.watch {
             self.admin.print(&answer, table)?;
             return Ok(answer);
         }
-        let mut shown = String::new();
+        let mut shown = Text::default();
         loop {
             let text = match self.admin.output {
-                Output::Json => answer.to_string(),
-                Output::Table if io::stdout().is_terminal() => format!("{CLEAR_SCREEN}{}", table(&answer)),
-                Output::Table => table(&answer),
+                Output::Json => Text::json_line(&answer)?,
+                Output::Table => {
+                    let mut text = table(&answer).on_cleared_screen();
+                    text.line("");
+                    text
+                }
             };
             if text != shown {
-                match writeln!(io::stdout(), "{text}") {
+                match text.print_completely() {
                     Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(answer),
                     written => written?,
                 }
@@ -47,10 +50,10 @@ impl WatchArgs {
                 sleep(INTERVAL);
                 match self.admin.get(path) {
                     Ok(answer) => break answer,
-                    Err(error) if !shown.is_empty() => eprintln!("error: {error}"),
+                    Err(error) if !shown.is_empty() => errln!("error: {error}"),
                     Err(_) => {}
                 }
-                shown.clear();
+                shown = Text::default();
             };
         }
     }

@@ -147,7 +147,7 @@ fn indented(pem: &str) -> String {
 
 /// Quotes the path for a shell if necessary.
 pub fn shell(path: &Path) -> String {
-    let text = path.display().to_string();
+    let text = portcullis_base::text::printable(path.display());
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
     if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

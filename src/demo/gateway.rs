@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
@@ -20,6 +20,14 @@ pub struct Ports {
     pub http: u16,
     pub https: u16,
     pub admin: u16,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the gateway {what}:")]
+pub struct GatewayFailure {
+    what: String,
+    /// The last lines.
+    pub log: String,
 }
 
 /// Killed on drop.
@@ -83,10 +91,8 @@ impl Gateway {
         };
         tokio::select! {
             serial = ready => Ok(serial),
-            status = self.process.wait() => {
-                bail!("the gateway did not start ({}):\n{}", describe(status), log_of(&self.log))
-            }
-            () = sleep(START) => bail!("the gateway did not become ready in time:\n{}", log_of(&self.log)),
+            status = self.process.wait() => Err(self.failure(format!("did not start ({})", describe(status)))),
+            () = sleep(START) => Err(self.failure("did not become ready in time".into())),
         }
     }
 
@@ -95,8 +101,8 @@ impl Gateway {
         describe(self.process.wait().await)
     }
 
-    pub fn log(&self) -> String {
-        log_of(&self.log)
+    pub fn failure(&self, what: String) -> anyhow::Error {
+        GatewayFailure { what, log: log_of(&self.log) }.into()
     }
 
     /// Returns whether the gateway exited in time and without an error.

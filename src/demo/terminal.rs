@@ -88,7 +88,7 @@ impl Terminal {
             self.failures(stats.lost_connections.get()),
         );
         if let Some(error) = &*stats.last_error.borrow() {
-            text += &format!("  last error   {error}\n");
+            text += &format!("  last error   {}\n", portcullis_base::text::printable(error));
         }
         self.write(&text);
     }

@@ -9,6 +9,7 @@
 //! With fewer workers the sockets stay open and some workers accept from several, because closing a socket would
 //! reset the connections in its queue.
 
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 
 use portcullis_net::listen::{bind, claim, reserve, start};
@@ -34,22 +35,35 @@ struct Group {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen on {address} ({}): {source}{}", port.as_str(), advice(address, source))]
+#[error("cannot listen on {address} ({}): {source}{}", port.as_str(), advice(*port, address, source))]
 pub struct OpenError {
     port: Port,
     address: SocketAddr,
     source: std::io::Error,
 }
 
-fn advice(address: &SocketAddr, error: &std::io::Error) -> String {
-    if error.kind() != std::io::ErrorKind::PermissionDenied || address.port() >= 1024 {
-        return String::new();
+fn advice(port: Port, address: &SocketAddr, error: &std::io::Error) -> String {
+    let number = address.port();
+    let flag = match port {
+        Port::HttpPort | Port::HttpsPort | Port::AdminPort => format!(" with --{}", port.as_str()),
+        _ => String::new(),
+    };
+    match error.kind() {
+        ErrorKind::PermissionDenied if number < 1024 => format!(
+            "; ports below 1024 require the capability CAP_NET_BIND_SERVICE: grant it (sudo setcap \
+             cap_net_bind_service=p PROGRAM), or use port {}",
+            number + 8000
+        ),
+        ErrorKind::AddrInUse => {
+            format!(
+                "; stop the program that uses it (see ss -ltnp sport = :{number}), or choose another port{flag}"
+            )
+        }
+        ErrorKind::AddrNotAvailable => {
+            "; this machine does not have that address: use one from `ip address`, or :: for all".into()
+        }
+        _ => String::new(),
     }
-    format!(
-        "; ports below 1024 require the capability CAP_NET_BIND_SERVICE: grant it (sudo setcap \
-         cap_net_bind_service=p PROGRAM), or use port {}",
-        address.port() + 8000
-    )
 }
 
 impl Sockets {

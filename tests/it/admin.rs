@@ -110,7 +110,7 @@ fn explains_a_refused_connection() {
         assert_eq!((output.status.code(), text(&output.stdout)), (Some(1), ""));
         let error = text(&output.stderr);
         assert!(error.contains(&format!("cannot connect to the admin port at {address}: ")), "{error}");
-        assert!(error.contains("Check that portcullis serve is running."), "{error}");
+        assert!(error.contains("Start a gateway with portcullis serve, proxy or demo"), "{error}");
     }
 }
 

@@ -174,6 +174,26 @@ fn only_net_may_be_unsafe() {
     );
 }
 
+/// `cli::output` and the logs escape control characters. The demo draws its own status line.
+#[test]
+fn only_the_modules_for_output_print() {
+    const ALLOWED: [&str; 4] =
+        ["portcullis::cli::output", "portcullis::demo::terminal", "portcullis::app::workers", "telemetry"];
+    let rule = |workspace: &Workspace| {
+        let prints = |code: &str| {
+            ["print!", "println!", "io::stdout", "io::stderr", " stdout()", " stderr()"]
+                .iter()
+                .any(|it| code.contains(it))
+        };
+        let mut found = workspace.modules_where("", prints);
+        found.retain(|module| {
+            !module.ends_with("::simulation") && !ALLOWED.iter().any(|it| is_within(module, it))
+        });
+        found
+    };
+    check(rule, &[|it| it.add("portcullis::cli::check", "eprintln!(\"{name}\");")]);
+}
+
 #[test]
 fn every_setting_is_used() {
     let rule = |workspace: &Workspace| {

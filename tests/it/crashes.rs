@@ -74,6 +74,18 @@ fn the_next_generation_refuses_the_object_until_it_changes() {
 }
 
 #[test]
+fn a_recent_crash_is_a_problem() {
+    let gateway = Gateway::before(&Backend::echo());
+    assert!(!gateway.admin("/api/v1/problems").contains("GenerationCrashed"));
+    kill_process(gateway.processes()[1], Signal::KILL).unwrap();
+    eventually("the crash", || gateway.log().contains("a generation crashed"));
+    eventually_compiled("the problem", || {
+        let problems = gateway.admin("/api/v1/problems");
+        problems.contains("GenerationCrashed") && problems.contains("killed by signal 9")
+    });
+}
+
+#[test]
 fn the_state_directory_keeps_the_mark_if_the_supervisor_dies_too() {
     let backend = Backend::echo();
     let folder = folder_with(&site(&backend));

@@ -3,12 +3,15 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
 
+use portcullis::testing::backend::refusing_address;
 use rustix::process::{Pid, Signal, kill_process};
 
 #[test]
 fn printed_commands_work_during_rotations() {
+    let state_dir = tempfile::tempdir().unwrap();
     let mut demo = Command::new(env!("CARGO_BIN_EXE_portcullis"))
         .args(["demo", "--rotate-every", "1", "--duration", "60"])
+        .env("PORTCULLIS_STATE_DIR", state_dir.path())
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
@@ -39,6 +42,15 @@ fn printed_commands_work_during_rotations() {
     ] {
         assert!(answers.contains(expected), "{expected} is not in\n{answers}");
     }
+
+    let hosts = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+        .arg("hosts")
+        .env("PORTCULLIS_STATE_DIR", state_dir.path())
+        .env("PORTCULLIS_ADMIN_PORT", refusing_address().port().to_string())
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&hosts.stdout).contains("shop.demo.test"), "{hosts:?}");
+    assert!(String::from_utf8_lossy(&hosts.stderr).contains("showing portcullis demo"), "{hosts:?}");
 
     // Each rotation is printed with a new serial number.
     let serial = |line: &String| {
@@ -76,4 +88,5 @@ fn reports_a_port_in_use() {
     demo.stderr.take().unwrap().read_to_string(&mut error).unwrap();
     assert_eq!(demo.wait().unwrap().code(), Some(1));
     assert!(error.contains(&format!("127.0.0.1:{port}")) && error.contains("https-port"), "{error}");
+    assert!(error.contains("choose another port with --https-port"), "{error}");
 }

@@ -28,6 +28,37 @@ fn redirects_name_the_https_port_if_the_client_named_the_http_port() {
 }
 
 #[test]
+fn plain_http_on_the_https_port_gets_the_right_url() {
+    let backend = Backend::echo();
+    let gateway = Gateway::before(&backend);
+    let host = format!("a.example:{}", gateway.https.port());
+    let body = "a".repeat(100_000);
+    let upload = format!("OST /a?b HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let endless = format!("UT /a?b HTTP/1.1\r\nHost: {host}\r\nCookie: {body}");
+    for rest in [upload, endless] {
+        let mut client = Client::plain(gateway.https);
+        client.send("P");
+        let response = client.ask(rest);
+        assert_eq!(response.status, 400);
+        assert_eq!(
+            response.text(),
+            format!("plain HTTP was sent to an HTTPS port: use https://{host}/a?b\n")
+        );
+        client.assert_closed();
+    }
+    assert!(backend.requests().is_empty());
+    assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 200);
+}
+
+#[test]
+fn plain_http_on_the_https_port_has_the_timeout_of_a_handshake() {
+    let gateway = Setup::new().setting("tls-handshake-timeout: 1s").start();
+    let mut client = Client::plain(gateway.https);
+    client.send("GET / HTTP/1.1\r\n");
+    client.assert_closed();
+}
+
+#[test]
 fn hsts_is_not_sent_for_development_names_and_addresses() {
     const HSTS: &str = "strict-transport-security";
     let gateway = Setup::new().start();

@@ -114,7 +114,7 @@ fn rules_respond_without_a_backend_and_without_a_problem() {
 fn access_rules_precede_a_fixed_response_and_treat_all_redirects_alike() {
     let login = [("oidc-issuer", "https://127.0.0.1:1"), ("oidc-secret", "missing"), ("oidc-allow", "sub")];
     // With the status of the fixed response, and that of the redirect.
-    let rules: [(&[(&str, &str)], u16, u16); 6] = [
+    let rules: [(&[_], u16, u16); 6] = [
         (&[("auth-secret", "users")], 401, 302),
         (&[("allowlist-source-range", "192.0.2.1")], 403, 302),
         (&[("jwt-issuer", "https://127.0.0.1:1"), ("jwt-audiences", "a")], 401, 302),

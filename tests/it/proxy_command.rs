@@ -1,17 +1,22 @@
 //! `portcullis proxy` and `portcullis trust`, with a temporary home directory and its trust stores.
 
+mod several;
+
 use std::fs::{self, File};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
 use portcullis::local_ca::LocalCa;
 use portcullis::names::HostPattern;
-use portcullis::testing::backend::{Backend, refusing_address};
+use portcullis::testing::backend::{After, Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::client::Client;
 use portcullis::testing::{eventually, ports};
+use portcullis_base::outgoing::lookup::loopback_addresses;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -52,20 +57,31 @@ impl Home {
 
     fn start(&self, line: &str) -> Running {
         let [http, https, admin] = ports::free();
-        let mut command =
-            self.command(&format!("{line} --http-port={http} --https-port={https} --admin-port={admin}"));
-        let log = File::create(self.path("log")).unwrap();
-        let running =
-            Running { process: command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap(), https };
+        let line = format!("{line} --http-port={http} --https-port={https} --admin-port={admin}");
+        let running = Running { process: self.spawn(&line, "log"), https };
         eventually("the HTTPS port", || TcpStream::connect(("127.0.0.1", https)).is_ok());
         running
+    }
+
+    fn spawn(&self, line: &str, log: &str) -> Child {
+        let log = File::create(self.path(log)).unwrap();
+        self.command(line).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
+    }
+}
+
+impl Running {
+    fn end(&mut self, signal: Signal) -> ExitStatus {
+        kill_process(Pid::from_child(&self.process), signal).unwrap();
+        eventually("the exit", || self.process.try_wait().unwrap().is_some());
+        self.process.wait().unwrap()
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let pid = rustix::process::Pid::from_child(&self.process);
-        let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
+        if let Ok(None) = self.process.try_wait() {
+            let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
+        }
         let _ = self.process.wait();
     }
 }
@@ -100,6 +116,40 @@ fn hosts_are_served_with_verifiable_certificates_from_the_first_connection() {
     assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
     drop(proxy);
     assert_eq!(fs::read_dir(home.path(".local/share/portcullis")).unwrap().count(), 1, "only the CA stays");
+}
+
+#[test]
+fn ctrl_c_does_not_wait_for_a_websocket() {
+    let upgrade = "Upgrade: websocket\r\nConnection: Upgrade\r\n\r\n";
+    let backend =
+        Backend::answering(format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}"), After::KeepAlive);
+    let home = Home::new();
+    let mut proxy = home.start(&format!("proxy app.test {}", backend.address()));
+    let mut client = Client::tls(([127, 0, 0, 1], proxy.https).into(), Some("app.test"));
+    assert_eq!(client.ask(format!("GET / HTTP/1.1\r\nHost: app.test\r\n{upgrade}")).status, 101);
+    assert!(proxy.end(Signal::INT).success());
+    assert!(fs::read_to_string(home.path("log")).unwrap().contains("closing the remaining connections"));
+}
+
+#[test]
+fn localhost_means_each_address_family() {
+    for address in loopback_addresses() {
+        let server = TcpListener::bind((*address, 0)).unwrap();
+        let port = server.local_addr().unwrap().port();
+        std::thread::spawn(move || {
+            for mut stream in server.incoming().flatten() {
+                // Health checks send nothing.
+                if BufReader::new(&stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                    stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+                }
+            }
+        });
+        let home = Home::new();
+        let proxy = home.start(&format!("proxy app.test {port} --bind-address localhost"));
+        eventually("the port", || TcpStream::connect((*address, proxy.https)).is_ok());
+        let mut client = Client::tls((*address, proxy.https).into(), Some("app.test"));
+        assert_eq!(client.get("app.test", "/").status, 204, "{address}");
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod api;
 mod certificates;
 mod changes;
 mod charts;
+mod crash;
 mod exceeded;
 mod expiry;
 mod explain;

@@ -69,7 +69,8 @@ pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, R
     }
     let (view, observed, limit) = (state.view(), state.monitor.observe(now), query.limit()?);
     let mut causes = causes(&observed.survey);
-    let shed = overload::diagnostics(&state.workers, now);
+    let mut shed = overload::diagnostics(&state.workers, now);
+    shed.extend(super::crash::diagnostic(view.last_crash.as_ref(), now));
     let mut diagnostics: Vec<_> =
         shed.iter().chain(other_diagnostics(&observed.survey, &view.diagnostics)).collect();
     let exceeded = exceeded::diagnostics(&observed.history.errors, now);

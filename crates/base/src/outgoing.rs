@@ -5,6 +5,7 @@
 
 mod address;
 mod happy_eyeballs;
+pub mod lookup;
 mod proxy;
 #[cfg(test)]
 mod tests;
@@ -18,7 +19,7 @@ use futures_util::future::BoxFuture;
 use http::header::{HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{Method, Request, request};
 use ipnet::IpNet;
-use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
+use tokio::net::TcpStream;
 
 use crate::names::responder::{ResponderHost, ResponderUrl};
 pub use address::is_permitted;
@@ -95,8 +96,10 @@ pub async fn connect_to(url: &ResponderUrl, addresses: Vec<SocketAddr>) -> Resul
 }
 
 /// For protocols that do not pass through HTTP proxies.
-pub async fn connect_directly(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
-    let addresses = lookup_host(target).await?.collect();
+pub async fn connect_directly(target: impl lookup::Destination) -> io::Result<TcpStream> {
+    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "expected HOST:PORT");
+    let (host, port) = target.host_and_port().ok_or_else(invalid)?;
+    let addresses = lookup::addresses(host, port).await?;
     happy_eyeballs::race(addresses, open).await.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))
 }
 
@@ -112,9 +115,7 @@ pub struct Connector {
 impl Connector {
     pub fn system() -> &'static Self {
         static SYSTEM: LazyLock<Connector> = LazyLock::new(|| Connector {
-            resolve: Arc::new(|host, port| {
-                Box::pin(async move { Ok(lookup_host((host, port)).await?.collect()) })
-            }),
+            resolve: Arc::new(|host, port| Box::pin(async move { lookup::addresses(&host, port).await })),
             variables: Variables::read(|name| Some(std::env::var_os(name)?.to_string_lossy().into())).into(),
         });
         &SYSTEM

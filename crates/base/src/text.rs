@@ -1,4 +1,4 @@
-//! Text encodings, secret text and line wrapping.
+//! Text encodings, secret text, control characters and line wrapping.
 
 use std::ops::Deref;
 use std::path::Path;
@@ -85,6 +85,31 @@ pub fn from_utf16(bytes: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(text)
 }
 
+/// Whether `char` can control a terminal, end a line or reorder text: C0, DEL, C1, the separators of lines and
+/// paragraphs, and the bidirectional controls.
+pub fn is_unprintable(char: char) -> bool {
+    char.is_control()
+        || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// One line for a terminal, with escapes such as `\n` and `\u{1b}`. Escaping it again changes nothing.
+pub fn printable(text: impl fmt::Display) -> String {
+    escaped(&text.to_string(), |char| char.escape_default().collect())
+}
+
+/// Like [`printable`], with the escapes of JSON. A line of JSON keeps its value.
+pub fn printable_json(line: &str) -> String {
+    escaped(line, |char| if char == '\n' { r"\n".into() } else { format!(r"\u{:04x}", u32::from(char)) })
+}
+
+fn escaped(text: &str, escape: fn(char) -> String) -> String {
+    let mut line = String::with_capacity(text.len());
+    for char in text.chars() {
+        if is_unprintable(char) { line.push_str(&escape(char)) } else { line.push(char) }
+    }
+    line
+}
+
 /// Wraps the long lines of a generated Markdown page. Table rows and code spans are never split.
 pub fn wrap_markdown(page: &str) -> String {
     const WIDTH: usize = 120;
@@ -132,6 +157,14 @@ fn unbreakable_words(line: &str) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_unprintable_characters_are_escaped() {
+        let text = "größer\\😀\n\x1b\x7f\u{9b}\u{202e}\u{2028}";
+        assert_eq!(printable(text), r"größer\😀\n\u{1b}\u{7f}\u{9b}\u{202e}\u{2028}");
+        assert_eq!(printable(printable(text)), printable(text));
+        assert_eq!(printable_json(text), r"größer\😀\n\u001b\u007f\u009b\u202e\u2028");
+    }
 
     #[test]
     fn wrapping_preserves_the_structure_of_markdown() {

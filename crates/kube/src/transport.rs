@@ -5,6 +5,7 @@
 //! reports an outage once.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -12,9 +13,11 @@ use std::time::Duration;
 use http::{Request, Uri};
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::client::{Body, ClientBuilder, ConfigExt};
 use kube::{Client, Config};
+use portcullis_base::outgoing::lookup;
 use tokio::time::timeout;
 use tower_service::Service;
 
@@ -52,8 +55,26 @@ pub(super) fn client(config: Config) -> Result<Client, kube::Error> {
     })
 }
 
-fn tcp() -> HttpConnector {
-    let mut connector = HttpConnector::new();
+#[derive(Clone, Copy)]
+struct Resolver;
+
+impl Service<Name> for Resolver {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = BoxError;
+    type Future = BoxFuture<Self::Response>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        // The connector sets the port.
+        Box::pin(async move { Ok(lookup::addresses(name.as_str(), 0).await?.into_iter()) })
+    }
+}
+
+fn tcp() -> HttpConnector<Resolver> {
+    let mut connector = HttpConnector::new_with_resolver(Resolver);
     connector.enforce_http(false);
     connector.set_nodelay(true);
     connector.set_keepalive(Some(KEEPALIVE));

@@ -16,6 +16,7 @@ use http_body_util::Full;
 use portcullis_base::clock;
 use portcullis_base::counter::Counter;
 use portcullis_base::http_exchange::{self, ExchangeError};
+use portcullis_base::outgoing::lookup;
 use portcullis_net::connect::connect_unix;
 use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
 use portcullis_snapshot::endpoint_health::{EndpointHealth, HealthCheck};
@@ -170,7 +171,7 @@ impl Checked {
         let status = match &*self.endpoint {
             Endpoint::Address(address) => self.over_tcp(TcpStream::connect(address).await?).await?,
             Endpoint::Name { host, port } => {
-                self.over_tcp(TcpStream::connect((&**host, *port)).await?).await?
+                self.over_tcp(TcpStream::connect(&*lookup::addresses(host, *port).await?).await?).await?
             }
             Endpoint::Unix(_) if self.check.tls => return Err(CheckError::TlsToSocket),
             Endpoint::Unix(path) => {

@@ -8,6 +8,7 @@ mod housekeeping;
 mod listeners;
 mod mesh_services;
 pub mod meter;
+mod plain_http;
 mod quic;
 mod shared;
 mod shedding;

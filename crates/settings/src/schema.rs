@@ -142,6 +142,7 @@ settings! {
     // Listeners and process.
 
     /// Addresses to listen on. `::` also accepts IPv4 connections; on systems without IPv6 it means `0.0.0.0`.
+    /// `localhost` means the loopback addresses of both families.
     bind_address: Vec<IpAddr> = vec![IpAddr::V6(Ipv6Addr::UNSPECIFIED)],
         Restart("listeners are opened before workers start"), None, "192.0.2.10, 2001:db8::10";
     /// Port for plain HTTP. With 0, the system selects one.

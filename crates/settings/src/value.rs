@@ -12,6 +12,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::outgoing::lookup::loopback_addresses;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value as Json;
 
@@ -76,6 +77,11 @@ pub trait Scalar: Sized {
     fn write(&self, unit: Unit) -> Json;
     fn expected(unit: Unit) -> String;
 
+    /// The items that a word stands for in a list.
+    fn expand(_word: &str) -> Option<Vec<Self>> {
+        None
+    }
+
     /// Returns an invalid value for an error message, without secrets.
     fn redacted(text: &str) -> String {
         text.to_owned()
@@ -122,8 +128,8 @@ impl<T: Scalar> Value for Vec<T> {
         match raw {
             // ingress-nginx uses `auto` for the default groups.
             Raw::Text(text) if unit == Unit::OpenSslNames && text == "auto" => Ok(Self::new()),
-            Raw::Text(text) => split(text, T::SEPARATORS, unit).map(|item| read(item, unit)).collect(),
-            Raw::List(items) => items.iter().map(|item| read(item, unit)).collect(),
+            Raw::Text(text) => read_list(split(text, T::SEPARATORS, unit), unit),
+            Raw::List(items) => read_list(items.iter().map(String::as_str), unit),
             Raw::Map(_) => Err(Invalid { value: raw.to_string(), expected: "a list".into() }),
         }
     }
@@ -151,6 +157,17 @@ impl<T: Scalar> Value for BTreeMap<String, T> {
     fn to_json(&self, unit: Unit) -> Json {
         self.iter().map(|(key, value)| (key.clone(), value.write(unit))).collect()
     }
+}
+
+fn read_list<'a, T: Scalar>(items: impl Iterator<Item = &'a str>, unit: Unit) -> Result<Vec<T>, Invalid> {
+    let mut list = Vec::new();
+    for item in items {
+        match T::expand(item.trim()) {
+            Some(several) => list.extend(several),
+            None => list.push(read(item, unit)?),
+        }
+    }
+    Ok(list)
 }
 
 fn read<T: Scalar>(text: &str, unit: Unit) -> Result<T, Invalid> {
@@ -310,6 +327,10 @@ impl Scalar for IpAddr {
     fn read(text: &str, _: Unit) -> Option<Self> {
         let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         bare.unwrap_or(text).parse().ok()
+    }
+
+    fn expand(word: &str) -> Option<Vec<Self>> {
+        word.eq_ignore_ascii_case("localhost").then(|| loopback_addresses().to_vec())
     }
 
     fn write(&self, _: Unit) -> Json {

@@ -11,6 +11,7 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use portcullis_base::text::printable_json;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::{LogFormat, LogLevel};
 use tracing::callsite::Identifier;
@@ -171,10 +172,12 @@ impl MakeWriter<'_> for Out {
 }
 
 impl Write for Out {
-    /// Called once for each line.
+    /// Called once for each line. Any message or field can contain text of users.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(line);
+        let text = printable_json(text.strip_suffix('\n').unwrap_or(&text)) + "\n";
         // Drops the line if the queue is full.
-        let _ = self.0.try_send(Message::Line(line.to_vec()));
+        let _ = self.0.try_send(Message::Line(text.into_bytes()));
         Ok(line.len())
     }
 
@@ -353,9 +356,13 @@ mod tests {
     fn no_client_can_forge_a_line() {
         for log_format in [LogFormat::Text, LogFormat::Json] {
             let settings = Settings { log_format, ..Settings::default() };
-            let text = written(&settings, |_| tracing::info!(path = "/a\nERROR forged\x1b[2J", "refused"));
-            assert_eq!(text.matches('\n').count(), 1, "{text:?}");
-            assert!(!text.contains('\x1b'), "{text:?}");
+            let path = "/a\nERROR forged\x1b[2J\x7f\u{9b}\u{202e}";
+            let text = written(&settings, |_| tracing::info!(path, shown = %path, "refused {path}"));
+            let line = text.strip_suffix('\n').unwrap();
+            assert!(!line.contains(portcullis_base::text::is_unprintable), "{text:?}");
+            if log_format == LogFormat::Json {
+                assert_eq!(serde_json::from_str::<serde_json::Value>(line).unwrap()["shown"], path);
+            }
         }
     }
 

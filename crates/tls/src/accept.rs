@@ -21,7 +21,7 @@ use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
 use super::acme::{self, ChallengeTls};
 use super::client_auth::{ClientCertificate, with_verification};
-use super::hello::Incoming;
+use super::hello::{Incoming, Plaintext};
 use super::mesh::MeshClient;
 use super::policy::TlsPolicy;
 use super::stream::TlsStream;
@@ -131,6 +131,9 @@ pub enum HandshakeError {
     Closed(io::Error),
     #[error("not TLS")]
     NotTls,
+    /// Nothing was sent yet, so the caller can respond.
+    #[error("not TLS")]
+    Plaintext(Box<Plaintext>),
     #[error("unknown server name, rejected because of ssl-reject-handshake")]
     UnrecognizedName,
     #[error("no TLSRoute for the server name")]
@@ -146,7 +149,7 @@ impl HandshakeError {
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Closed(_) => "closed",
-            Self::NotTls => "not_tls",
+            Self::NotTls | Self::Plaintext(_) => "not_tls",
             Self::UnrecognizedName => "unrecognized_name",
             Self::NoRoute => "no_route",
             Self::NoTrust => "no_trust",
@@ -160,8 +163,15 @@ pub async fn accept<P>(
     incoming: Incoming,
     decide: impl FnOnce(&Hello<'_>) -> Result<HelloAction<P>, HandshakeError>,
 ) -> Result<AcceptOutcome<P>, HandshakeError> {
-    let start = LazyConfigAcceptor::new(Acceptor::default(), incoming).await.map_err(hello_error)?;
-    let Incoming { stream, read } = start.io;
+    let start = {
+        let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), incoming);
+        let hello = (&mut acceptor).await;
+        hello.map_err(|error| match acceptor.take_io().and_then(Incoming::into_plaintext) {
+            Some(plaintext) => HandshakeError::Plaintext(Box::new(plaintext)),
+            None => hello_error(error),
+        })?
+    };
+    let Incoming { stream, read, .. } = start.io;
     let mut start = StartHandshake::from_parts(start.accepted, stream);
     let answer = decide(&Hello(start.client_hello()));
     let HandshakeParameters { mut identity, certified, stapled } = match answer {

@@ -1,4 +1,5 @@
-//! Connection wrapper that records the bytes of the ClientHello, for a possible TLS passthrough.
+//! Connection wrapper that records the bytes of the ClientHello, for a possible TLS passthrough, and detects plain
+//! HTTP before rustls answers it with an alert.
 
 use std::io;
 use std::pin::Pin;
@@ -11,12 +12,32 @@ pub struct Incoming {
     pub(super) stream: TcpStream,
     /// The bytes read so far, if they are recorded.
     pub(super) read: Option<Vec<u8>>,
+    content: Content,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Content {
+    Unknown,
+    Tls,
+    Plaintext,
+}
+
+/// A connection that starts like an HTTP request.
+#[derive(Debug)]
+pub struct Plaintext {
+    pub stream: TcpStream,
+    pub received: Vec<u8>,
 }
 
 impl Incoming {
     /// `is_kept`: record the bytes, so that a backend can do the handshake.
     pub fn new(stream: TcpStream, is_kept: bool) -> Self {
-        Self { stream, read: is_kept.then(Vec::new) }
+        Self { stream, read: is_kept.then(Vec::new), content: Content::Unknown }
+    }
+
+    pub(super) fn into_plaintext(self) -> Option<Plaintext> {
+        let received = self.read.filter(|_| self.content == Content::Plaintext)?;
+        Some(Plaintext { stream: self.stream, received })
     }
 }
 
@@ -28,8 +49,18 @@ impl AsyncRead for Incoming {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        let received = buffer.filled().get(before..).unwrap_or_default();
+        if self.content == Content::Unknown {
+            // A method starts with a letter, and no TLS record does.
+            if received.first().is_some_and(u8::is_ascii_uppercase) {
+                (self.content, self.read) = (Content::Plaintext, Some(received.to_vec()));
+                buffer.set_filled(before);
+                return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
+            }
+            self.content = Content::Tls;
+        }
         if let Some(read) = &mut self.read {
-            read.extend_from_slice(buffer.filled().get(before..).unwrap_or_default());
+            read.extend_from_slice(received);
         }
         Poll::Ready(Ok(()))
     }

@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::output::{CertificateView, Printer};
 use super::{Context, duration, now};
+use crate::cli::output::Text;
 
 #[derive(Args)]
 pub struct IssueArgs {
@@ -50,7 +51,7 @@ pub async fn issue(context: &Context, args: IssueArgs, output: Printer) -> anyho
     let authority = context.authority().await?;
     let id = SpiffeId::parse(&args.spiffe).with_context(|| args.spiffe.clone())?;
     if id.trust_domain() != context.trust_domain {
-        eprintln!(
+        errln!(
             "warning: the trust domain of {id} is not {}: workloads of this mesh will reject the certificate",
             context.trust_domain
         );
@@ -75,7 +76,10 @@ pub async fn issue(context: &Context, args: IssueArgs, output: Printer) -> anyho
 pub fn write_bundle(mut bundle: IssuedBundle, folder: Option<&Path>, output: Printer) -> anyhow::Result<()> {
     let Some(folder) = folder else {
         return output.print(&bundle, |bundle| {
-            format!("{}{}{}", bundle.cert_chain, bundle.key.as_deref().unwrap_or_default(), bundle.root_cert)
+            Text::document(
+                &[&*bundle.cert_chain, bundle.key.as_deref().unwrap_or_default(), &*bundle.root_cert]
+                    .concat(),
+            )
         });
     };
     std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
@@ -86,7 +90,10 @@ pub fn write_bundle(mut bundle: IssuedBundle, folder: Option<&Path>, output: Pri
     write(&folder.join("root-cert.pem"), &bundle.root_cert, 0o644)?;
     let place = folder.display().to_string();
     output.print(&bundle, |bundle| {
-        format!("{}\nwrote cert-chain.pem, key.pem and root-cert.pem to {place}\n", bundle.certificate.line())
+        Text::from_iter([
+            bundle.certificate.line(),
+            format!("wrote cert-chain.pem, key.pem and root-cert.pem to {place}"),
+        ])
     })
 }
 

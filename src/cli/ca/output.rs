@@ -8,19 +8,17 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::cli::output::Text;
+
 #[derive(Clone, Copy)]
 pub struct Printer {
     pub json: bool,
 }
 
 impl Printer {
-    pub fn print<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> String) -> anyhow::Result<()> {
-        if self.json {
-            println!("{}", serde_json::to_string_pretty(value)?)
-        } else {
-            print!("{}", text(value))
-        }
-        Ok(())
+    pub fn print<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> Text) -> anyhow::Result<()> {
+        let text = if self.json { Text::json(value)? } else { text(value) };
+        Ok(text.print_completely()?)
     }
 
     /// Prints an error as JSON and returns the exit code. With text output, the caller prints it.
@@ -28,7 +26,7 @@ impl Printer {
         if !self.json {
             return Err(error);
         }
-        eprintln!("{}", serde_json::json!({ "error": with_causes(&error) }));
+        Text::json_line(&serde_json::json!({ "error": with_causes(&error) }))?.print_to_stderr();
         Ok(ExitCode::FAILURE)
     }
 }

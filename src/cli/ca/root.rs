@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::output::{CertificateView, Printer, rfc3339};
 use super::{Context, duration, now};
+use crate::cli::output::Text;
 
 const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
 
@@ -171,7 +172,7 @@ fn rollover_view(state: &RolloverState, waiting_for: Vec<String>) -> Option<Roll
     Some(RolloverView { phase: state.phase(), since, waiting_for })
 }
 
-fn text(view: &RootView) -> String {
+fn text(view: &RootView) -> Text {
     let mut lines = vec![format!("CA:       {}", view.mode)];
     lines.extend(view.secret.iter().map(|secret| format!("Secret:   {secret}")));
     lines.push(format!("Signing:  {}", view.signing.line()));
@@ -191,7 +192,7 @@ fn text(view: &RootView) -> String {
         }
     }
     lines.extend(view.warnings.iter().map(|warning| format!("WARNING:  {warning}")));
-    lines.join("\n") + "\n"
+    lines.iter().collect()
 }
 
 #[cfg(test)]

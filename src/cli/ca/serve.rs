@@ -140,7 +140,7 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
     {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        println!("serving /metrics on {}", listener.local_addr()?);
+        outln!("serving /metrics on {}", listener.local_addr()?);
         admin = Some(tokio::spawn(metrics_server::serve(listener, registry, stopped.clone())));
     }
     tokio::spawn(async move {
@@ -151,10 +151,10 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
         stop.send_replace(true);
     });
     if let Some(listener) = &grpc {
-        println!("serving istio.v1.auth.IstioCertificateService on {}", listener.local_addr()?);
+        outln!("serving istio.v1.auth.IstioCertificateService on {}", listener.local_addr()?);
     }
     if let Some(listener) = &bundle {
-        println!("serving the SPIFFE bundle on {}", listener.local_addr()?);
+        outln!("serving the SPIFFE bundle on {}", listener.local_addr()?);
     }
     let report = |problem: Option<&CaProblem>| {
         // The controller logs problems of the root.

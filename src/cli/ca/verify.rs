@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::output::{CertificateView, Printer};
 use super::{Context, now, read, read_roots};
+use crate::cli::output::Text;
 
 #[derive(Args)]
 pub struct VerifyArgs {
@@ -44,7 +45,7 @@ pub async fn verify(context: &Context, args: VerifyArgs, output: Printer) -> any
         Verification { valid: reason.is_none(), reason, certificate: CertificateView::new(leaf, now()) };
     output.print(&verification, |verification| {
         let word = verification.reason.as_deref().unwrap_or("OK");
-        format!("{}\n{word}\n", verification.certificate.line())
+        Text::from_iter([&*verification.certificate.line(), word])
     })?;
     Ok(ExitCode::from(u8::from(!verification.valid)))
 }

@@ -60,9 +60,9 @@ impl RenewArgs {
             Storage::new(&Settings { state_dir, acme_secret, ..Settings::default() }, api.as_ref())?;
         match acme::renew(&storage, &self.host, Duration::from_secs(self.timeout)).await? {
             Some(pair) => {
-                println!("{} has a new certificate with the serial number {}", self.host, pair.serial)
+                outln!("{} has a new certificate with the serial number {}", self.host, pair.serial)
             }
-            None if self.timeout == 0 => println!("Requested a new certificate for {}", self.host),
+            None if self.timeout == 0 => outln!("Requested a new certificate for {}", self.host),
             None => bail!(
                 "no order ended within {} s, and the request stays: check that a gateway serves the host, and see \
                  portcullis problems",

@@ -22,8 +22,9 @@ use portcullis_tls::client::{ClientTls, Roots};
 use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::cli::diff::{DiffFormat, print};
-use crate::cli::table::{Cell, Table, Tone, colors};
+use crate::cli::diff::DiffFormat;
+use crate::cli::output::{Text, Tone, colors};
+use crate::cli::table::{Cell, Table};
 use gateway::{Gateway, NO_RESPONSE, Parts};
 use requests::{Line, SafeRequest};
 
@@ -116,9 +117,9 @@ impl CompareArgs {
         runtime.block_on(self.replay(&requests, &tls, &mut comparison));
         let text = match self.output {
             DiffFormat::Text => comparison.to_text(),
-            DiffFormat::Json => serde_json::to_string_pretty(&comparison)? + "\n",
+            DiffFormat::Json => Text::json(&comparison)?,
         };
-        print(&text)?;
+        text.print()?;
         Ok(if comparison.differences.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
@@ -208,7 +209,7 @@ fn differing(old: &Parts, new: &Parts) -> BTreeSet<String> {
 }
 
 impl Comparison {
-    fn to_text(&self) -> String {
+    fn to_text(&self) -> Text {
         let mut table = Table::new(["REQUEST", "DIFFERS IN", "OLD", "NEW"]);
         let mut previous = "";
         for difference in &self.differences {
@@ -222,18 +223,22 @@ impl Comparison {
             let part = Cell::new(&difference.part, Tone::Warning);
             table.add([request.into(), part, value(&difference.old), value(&difference.new)]);
         }
-        let table = if self.differences.is_empty() { String::new() } else { table.render(colors()) + "\n" };
+        let mut text = Text::default();
+        if !self.differences.is_empty() {
+            text = table.render(colors());
+            text.line("");
+        }
         let differing: BTreeSet<_> = self.differences.iter().map(|it| &it.request).collect();
         let (compared, verb) =
             (plural(self.compared, "request"), if differing.len() == 1 { "differs" } else { "differ" });
-        let mut text = format!("{table}{compared} compared, {} {verb}\n", differing.len());
+        text.line(format!("{compared} compared, {} {verb}", differing.len()));
         for (count, noun, what) in [
             (self.unsafe_requests, "line", "skipped: the method is not GET or HEAD"),
             (self.unreadable, "line", "skipped: no valid request"),
             (self.left_out, "request", "omitted because of --limit or --time"),
         ] {
             if count > 0 {
-                text += &format!("{} {what}\n", plural(count, noun));
+                text.line(format!("{} {what}", plural(count, noun)));
             }
         }
         text

@@ -16,8 +16,8 @@ use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, is_label, is_subdomain};
 
-use crate::cli::diff::print;
 use crate::cli::examine::Examined;
+use crate::cli::output::Text;
 use documents::Documents;
 use hosts::Converter;
 
@@ -68,20 +68,17 @@ impl ConvertArgs {
         for host in patterns.iter().filter_map(|pattern| snapshot.hosts.get(pattern)) {
             match converter.convert(host) {
                 Ok(converted) => {
-                    converted
-                        .warnings
-                        .iter()
-                        .for_each(|it| eprintln!("warning: host {}: {it}", host.pattern));
+                    converted.warnings.iter().for_each(|it| errln!("warning: host {}: {it}", host.pattern));
                     documents.add(&host.pattern, converted)?;
                 }
                 Err(reason) => {
-                    eprintln!("error: host {} is not converted: {reason}", host.pattern);
+                    errln!("error: host {} is not converted: {reason}", host.pattern);
                     code = ExitCode::FAILURE;
                 }
             }
         }
         let yaml = documents.into_yaml()?;
-        print(&yaml)?;
+        Text::document(&yaml).print()?;
         // An error of the input, such as a missing Service, is one of the output too.
         let was_valid = examined.diagnostics.iter().all(|it| it.severity < Severity::Error);
         let problems = self_check::problems(examined, &yaml, &self.gateway_class);

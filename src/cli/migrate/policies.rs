@@ -23,7 +23,7 @@ pub(super) async fn in_cluster(api: &Api) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for (versions, plural, kind) in KINDS {
         if let Err(error) = list(api, versions, plural, kind, &mut found).await {
-            eprintln!("note: {plural} are not checked: {error}");
+            errln!("note: {plural} are not checked: {error}");
         }
     }
     found

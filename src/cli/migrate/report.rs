@@ -5,6 +5,7 @@ mod text;
 use std::fmt::Write as _;
 
 use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::text::is_unprintable;
 use serde::Serialize;
 
 use super::causes::{self, CountedCause};
@@ -149,7 +150,7 @@ impl Cause {
 
 /// Inline code in Markdown. Names and paths can contain any character.
 fn code(text: &str) -> String {
-    let text: String = text.chars().map(|char| if char.is_control() { ' ' } else { char }).collect();
+    let text: String = text.chars().map(|char| if is_unprintable(char) { ' ' } else { char }).collect();
     let longest = text.split(|char| char != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(1 + longest);
     let gap = if text.starts_with('`') || text.ends_with('`') { " " } else { "" };
@@ -164,7 +165,7 @@ fn escaped(text: &str) -> String {
         if !is_in_word && matches!(char, '\\' | '*' | '_' | '[' | ']' | '<' | '>' | '#' | '|') {
             out.push('\\');
         }
-        out.push(if char.is_control() { ' ' } else { char });
+        out.push(if is_unprintable(char) { ' ' } else { char });
     }
     out
 }

@@ -1,6 +1,5 @@
 //! `portcullis policy evaluate`.
 
-use std::io::{BufWriter, Write};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -15,6 +14,7 @@ use serde_json::{Value, json};
 use super::input::read_text;
 use super::workload::WorkloadArgs;
 use super::{Output, PolicyInput, print, print_json, report, wrong_usage};
+use crate::cli::output::Text;
 
 #[derive(Args, Debug)]
 pub(super) struct EvaluateArgs {
@@ -66,7 +66,7 @@ pub(super) fn run(args: EvaluateArgs, output: Output) -> anyhow::Result<ExitCode
     let _ = report(&documents, &compiled);
     let policies = workload.policies(&documents, &compiled);
     if workload.name.is_none() && documents.objects().next().is_some() {
-        eprintln!("info: evaluated for {workload}, because --workload is not set");
+        errln!("info: evaluated for {workload}, because --workload is not set");
     }
     if let Some(path) = &args.connections {
         return evaluate_lines(&policies, path);
@@ -97,36 +97,34 @@ fn print_decision(policies: &WorkloadPolicies, connection: &ConnectionAttributes
     let decision = policies.decide(connection);
     let word = if decision.allowed { "allowed" } else { "denied" };
     let policy = decision.policy.map_or("none".into(), ToString::to_string);
-    print(&format!("{word}\n  policy: {policy}\n  reason: {decision}\n"))?;
+    let mut text = Text::from_line(word);
+    text.line(format!("  policy: {policy}"));
+    text.line(format!("  reason: {decision}"));
     for (policy, matches) in policies.dry_run(connection) {
         let matches = if matches { "matches" } else { "does not match" };
-        print(&format!("  dry run: {} {} {matches}\n", policy.action, policy.name))?;
+        text.line(format!("  dry run: {} {} {matches}", policy.action, policy.name));
     }
-    Ok(())
+    print(&text)
 }
 
 /// Prints one decision per line, in the order of the connections. Invalid lines are denied, so that the line numbers
 /// match.
 fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<ExitCode> {
     let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let mut out = BufWriter::new(std::io::stdout().lock());
+    let mut out = Text::default();
     let mut code = ExitCode::SUCCESS;
     for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
         match serde_json::from_str::<Line>(line) {
-            Ok(line) => serde_json::to_writer(&mut out, &policies.decide(&line.connection()))?,
+            Ok(line) => out.append(&Text::json_line(&policies.decide(&line.connection()))?),
             Err(error) => {
                 code = ExitCode::FAILURE;
-                eprintln!("error: {}:{}: invalid connection: {error}", path.display(), at + 1);
+                errln!("error: {}:{}: invalid connection: {error}", path.display(), at + 1);
                 let reason = format!("invalid connection: {error}");
-                serde_json::to_writer(
-                    &mut out,
-                    &json!({"allowed": false, "policy": null, "reason": reason}),
-                )?;
+                out.append(&Text::json_line(&json!({"allowed": false, "policy": null, "reason": reason}))?);
             }
         }
-        out.write_all(b"\n")?;
     }
-    out.flush()?;
+    print(&out)?;
     Ok(code)
 }
 

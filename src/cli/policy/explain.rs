@@ -1,7 +1,5 @@
 //! `portcullis policy explain`: describes policies in plain English.
 
-use std::fmt::Write;
-
 use portcullis_compile::policies::{Policies, Transport};
 use portcullis_snapshot::policies::{
     Action, Authorization, CONVERTED_PREFIX, Condition, Group, Match, Rule, STATIC_STRICT, Scope,
@@ -11,22 +9,24 @@ use portcullis_store::objects::{MtlsMode, PeerAuthentication, policy_document};
 use serde_json::{Value, json};
 
 use super::workload::Workload;
+use crate::cli::output::Text;
 
-pub(super) fn explain(policies: &Policies, workload: &Workload, applicable: &WorkloadPolicies) -> String {
-    let mut out = format!("{}\n\nTransport\n", capitalised(&workload.to_string()));
+pub(super) fn explain(policies: &Policies, workload: &Workload, applicable: &WorkloadPolicies) -> Text {
+    let mut out = Text::from_iter([&*capitalised(&workload.to_string()), "", "Transport"]);
     for (port, accepts, because) in transport(&policies.transport(&workload.namespace, &workload.labels)) {
-        let _ = writeln!(out, "  {port:<16} {accepts:<19} {because}");
+        out.line(format!("  {port:<16} {accepts:<19} {because}"));
     }
-    out.push_str("\nAuthorization\n");
+    out.line("");
+    out.line("Authorization");
     let mut allow = false;
     for policy in applicable.policies().filter(|policy| !is_in_transport_section(policies, policy)) {
         allow |= policy.action == Action::Allow && !policy.dry_run;
-        out.push_str(&authorization(policies, policy));
+        out.append(&authorization(policies, policy));
     }
-    out.push_str(if allow {
-        "  All other connections are denied.\n"
+    out.line(if allow {
+        "  All other connections are denied."
     } else {
-        "  There is no ALLOW policy: all other connections are accepted.\n"
+        "  There is no ALLOW policy: all other connections are accepted."
     });
     out
 }
@@ -88,7 +88,7 @@ fn is_in_transport_section(policies: &Policies, policy: &Authorization) -> bool 
     converted && policies.authorizations().contains_key(&policy.name)
 }
 
-fn authorization(policies: &Policies, policy: &Authorization) -> String {
+fn authorization(policies: &Policies, policy: &Authorization) -> Text {
     let kind = if policies.authorizations().contains_key(&policy.name) {
         "AuthorizationPolicy"
     } else {
@@ -104,12 +104,13 @@ fn authorization(policies: &Policies, policy: &Authorization) -> String {
         (false, true) => "; dry run, not enforced",
         (false, false) => "",
     };
-    let mut out = format!("  {} by {kind} {}, for {scope}{note}\n", policy.action, policy.name);
+    let mut out =
+        Text::from_line(format!("  {} by {kind} {}, for {scope}{note}", policy.action, policy.name));
     if policy.groups.is_empty() {
-        out.push_str("    no connection\n");
+        out.line("    no connection");
     }
     for group in &policy.groups {
-        let _ = writeln!(out, "    {}", describe_group(group));
+        out.line(format!("    {}", describe_group(group)));
     }
     out
 }

@@ -11,8 +11,6 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_store::annotations::{self, AnnotationOptions, OWN_PREFIX};
 use serde_json::json;
 
-const SECRET: &str = "login";
-
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Login")]
 pub struct LoginArgs {
@@ -40,13 +38,15 @@ pub struct Login {
 }
 
 impl LoginArgs {
-    pub fn read(&self) -> Result<Option<Login>, String> {
+    /// The name of the Secret ends with `suffix`.
+    pub fn read(&self, suffix: &str) -> Result<Option<Login>, String> {
+        let name = format!("login{suffix}");
         let (Some(id), Some(file)) = (&self.oidc_client_id, &self.oidc_client_secret_file) else {
             return Ok(None);
         };
         let given = [
             ("oidc-issuer", self.oidc_issuer.as_deref()),
-            ("oidc-secret", Some(SECRET)),
+            ("oidc-secret", Some(&*name)),
             ("oidc-allow", self.oidc_allow.as_deref()),
             ("oidc-scopes", self.oidc_scopes.as_deref()),
         ];
@@ -66,8 +66,7 @@ impl LoginArgs {
             ("cookie-secret", &HEXLOWER.encode(&key)),
         ];
         let data = data.map(|(name, value)| format!("  {name}: {}\n", json!(value))).concat();
-        let secret =
-            format!("apiVersion: v1\nkind: Secret\nmetadata:\n  name: {SECRET}\nstringData:\n{data}");
+        let secret = format!("apiVersion: v1\nkind: Secret\nmetadata:\n  name: {name}\nstringData:\n{data}");
         Ok(Some(Login { annotations, secret }))
     }
 }

@@ -1,6 +1,7 @@
 //! Pairs of a host and a target from the command line, and their manifests.
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use http::Uri;
 use portcullis_base::diagnostics::quoted;
@@ -26,6 +27,9 @@ pub struct ProxyTarget {
 
 /// Parses `HOST TARGET…`.
 pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
+    if let Some(advice) = misplaced(words) {
+        return Err(advice);
+    }
     let (pairs, rest) = words.as_chunks::<2>();
     if let [last] = rest {
         return Err(format!(
@@ -50,6 +54,44 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
     Ok(sites)
 }
 
+/// Other orders and separators than `HOST TARGET`.
+fn misplaced(words: &[String]) -> Option<String> {
+    let is_target = |word: &str| ProxyTarget::parse(word).is_ok();
+    let is_host = |word: &str| parse_host(word).is_ok();
+    let write = |reason: &str, host: &str, target: &str| {
+        Some(format!("{reason}: write portcullis proxy {host} {target}"))
+    };
+    match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [target, host, ..] if !is_host(target) && is_target(target) && is_host(host) && !is_target(host) => {
+            write("expected a name first, then its target", host, target)
+        }
+        [host, "to" | "->" | "=>" | "=", target, ..] if is_host(host) && is_target(target) => {
+            write("the target follows its host directly", host, target)
+        }
+        [first, second, target] if is_host(first) && is_host(second) && is_target(target) => {
+            write("each host needs its own target", first, &format!("{target} {second} {target}"))
+        }
+        [word] => match word.rsplit_once([':', '=']) {
+            Some((host, port))
+                if host != "localhost"
+                    && is_host(host)
+                    && is_target(port)
+                    && host.parse::<IpAddr>().is_err() =>
+            {
+                write("the host and its target are two words", host, port)
+            }
+            Some((outer, port)) if outer.parse::<u16>().is_ok() && is_target(port) => {
+                write("the host name is missing", "app.localhost", &format!("{port} --https-port {outer}"))
+            }
+            _ if is_target(word) && !is_host(word) => {
+                write("the host name is missing", "app.localhost", word)
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
 fn parse_host(text: &str) -> Result<HostPattern, String> {
     let text = text.strip_prefix("https://").map_or(text, |rest| rest.trim_end_matches('/'));
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -58,8 +100,22 @@ fn parse_host(text: &str) -> Result<HostPattern, String> {
     if let Ok(address) = text.parse::<IpAddr>() {
         return Ok(HostPattern::Exact(address.into()));
     }
-    if text.contains([':', '/']) && !is_address(text) {
-        return Err("write only the name, without http://, a path or a port (see --https-port)".into());
+    if text.starts_with("http://") {
+        return Err(
+            "write only the name, without http://: it is served over HTTPS, and HTTP redirects there".into(),
+        );
+    }
+    if text.contains(',') {
+        return Err("write one name, then its target, and repeat that for each host".into());
+    }
+    if !text.is_ascii() {
+        return Err("write an international name in its ASCII form (Punycode), which starts with xn--".into());
+    }
+    if text.contains('/') {
+        return Err("write only the name: for routes by path, use --save FILE and edit the file".into());
+    }
+    if text.contains(':') && !is_address(text) {
+        return Err("write only the name, and set the port of the gateway with --https-port".into());
     }
     HostPattern::parse(text).map_err(|error| error.to_string())
 }
@@ -68,12 +124,24 @@ impl ProxyTarget {
     fn parse(text: &str) -> Result<Self, &'static str> {
         const EXPECTED: &str =
             "expected a port from 1 to 65535, HOST:PORT, an http:// or https:// URL, or unix:/PATH";
+        if text.starts_with(['.', '/'])
+            || (!text.contains(':') && text.parse::<u32>().is_err() && Path::new(text).is_dir())
+        {
+            return Err(
+                "expected a port or a URL, not a path. For a socket, write unix:/PATH. Portcullis is no file server: \
+                 start one, such as python3 -m http.server 3000, and name its port",
+            );
+        }
         let url = match text.strip_prefix(':').unwrap_or(text) {
             // A name, because development servers listen on either 127.0.0.1 or ::1.
             port if port.bytes().all(|byte| byte.is_ascii_digit()) => format!("http://localhost:0{port}"),
             url if url.contains("://") => url.to_owned(),
             authority if authority.contains(':') => format!("http://{authority}"),
-            _ => return Err(EXPECTED),
+            _ => {
+                return Err(
+                    "the port is missing: write 3000 for this machine, HOST:PORT, or an http:// or https:// URL",
+                );
+            }
         };
         let url: Uri = url.parse().map_err(|_| EXPECTED)?;
         let (https, default_port) = match url.scheme_str() {
@@ -83,7 +151,7 @@ impl ProxyTarget {
         };
         let (authority, host) = url.authority().zip(url.host()).ok_or(EXPECTED)?;
         if url.path() != "/" || url.query().is_some() || authority.as_str().contains('@') {
-            return Err("the URL must not have a path, a query or a user name");
+            return Err("the URL must not have a path, a query or a user name: requests keep their own path");
         }
         let port = if authority.as_str() == host { Some(default_port) } else { url.port_u16() };
         let port = port.filter(|port| *port != 0).ok_or(EXPECTED)?;
@@ -128,17 +196,18 @@ impl ProxyTarget {
     }
 }
 
-pub fn manifests(sites: &[Site], login: Option<&Login>) -> String {
-    let sites = sites.iter().zip(1..).map(|(site, number)| site.manifest(number, login));
+/// `suffix` of at most 8 characters separates the names of the objects from those of other commands.
+pub fn manifests(sites: &[Site], login: Option<&Login>, suffix: &str) -> String {
+    let sites = sites.iter().zip(1..).map(|(site, number)| site.manifest(number, login, suffix));
     sites.chain(login.map(|login| login.secret.clone())).collect::<Vec<_>>().join("---\n")
 }
 
 impl Site {
-    fn manifest(&self, number: usize, login: Option<&Login>) -> String {
+    fn manifest(&self, number: usize, login: Option<&Login>, suffix: &str) -> String {
         let (host, target, port) = (&self.host, json!(self.target.external_name()), self.target.port);
         // The number keeps names unique that differ only in punctuation or after the length limit.
         let label = host.to_string().replace('*', "wildcard").replace(['.', '_'], "-");
-        let name = format!("site-{label:.50}-{number}");
+        let name = format!("site-{label:.0$}-{number}{suffix}", 50 - suffix.len().min(8));
         let line = |(key, value): (&str, &str)| format!("\n    portcullis.dev/{key}: {}", json!(value));
         let of_login =
             login.iter().flat_map(|login| &login.annotations).map(|(key, value)| (*key, value.as_str()));
@@ -196,7 +265,8 @@ mod tests {
 
     #[test]
     fn a_unix_socket_becomes_an_external_name() {
-        let manifest = |target: &str| parse(&["a.test".into(), target.into()]).map(|it| manifests(&it, None));
+        let manifest =
+            |target: &str| parse(&["a.test".into(), target.into()]).map(|it| manifests(&it, None, ""));
         assert!(
             manifest("unix:/run/a\"b.sock").unwrap().ends_with("externalName: \"unix:/run/a\\\"b.sock\"\n")
         );
@@ -210,7 +280,7 @@ mod tests {
             target in r#"(https?://|unix:/)?[a-z0-9.@"\[\]]{0,6}:?[0-9]{0,5}"#,
         ) {
             if let Ok(sites) = parse(&[host, target]) {
-                let content = decode_manifest(manifests(&sites, None).as_bytes(), &ahash::RandomState::new());
+                let content = decode_manifest(manifests(&sites, None, "-4194304").as_bytes(), &ahash::RandomState::new());
                 prop_assert_eq!((content.objects.len(), content.diagnostics), (2, Vec::new()));
             }
         }

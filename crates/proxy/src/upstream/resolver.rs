@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use ahash::AHashMap;
 use arc_swap::ArcSwap;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, Shared};
+use portcullis_base::outgoing::lookup::addresses_blocking;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_net::interfaces;
 use portcullis_snapshot::address_rule::{Reserved, judge};
@@ -139,12 +140,12 @@ fn look_up(
     port: u16,
     api_server: Option<&ApiServerAddresses>,
 ) -> io::Result<Result<Vec<SocketAddr>, Reserved>> {
-    let mut found: Vec<_> = (host, port).to_socket_addrs()?.collect();
+    let mut found = addresses_blocking(host, port)?;
     let Some(ApiServerAddresses { configured, listed }) = api_server else { return Ok(Ok(found)) };
     // Other ports cannot match, so their names need no lookup.
     let configured = configured.iter().filter(|(_, of_server)| *of_server == port);
     let mut api_server = Vec::clone(&listed.load());
-    api_server.extend(configured.filter_map(|server| server.to_socket_addrs().ok()).flatten());
+    api_server.extend(configured.filter_map(|(server, _)| addresses_blocking(server, port).ok()).flatten());
     let (own, mut refusal) = (interfaces::addresses()?, None);
     found.retain(|address| judge(*address, &own, &api_server).inspect_err(|it| refusal = Some(*it)).is_ok());
     Ok(refusal.filter(|_| found.is_empty()).map_or(Ok(found), Err))

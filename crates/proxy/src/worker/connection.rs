@@ -31,6 +31,7 @@ use portcullis_tls::mesh::MeshClient;
 use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
+use super::plain_http;
 use super::shared::Worker;
 use crate::client::hbone::Hbone;
 use crate::client::http2::limits::Http2Limits;
@@ -310,7 +311,15 @@ impl Worker {
             }
             answer.map(HelloAction::Handshake)
         };
-        let handshake = pin!(accept(Incoming::new(stream, may_pass), decide));
+        let handshake = pin!(async {
+            let plaintext = match accept(Incoming::new(stream, may_pass), decide).await {
+                Err(HandshakeError::Plaintext(plaintext)) if port == TlsPort::Https => plaintext,
+                outcome => return outcome,
+            };
+            // Errors do not matter, because the connection closes anyway.
+            let _ = Box::pin(plain_http::reject(*plaintext, &self.state.deadlines)).await;
+            Err(HandshakeError::NotTls)
+        });
         let outcome = self.limit_handshake(handshake, settings, connection).await;
         if let Some(host) = host.take() {
             self.state.journal.host_events().add_handshake(host, outcome.is_ok());

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
+use portcullis_base::text::printable;
 
 use crate::value::Invalid;
 
@@ -52,12 +53,12 @@ pub const DOUBTFUL: &str = "DoubtfulSetting";
 
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    #[error("cannot read settings file {}: {source}", file.display())]
+    #[error("cannot read settings file {}: {source}", printable(file.display()))]
     Read { file: PathBuf, source: io::Error },
     /// Invalid YAML, or neither a flat map nor a ConfigMap.
-    #[error("{}:{line}: {message}", file.display())]
+    #[error("{}:{line}: {}", printable(file.display()), printable(message))]
     Syntax { file: PathBuf, line: u64, message: String },
-    #[error("{}", .0.iter().map(SettingProblem::to_string).collect::<Vec<_>>().join("\n"))]
+    #[error("{}", .0.iter().map(printable).collect::<Vec<_>>().join("\n"))]
     Problems(Vec<SettingProblem>),
 }
 

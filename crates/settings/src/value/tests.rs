@@ -93,6 +93,7 @@ fn parses_networks() {
 fn parses_addresses_in_brackets() {
     assert_eq!(parse("[::1]", Unit::None), Ok("::1".parse::<IpAddr>().unwrap()));
     assert!(parse::<IpAddr>("localhost", Unit::None).is_err());
+    assert_eq!(parse::<Vec<IpAddr>>("localhost", Unit::None).unwrap(), loopback_addresses());
 }
 
 #[test]

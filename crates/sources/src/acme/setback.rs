@@ -43,8 +43,7 @@ pub enum Scope {
 
 impl Setback {
     pub fn new(cause: Cause, message: &str) -> Self {
-        let reorders = |it| matches!(it, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        let mut message = message.replace(|it: char| it.is_control() || reorders(it), " ");
+        let mut message = message.replace(portcullis_base::text::is_unprintable, " ");
         shorten(&mut message, MAX_MESSAGE);
         Self { cause, message, retry_after: None }
     }

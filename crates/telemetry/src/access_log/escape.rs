@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use portcullis_base::text::is_unprintable;
+
 /// Escaping of values in a custom format, as in the nginx directive `log_format`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Escape {
@@ -11,12 +13,6 @@ pub enum Escape {
     Json,
     /// Only control characters.
     Controls,
-}
-
-/// C0, DEL, C1, the separators of lines and paragraphs, and the controls of bidirectional text.
-fn is_control(char: char) -> bool {
-    char.is_control()
-        || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Whether `value` is printable ASCII without `"` and `\`, which no format escapes.
@@ -60,7 +56,7 @@ pub fn json(out: &mut Vec<u8>, value: &[u8]) {
 #[cold]
 fn each_special(out: &mut Vec<u8>, value: &[u8], escape: impl Fn(&mut Vec<u8>, char)) {
     for char in String::from_utf8_lossy(value).chars() {
-        if is_control(char) || matches!(char, '"' | '\\') {
+        if is_unprintable(char) || matches!(char, '"' | '\\') {
             escape(out, char);
         } else {
             out.extend_from_slice(char.encode_utf8(&mut [0; 4]).as_bytes());
@@ -82,7 +78,7 @@ impl Escape {
         for char in text.chars() {
             let mut buffer = [0; 4];
             let bytes = char.encode_utf8(&mut buffer).as_bytes();
-            match (char.is_ascii(), is_control(char)) {
+            match (char.is_ascii(), is_unprintable(char)) {
                 (false, false) => out.extend_from_slice(bytes),
                 (false, true) if self == Self::Json => _ = write!(out, "\\u{:04X}", u32::from(char)),
                 _ => bytes.iter().for_each(|byte| self.write_byte(out, *byte)),
@@ -156,7 +152,7 @@ mod tests {
                for json in [&all[1], &all[3]] {
                    prop_assert_eq!(&serde_json::from_str::<String>(&format!("\"{json}\"")).unwrap(), &value);
                }
-               prop_assert!(!escaped(&bytes).concat().contains(is_control));
+               prop_assert!(!escaped(&bytes).concat().contains(is_unprintable));
            }
 
            #[test]

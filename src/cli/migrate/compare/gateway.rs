@@ -13,9 +13,9 @@ use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use portcullis_base::outgoing::connect_directly;
 use portcullis_tls::client::{Alpn, ClientTls};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::requests::SafeRequest;
@@ -85,7 +85,7 @@ impl Gateway {
         let connect = |error: std::io::Error| NoResponse::Connect(error.kind());
         let port = self.authority.port_u16().unwrap_or(if self.has_tls { 443 } else { 80 });
         let address = (self.authority.host().trim_matches(['[', ']']), port);
-        let tcp = TcpStream::connect(address).await.map_err(connect)?;
+        let tcp = connect_directly(address).await.map_err(connect)?;
         let host: Authority = match &request.host {
             Some(host) => host.parse().map_err(|_| NoResponse::Host)?,
             None => self.authority.clone(),

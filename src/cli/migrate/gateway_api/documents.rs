@@ -141,7 +141,7 @@ impl Documents {
 }
 
 fn document(object: &Value) -> anyhow::Result<String> {
-    Ok(format!("---\n{}", serde_saphyr::to_string(object)?))
+    Ok(format!("---\n{}", crate::cli::output::printable_yaml(serde_saphyr::to_string(object)?, object)?))
 }
 
 fn all_namespaces() -> Value {

@@ -45,10 +45,10 @@ pub(super) fn print(problems: &[Diagnostic]) {
         *count += usize::from(OF_MISSING_OBJECTS.contains(&problem.reason));
         if *count <= MAX_REPEATED {
             let severity = if problem.severity == Severity::Error { "error" } else { "warning" };
-            eprintln!("{severity}: in the output: {problem}");
+            errln!("{severity}: in the output: {problem}");
         }
     }
     for (reason, count) in counts.into_iter().filter(|(_, count)| *count > MAX_REPEATED) {
-        eprintln!("error: in the output: {} more with the reason {reason}", count - MAX_REPEATED);
+        errln!("error: in the output: {} more with the reason {reason}", count - MAX_REPEATED);
     }
 }

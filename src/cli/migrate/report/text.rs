@@ -1,18 +1,19 @@
 //! The report as text of at most 120 columns.
 
 use portcullis_admin::monitor::problem::plural;
+use portcullis_base::text::printable;
 
 use super::{Report, verdict_of};
 use crate::cli::migrate::verdict::Compatibility;
-use crate::cli::table::{Tone, colored};
+use crate::cli::output::{Text, Tone};
 
 const WIDTH: usize = 120;
 /// The width of the first column.
 const MARGIN: usize = 11;
 
 impl Report {
-    pub fn to_text(&self, colors: bool) -> String {
-        let mut page = Page { text: String::new(), colors };
+    pub fn to_text(&self, colors: bool) -> Text {
+        let mut page = Page { text: Text::default(), colors };
         page.section("VERDICT", "INGRESSES  CAUSE", &self.causes, |page, it| {
             page.row(it.verdict.label(), &format!("{:<MARGIN$}", it.ingresses), &it.cause.title());
         });
@@ -38,7 +39,8 @@ impl Report {
             0 => String::new(),
             count => format!("; the input has {}", plural(count, "error")),
         };
-        page.text + &self.summary() + &unread + "\n"
+        page.text.line(self.summary() + &unread);
+        page.text
     }
 }
 
@@ -53,7 +55,7 @@ impl Compatibility {
 }
 
 struct Page {
-    text: String,
+    text: Text,
     colors: bool,
 }
 
@@ -62,43 +64,42 @@ impl Page {
     fn section<T>(&mut self, first: &str, second: &str, items: &[T], write: impl Fn(&mut Self, &T)) {
         if !items.is_empty() {
             let head = format!("{first:<MARGIN$}{second}");
-            self.text += &(colored(head.trim_end(), Tone::Faint, self.colors) + "\n");
+            self.text.push_colored(head.trim_end(), Tone::Faint, self.colors);
+            self.text.line("");
             items.iter().for_each(|item| write(self, item));
-            self.text.push('\n');
+            self.text.line("");
         }
     }
 
     fn row(&mut self, (label, tone): (&str, Tone), count: &str, text: &str) {
-        self.text += &colored(&format!("{label:<MARGIN$}"), tone, self.colors);
-        self.text += count;
+        self.text.push_colored(format!("{label:<MARGIN$}"), tone, self.colors);
+        self.text.push(count);
         self.paragraph(MARGIN + count.len(), text);
     }
 
     fn detail(&mut self, text: &str) {
-        self.text += &format!("{:MARGIN$}- ", "");
+        self.text.push(format!("{:MARGIN$}- ", ""));
         self.paragraph(MARGIN + 2, text);
     }
 
     fn item(&mut self, text: &str) {
-        self.text += "- ";
+        self.text.push("- ");
         self.paragraph(2, text);
     }
 
     /// Continues a line that already has `indent` columns.
     fn paragraph(&mut self, indent: usize, text: &str) {
-        self.text += &wrap(text, WIDTH.saturating_sub(indent)).join(&format!("\n{:indent$}", ""));
-        self.text.push('\n');
+        let mut lines = wrap(text, WIDTH.saturating_sub(indent)).into_iter();
+        self.text.line(lines.next().unwrap_or_default());
+        lines.for_each(|line| self.text.line(format!("{:indent$}{line}", "")));
     }
 }
 
-/// Breaks lines at spaces, and longer words anywhere. Control characters are escaped, because names and values could
-/// otherwise control the terminal.
+/// Breaks lines at spaces, and longer words anywhere. Escapes count for the width.
 fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<Vec<char>> = Vec::new();
     for word in text.split(' ') {
-        let escape =
-            |char: char| if char.is_control() { char.escape_default().collect() } else { vec![char] };
-        let word: Vec<_> = word.chars().flat_map(escape).collect();
+        let word: Vec<_> = printable(word).chars().collect();
         for piece in word.chunks(width.max(1)) {
             match lines.last_mut().filter(|line| line.len() + 1 + piece.len() <= width) {
                 Some(line) => line.extend([' '].iter().chain(piece)),

@@ -1,0 +1,43 @@
+//! A recent crash of a generation as a row of `problems`.
+
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_telemetry::generations::Crash;
+
+use crate::monitor::problem::date;
+
+/// How long the row stays, in seconds.
+const RECENT: i64 = 3600;
+
+/// A warning, because the generation that reports it has replaced the one that crashed.
+pub fn diagnostic(crash: Option<&Crash>, now: i64) -> Option<Diagnostic> {
+    let Crash { reason, at } = crash.filter(|crash| now.saturating_sub(crash.at) <= RECENT)?;
+    Some(Diagnostic {
+        severity: Severity::Warning,
+        file: None,
+        object: None,
+        field: String::new(),
+        reason: "GenerationCrashed",
+        message: format!(
+            "The gateway crashed at {} and was restarted ({reason}). Its open connections were lost. Read the log of \
+             that time; after signal 9, check the memory limit.",
+            date(*at)
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_row_names_the_cause_and_expires() {
+        let crash = Crash { reason: "generation 1: killed by signal 9".into(), at: 60 };
+        let row = diagnostic(Some(&crash), 60 + RECENT).unwrap();
+        assert!(
+            row.message.contains("at 1970-01-01 00:01 UTC") && row.message.contains(&crash.reason),
+            "{row}"
+        );
+        assert_eq!(diagnostic(Some(&crash), 61 + RECENT), None);
+        assert_eq!(diagnostic(None, 60), None);
+    }
+}

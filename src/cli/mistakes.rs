@@ -1,0 +1,183 @@
+//! The likely meaning of a wrong command line, and the next step.
+
+mod habits;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::Command;
+use clap::builder::StyledStr;
+use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
+use portcullis_base::names::HostName;
+use portcullis_base::text::printable;
+use portcullis_settings::schema::field;
+use portcullis_store::manifest::has_manifest_extension;
+
+use super::output::Text;
+
+/// The message of clap, in which `advice` replaces the guesses by spelling.
+pub fn describe(mut error: Error, advice: Option<String>) -> Text {
+    let escaped = |(kind, value): (ContextKind, &ContextValue)| match value {
+        ContextValue::String(text) => Some((kind, ContextValue::String(printable(text)))),
+        ContextValue::Strings(all) => {
+            Some((kind, ContextValue::Strings(all.iter().map(printable).collect())))
+        }
+        ContextValue::StyledStrs(all) => {
+            Some((kind, ContextValue::StyledStrs(all.iter().map(tip).collect())))
+        }
+        _ => None,
+    };
+    for (kind, value) in error.context().filter_map(escaped).collect::<Vec<_>>() {
+        error.insert(kind, value);
+    }
+    if let Some(advice) = advice {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip(advice)]));
+    }
+    Text::document(&error.render().to_string())
+}
+
+fn tip(text: impl std::fmt::Display) -> StyledStr {
+    printable(text).into()
+}
+
+/// `arguments` start with the program.
+pub fn about_arguments(error: &Error, root: &Command, arguments: &[OsString]) -> Option<String> {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let named = arguments.get(1).and_then(|name| root.find_subcommand(name));
+    let command = named.map_or("", Command::get_name);
+    let argument = context(ContextKind::InvalidArg);
+    // Without the name of its value.
+    let flag = argument.split([' ', '=', '[']).next().unwrap_or_default();
+    match error.kind() {
+        ErrorKind::InvalidSubcommand if named.is_none() => {
+            about_command(&context(ContextKind::InvalidSubcommand))
+        }
+        ErrorKind::UnknownArgument if flag.starts_with('-') => {
+            let is_misspelled = error.get(ContextKind::SuggestedArg).is_some();
+            habits::flag(command, flag)
+                .map(Into::into)
+                .or_else(|| about_flag(root, command, flag, is_misspelled))
+        }
+        ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument => {
+            habits::extra_word(command).map(Into::into)
+        }
+        ErrorKind::MissingRequiredArgument if !flag.starts_with('-') => {
+            habits::example(command).map(Into::into)
+        }
+        ErrorKind::ValueValidation => about_value(flag, &context(ContextKind::InvalidValue)),
+        _ => None,
+    }
+}
+
+/// A long flag with one dash, as in Go programs. `-https-port` would otherwise print the help, as `-h`.
+pub fn single_dash(root: &Command, arguments: &[OsString]) -> Option<String> {
+    let command = root.find_subcommand(arguments.get(1)?)?;
+    let names = arguments.iter().filter_map(|word| word.to_str()?.strip_prefix('-')?.split('=').next());
+    let is_long =
+        |name: &&str| *name != "help" && command.get_arguments().any(|arg| arg.get_long() == Some(name));
+    let name = names.filter(|name| name.len() > 1).find(is_long)?;
+    Some(format!("-{name} needs two dashes: write --{name}"))
+}
+
+fn about_command(word: &str) -> Option<String> {
+    let path = Path::new(word);
+    if let Some(advice) = habits::command(word).or_else(|| habits::file(path)) {
+        Some(advice.into())
+    } else if word.starts_with("http://") || word.starts_with("https://") {
+        Some(
+            "to serve a host: portcullis proxy app.localhost 3000; to test a URL: portcullis \
+         explain URL"
+                .into(),
+        )
+    } else if path.exists() || has_manifest_extension(path) {
+        Some(format!("to serve these manifests: portcullis serve {word}"))
+    } else if is_port(word) {
+        Some(format!(
+            "to put HTTPS in front of this port: portcullis proxy app.localhost {}",
+            word.trim_start_matches(':')
+        ))
+    } else {
+        is_host(word).then(|| format!("to serve this host: portcullis proxy {word} 3000"))
+    }
+}
+
+/// A flag of Portcullis in the wrong place.
+fn about_flag(root: &Command, command: &str, flag: &str, is_misspelled: bool) -> Option<String> {
+    let name = flag.strip_prefix("--")?;
+    let has_flag =
+        |it: &&Command| !it.is_hide_set() && it.get_arguments().any(|arg| arg.get_long() == Some(name));
+    let others: Vec<_> = root.get_subcommands().filter(has_flag).map(Command::get_name).collect();
+    match (command, field(name)) {
+        ("", _) => {
+            others.first().map(|first| format!("flags follow their command, as in portcullis {first} {flag}"))
+        }
+        ("check", Some(_)) => Some(format!(
+            "{name} is a setting of the gateway: leave it out, or put it in a file for --settings \
+         FILE"
+        )),
+        ("serve", Some(setting)) => Some(format!(
+            "{name} is a setting without a flag: put it in a file for --settings FILE, or set {}",
+            setting.env()
+        )),
+        ("proxy", Some(setting)) => Some(format!(
+            "proxy has no flag for the setting {name}: set {}, or use --save FILE and portcullis \
+         serve",
+            setting.env()
+        )),
+        _ if is_misspelled || others.is_empty() || others.contains(&command) => None,
+        _ => Some(format!("{flag} is a flag of portcullis {}", others.join(", "))),
+    }
+}
+
+fn about_value(flag: &str, value: &str) -> Option<String> {
+    if flag.ends_with("-port") && value.contains(':') {
+        Some("write only the port number; the address has a flag of its own, such as --bind-address".into())
+    } else if flag.ends_with("bind-address") && value.rsplit_once(':').is_some_and(|(_, port)| is_port(port))
+    {
+        Some("write only the address; the ports have flags of their own, such as --https-port".into())
+    } else {
+        (flag.ends_with("-bind-address") && value == "localhost")
+            .then(|| "this port has one address: write 127.0.0.1 or ::1".into())
+    }
+}
+
+/// A warning about a path of `serve` or `check` that is something other than manifests.
+pub fn about_path(path: &Path) -> Option<String> {
+    let (name, exists) = (path.to_str()?, path.exists());
+    let advice = if let Some(advice) = habits::file(path).filter(|_| !path.is_dir()) {
+        advice
+    } else if path.join("index.html").is_file() {
+        habits::NO_FILE_SERVER
+    } else if !exists && is_port(name) {
+        "this is read as a path. To listen on a port, use --http-port or --https-port; to forward to it, use \
+         portcullis proxy app.localhost PORT"
+    } else if !exists && (name.contains("://") || is_host(name) && !has_manifest_extension(path)) {
+        "this is read as a path. To serve a host without manifests, use portcullis proxy HOST PORT; to test a URL, use \
+         portcullis explain URL"
+    } else if path.file_name().is_some_and(|name| name == "settings.yaml") {
+        "this is read as manifests. Name a file with settings with --settings FILE"
+    } else {
+        return None;
+    };
+    Some(format!("{name}: {advice}"))
+}
+
+pub fn warn_about_paths(paths: &[PathBuf]) {
+    let missing = |path: &Path| {
+        let is_missing = !path.try_exists().unwrap_or(true);
+        is_missing.then(|| format!("{} does not exist: correct the path", path.display()))
+    };
+    for advice in paths.iter().filter_map(|path| about_path(path).or_else(|| missing(path))) {
+        errln!("warning: {advice}");
+    }
+}
+
+fn is_port(word: &str) -> bool {
+    word.strip_prefix(':').unwrap_or(word).parse::<u16>().is_ok()
+}
+
+fn is_host(word: &str) -> bool {
+    (word.contains('.') || word.starts_with("localhost")) && HostName::new(word).is_ok()
+}

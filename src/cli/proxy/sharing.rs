@@ -1,0 +1,255 @@
+//! Several `proxy` commands of one user on one gateway.
+//!
+//! The command that runs the gateway listens on a Unix socket in its private folder. It sends an [`Offer`]; a later
+//! command replies with its [`Sites`], and gets the result. Each message is a line of JSON. The sites are served while
+//! the connection is open, so they also disappear if their command is killed.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{IpAddr, Shutdown};
+use std::os::fd::AsRawFd;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use portcullis_base::state_files;
+use rustix::net::sockopt::socket_peercred;
+use rustix::process::{Uid, geteuid};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::Ports;
+
+/// A suspended command accepts connections, but does not reply.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_MESSAGE: u64 = 16 << 20;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Offer {
+    pub ports: Ports,
+    pub options: Options,
+}
+
+/// What applies to all sites of a gateway.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Options {
+    /// Sorted. Empty means all.
+    pub addresses: Vec<IpAddr>,
+    pub acme_email: Option<String>,
+    pub acme_directory: Option<String>,
+    pub acme_addresses: Vec<IpAddr>,
+    pub local_ca: bool,
+    /// A hash of the settings in the environment, which can restrict access.
+    pub variables: String,
+}
+
+impl Options {
+    /// Why a gateway with the options `running` would serve the sites differently.
+    pub fn difference(&self, running: &Self) -> Option<&'static str> {
+        if (&self.acme_email, &self.acme_directory) != (&running.acme_email, &running.acme_directory) {
+            Some("it has another --acme-email or --acme-directory")
+        } else if self.addresses != running.addresses {
+            Some("it has another --bind-address")
+        } else if self.variables != running.variables {
+            Some("it has other PORTCULLIS_ variables")
+        } else if self.local_ca && !running.local_ca {
+            Some("it was started without the local CA")
+        } else {
+            let is_ordered = self.acme_addresses.iter().all(|it| running.acme_addresses.contains(it));
+            (!is_ordered).then_some("it orders no certificate for this address")
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Sites {
+    pub hosts: Vec<String>,
+    pub manifests: String,
+}
+
+/// The side of the command that runs the gateway.
+pub struct Server {
+    manifests: PathBuf,
+    offer: Offer,
+    user: Uid,
+    /// By the number of their file. `None` once the gateway stops.
+    members: Mutex<Option<BTreeMap<u64, Member>>>,
+}
+
+struct Member {
+    hosts: Vec<String>,
+    /// `None` for this command.
+    connection: Option<UnixStream>,
+}
+
+impl Server {
+    pub fn start(folder: &Path, offer: Offer, own: Sites) -> io::Result<Arc<Self>> {
+        Self::start_for(geteuid(), folder, offer, own)
+    }
+
+    fn start_for(user: Uid, folder: &Path, offer: Offer, own: Sites) -> io::Result<Arc<Self>> {
+        let members = Mutex::new(Some(BTreeMap::new()));
+        let server = Arc::new(Self { manifests: folder.join("manifests"), offer, user, members });
+        server.add(0, own, None)?;
+        // Some file systems have no sockets. There, each command runs a gateway of its own.
+        let Ok(listener) = at_socket(folder, UnixListener::bind) else { return Ok(server) };
+        let shared = server.clone();
+        thread::Builder::new().name("sites".into()).spawn(move || {
+            for (stream, number) in listener.incoming().zip(1..) {
+                let Ok(stream) = stream else { return };
+                let server = shared.clone();
+                // The other command reports a connection that closes early.
+                let _ = thread::Builder::new().spawn(move || server.serve(&stream, number));
+            }
+        })?;
+        Ok(server)
+    }
+
+    /// The folder that the gateway serves.
+    pub fn manifests(&self) -> &Path {
+        &self.manifests
+    }
+
+    /// Disconnects the other commands, and accepts no more.
+    pub fn close(&self) {
+        for connection in self.members().take().into_iter().flatten().filter_map(|(_, it)| it.connection) {
+            let _ = connection.shutdown(Shutdown::Both);
+        }
+    }
+
+    fn serve(&self, mut stream: &UnixStream, number: u64) -> io::Result<()> {
+        // Besides the mode of the folder, which does not stop root.
+        if socket_peercred(stream)?.uid != self.user || self.members().is_none() {
+            return Ok(());
+        }
+        send(stream, &self.offer)?;
+        let added = self.add(number, receive(stream)?, Some(stream.try_clone()?));
+        if send(stream, &added.as_ref().map_err(ToString::to_string)).is_ok() && added.is_ok() {
+            let _ = io::copy(&mut stream, &mut io::sink());
+        }
+        if self.members().as_mut().and_then(|members| members.remove(&number)).is_some() {
+            fs::remove_file(self.file(number))?;
+        }
+        Ok(())
+    }
+
+    fn add(
+        &self,
+        number: u64,
+        Sites { hosts, manifests }: Sites,
+        connection: Option<UnixStream>,
+    ) -> io::Result<()> {
+        let mut members = self.members();
+        let members = members.as_mut().ok_or_else(|| io::Error::other("it is stopping: try again"))?;
+        if let Some(host) = members.values().flat_map(|it| &it.hosts).find(|host| hosts.contains(host)) {
+            return Err(io::Error::other(format!(
+                "it already serves {host}: stop the command for that host, or choose another name"
+            )));
+        }
+        state_files::stage(&self.manifests, manifests.as_bytes())?.persist(self.file(number))?;
+        members.insert(number, Member { hosts, connection });
+        Ok(())
+    }
+
+    fn file(&self, number: u64) -> PathBuf {
+        self.manifests.join(format!("proxy-{number}.yaml"))
+    }
+
+    fn members(&self) -> MutexGuard<'_, Option<BTreeMap<u64, Member>>> {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The side of a later command.
+pub struct Client {
+    stream: UnixStream,
+    pub offer: Offer,
+}
+
+impl Client {
+    /// Fails with `WouldBlock` if the gateway does not reply.
+    pub fn connect(folder: &Path) -> io::Result<Self> {
+        let stream = at_socket(folder, UnixStream::connect)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
+        Ok(Self { offer: receive(&stream)?, stream })
+    }
+
+    /// Returns the connection, which closes when the gateway stops.
+    pub fn add(self, sites: &Sites) -> io::Result<UnixStream> {
+        send(&self.stream, sites)?;
+        receive::<Result<(), String>>(&self.stream)?.map_err(io::Error::other)?;
+        Ok(self.stream)
+    }
+}
+
+/// Through a descriptor of the folder, because the path of a socket has at most 107 bytes.
+fn at_socket<T>(folder: &Path, open: impl FnOnce(String) -> io::Result<T>) -> io::Result<T> {
+    let folder = File::open(folder)?;
+    open(format!("/proc/self/fd/{}/socket", folder.as_raw_fd()))
+}
+
+fn send(mut stream: &UnixStream, message: &impl Serialize) -> io::Result<()> {
+    stream.write_all((serde_json::to_string(message)? + "\n").as_bytes())
+}
+
+/// The sides take turns, so the buffer never holds a further message.
+fn receive<T: DeserializeOwned>(stream: &UnixStream) -> io::Result<T> {
+    let mut line = Vec::new();
+    BufReader::new(stream.take(MAX_MESSAGE)).read_until(b'\n', &mut line)?;
+    Ok(serde_json::from_slice(&line)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sites(host: &str, bytes: u64) -> Sites {
+        Sites { hosts: vec![host.into()], manifests: "#".repeat(usize::try_from(bytes).unwrap()) }
+    }
+
+    fn start(user: Uid, folder: &Path) -> Arc<Server> {
+        let offer = Offer { ports: Ports { http: 1, https: 2, admin: 3 }, options: Options::default() };
+        Server::start_for(user, folder, offer, sites("a.test", 1)).unwrap()
+    }
+
+    #[test]
+    fn only_the_same_user_gets_an_offer() {
+        for (user, is_served) in [(geteuid(), true), (Uid::from_raw(geteuid().as_raw() + 1), false)] {
+            let folder = tempfile::tempdir().unwrap();
+            let _server = start(user, folder.path());
+            assert_eq!(Client::connect(folder.path()).is_ok(), is_served);
+        }
+    }
+
+    #[test]
+    fn messages_are_limited_but_paths_are_not() {
+        let folder = tempfile::Builder::new().prefix(&"a".repeat(120)).tempdir().unwrap();
+        let server = start(geteuid(), folder.path());
+        let add = |host, bytes| Client::connect(folder.path()).unwrap().add(&sites(host, bytes));
+        assert!(add("b.test", MAX_MESSAGE).is_err());
+        let _added = add("b.test", 100_000).unwrap();
+        assert_eq!(fs::read_dir(server.manifests()).unwrap().count(), 2);
+        server.close();
+        assert!(Client::connect(folder.path()).is_err(), "a gateway that stops takes no sites");
+    }
+
+    #[test]
+    fn each_option_separates_gateways() {
+        let (running, address) = (Options::default(), vec![IpAddr::from([192, 0, 2, 1])]);
+        assert_eq!(running.difference(&running), None);
+        for wanted in [
+            Options { addresses: address.clone(), ..Options::default() },
+            Options { acme_email: Some("a@example.com".into()), ..Options::default() },
+            Options { acme_directory: Some("https://ca.test/".into()), ..Options::default() },
+            Options { acme_addresses: address, ..Options::default() },
+            Options { local_ca: true, ..Options::default() },
+            Options { variables: "a".into(), ..Options::default() },
+        ] {
+            assert!(wanted.difference(&running).is_some(), "{wanted:?}");
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The gateways that `proxy` and `demo` run for a user, so that other commands find them.
+//!
+//! Each has a private folder in the state directory, and holds a lock on it. The folder of a killed process has no lock:
+//! it is ignored, and removed by the next one that starts.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use portcullis_base::state_files;
+use rustix::process::geteuid;
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+const PREFIX: &str = "portcullis-running-";
+const RECORD: &str = "gateway.json";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Gateway {
+    /// `proxy` or `demo`.
+    pub command: String,
+    pub admin_port: u16,
+    started: SystemTime,
+    /// Containers can share the state directory, but not their ports.
+    network: Option<PathBuf>,
+}
+
+/// The right to add an entry. One process has it at a time.
+pub struct Registry {
+    state_dir: PathBuf,
+    _lock: File,
+}
+
+/// The folder of this process. Removed on drop.
+pub struct Entry {
+    folder: TempDir,
+    _lock: File,
+}
+
+impl Registry {
+    pub fn lock(state_dir: &Path) -> io::Result<Self> {
+        state_files::create_folder(state_dir)?;
+        let lock = File::open(state_dir)?;
+        // Some network file systems have no locks. There, no gateway is listed.
+        if lock.lock().is_ok() {
+            for folder in own_folders(state_dir).filter(|folder| is_locked(folder) == Some(false)) {
+                let _ = fs::remove_dir_all(folder);
+            }
+        }
+        Ok(Self { state_dir: state_dir.into(), _lock: lock })
+    }
+
+    pub fn add(&self, command: &str, admin_port: u16) -> io::Result<Entry> {
+        let private = Permissions::from_mode(0o700);
+        let folder =
+            tempfile::Builder::new().prefix(PREFIX).permissions(private).tempdir_in(&self.state_dir)?;
+        let lock = File::open(folder.path())?;
+        let _ = lock.lock();
+        let gateway =
+            Gateway { command: command.into(), admin_port, started: SystemTime::now(), network: network() };
+        fs::write(folder.path().join(RECORD), serde_json::to_vec(&gateway)?)?;
+        Ok(Entry { folder, _lock: lock })
+    }
+}
+
+impl Entry {
+    pub fn path(&self) -> &Path {
+        self.folder.path()
+    }
+}
+
+/// For commands without `--state-dir`.
+pub fn default_state_dir() -> Option<PathBuf> {
+    let variable = std::env::var_os("PORTCULLIS_STATE_DIR").filter(|value| !value.is_empty());
+    state_files::folder(variable.as_deref().map(Path::new)).ok()
+}
+
+/// With their folders, the newest first.
+pub fn list(state_dir: &Path) -> Vec<(PathBuf, Gateway)> {
+    let read = |folder: PathBuf| {
+        let gateway: Gateway = serde_json::from_slice(&fs::read(folder.join(RECORD)).ok()?).ok()?;
+        (gateway.network == network() && is_locked(&folder)?).then_some((folder, gateway))
+    };
+    let mut all: Vec<_> = own_folders(state_dir).filter_map(read).collect();
+    all.sort_by_key(|(_, gateway)| std::cmp::Reverse(gateway.started));
+    all
+}
+
+/// Those that only this user can access.
+fn own_folders(state_dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let is_own = |entry: &fs::DirEntry| {
+        let is_private =
+            |it: fs::Metadata| it.is_dir() && it.uid() == geteuid().as_raw() && it.mode() & 0o077 == 0;
+        entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())
+            && entry.metadata().is_ok_and(is_private)
+            && entry.path().join(RECORD).exists()
+    };
+    fs::read_dir(state_dir).into_iter().flatten().flatten().filter(is_own).map(|entry| entry.path())
+}
+
+fn is_locked(folder: &Path) -> Option<bool> {
+    match File::open(folder).ok()?.try_lock_shared() {
+        Ok(()) => Some(false),
+        Err(fs::TryLockError::WouldBlock) => Some(true),
+        Err(fs::TryLockError::Error(_)) => None,
+    }
+}
+
+fn network() -> Option<PathBuf> {
+    fs::read_link("/proc/self/ns/net").ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_private_folders_of_living_processes_are_listed() {
+        let state_dir = tempfile::tempdir().unwrap();
+        let add = |port| Registry::lock(state_dir.path()).unwrap().add("demo", port).unwrap();
+        let ports = || list(state_dir.path()).iter().map(|(_, it)| it.admin_port).collect::<Vec<_>>();
+        let [_older, killed, shared, _newer] = [1, 2, 3, 4].map(add);
+        assert_eq!(ports(), [4, 3, 2, 1]);
+        killed._lock.unlock().unwrap();
+        fs::set_permissions(shared.path(), Permissions::from_mode(0o777)).unwrap();
+        assert_eq!(ports(), [4, 1]);
+        drop(add(5));
+        assert_eq!((killed.path().exists(), shared.path().exists(), ports()), (false, true, vec![4, 1]));
+    }
+}
