@@ -154,7 +154,7 @@ impl Replay {
         // The decoder is for requests, and does not return the status.
         let mut fields =
             Vec::from_iter(frame.status().map(|status| (":status".to_owned(), status.to_string())));
-        let accept = |field, _| {
+        let accept = |field: &Field, _| {
             if let Field::Header(name, value) = field {
                 fields.push((name.to_string(), value.to_str().expect("ASCII").to_owned()));
             }

@@ -121,6 +121,7 @@ fn variables_have_no_credentials() {
         // Rejected before routing.
         ("cookie", "GET /h%00", cookie, "400 ua -"),
         ("header", "TRACE /i", header, "405 ua -"),
+        ("header", &format!("TRACE /j?access_token={token}"), "X-Token: 1".into(), "405 ua -"),
     ] {
         let head = format!("{request} HTTP/1.1\r\nHost: {host}.example\r\nUser-Agent: ua");
         gateway.client().ask(format!("{head}\r\n{fields}\r\n\r\n"));
@@ -128,4 +129,13 @@ fn variables_have_no_credentials() {
         eventually(&line, || gateway.log().contains(&line));
         assert!(!gateway.log().contains(&token[..20]), "{line}");
     }
+}
+
+#[test]
+fn a_variable_has_all_lines_of_its_field() {
+    let backend = Backend::echo();
+    let gateway = Gateway::with(&backend, &["log-format-upstream: '<$http_x_a|$http_cookie>'"]);
+    let fields = "X-A: 1\r\nCookie: a=1\r\nX-A: 2\r\nCookie: __Host-portcullis-session=1\r\nCookie: b=2";
+    gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n\r\n"));
+    eventually("the line", || gateway.log().contains("<1, 2|a=1; b=2>"));
 }

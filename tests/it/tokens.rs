@@ -303,6 +303,31 @@ fn nothing_reads_a_claim_header_of_the_client() {
 }
 
 #[test]
+fn claim_headers_are_reserved_on_a_connection_that_was_used_without_them() {
+    let (issuer, backend) = (Issuer::start(), Backend::echo());
+    let protected = |name: &str, host| {
+        let ingress = Ingress::new(name, host).path("Prefix", "/private", "web");
+        let ingress =
+            ingress.own_annotation("jwt-issuer", &issuer.url).own_annotation("jwt-audiences", "shop");
+        ingress.own_annotation("jwt-claim-headers", "X-User: sub")
+    };
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&site("a"))
+        .ingress(&site("b"))
+        .ingress(&protected("b-private", "b.example"))
+        .start();
+    let mut client = gateway.client();
+    let mut forges = |host: &str| {
+        client.ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\nX-User: root\r\n\r\n"));
+        backend.requests().pop().unwrap().field("x-user").is_some()
+    };
+    assert_eq!(["a.example", "b.example", "a.example"].map(&mut forges), [true, false, true]);
+    gateway.write("a.yaml", &protected("a-private", "a.example").yaml());
+    eventually("the reservation", || !forges("a.example"));
+}
+
+#[test]
 fn an_issuer_that_withdraws_all_keys_is_a_problem_of_the_host() {
     let (backend, issuer) = (Backend::echo(), Issuer::start());
     let ingress = issuer.ingress("a").own_annotation("jwt-source", "header X-Token");

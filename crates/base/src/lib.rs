@@ -7,9 +7,11 @@ pub mod crash_marks;
 pub mod diagnostics;
 pub mod document;
 pub mod fair_queue;
+pub mod fields;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod http_exchange;
+pub mod message;
 pub mod names;
 pub mod outgoing;
 pub mod pem;

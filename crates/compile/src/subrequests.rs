@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use http::{HeaderMap, Method, Uri};
+use http::{Method, Uri};
 use imbl::{OrdMap, OrdSet};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, Short};
+use portcullis_base::fields::Fields;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_base::work::{self, Allowance};
@@ -204,7 +205,7 @@ impl Check<'_> {
         let url = &fill(&from.path).or_else(|| fill("/"))?;
         let target = HostName::new(url.host()?).ok()?;
         self.targets.insert(target.clone());
-        let head = Head { method, query: url.query(), headers: &HeaderMap::new() };
+        let head = Head { method, query: url.query(), headers: &Fields::new() };
         let is_named = *server != Server::Variable;
         let question = Question { from, site: *site, host: Some(host), purpose, url, is_named, head };
         let resolution = self.snapshot.resolve(&question)?;

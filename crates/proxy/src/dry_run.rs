@@ -81,7 +81,8 @@ fn accept(
     request: Request<()>,
 ) -> io::Result<DryRun> {
     let peer = SocketAddr::new(client, 0);
-    let route = |tls| ClientConnection::new(pipeline.clone(), peer, None, tls).at(site).dry_run(request);
+    let route =
+        |tls| ClientConnection::new(pipeline.clone(), peer, None, tls).at(site).dry_run(request.into());
     let Some(name) = server_name else { return Ok(DryRun::Routed(None, route(None))) };
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),

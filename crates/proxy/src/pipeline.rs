@@ -39,7 +39,8 @@ use std::pin::pin;
 use std::task::Poll;
 
 use bytes::BytesMut;
-use http::{HeaderValue, Request, Response, Version};
+use http::{HeaderValue, Version};
+use portcullis_base::message::{Request, Response};
 use portcullis_base::work::{self, Allowance};
 use portcullis_net::relay::Relay;
 

@@ -1,5 +1,6 @@
 //! Test support (feature `testing`): messages, frames and peers for HTTP/1, HTTP/2 and gRPC.
 
+pub mod fields;
 pub mod frames;
 pub mod grpc;
 pub mod http2;

@@ -46,10 +46,11 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use http::request::Parts;
 use http::uri::Scheme;
-use http::{Method, Request, Response, header};
+use http::{Method, header};
 use http_body::Body;
+use portcullis_base::message::RequestParts;
+use portcullis_base::message::{Request, Response};
 use portcullis_base::names::canonical_host;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_snapshot::clusters::{Cluster, Endpoint};
@@ -229,7 +230,7 @@ impl Upstream {
                         if let Some(binding) = &binding {
                             binding.answered(response);
                         }
-                        if policy.follows_accel && response.headers().contains_key(X_ACCEL_REDIRECT) {
+                        if policy.follows_accel && response.headers().contains(X_ACCEL_REDIRECT) {
                             restore_head(request, &parts);
                         }
                         if !retries.lists(response.status()) {
@@ -373,7 +374,7 @@ impl Upstream {
         let &Attempt { pools, key, choice, policy, .. } = attempt;
         let length = match body.size_hint().exact() {
             // gRPC calls state no length, but most arrive whole. Reading a body would send `100 Continue`.
-            None if !head.parts.headers.contains_key(header::EXPECT) => {
+            None if !head.parts.headers.contains(header::EXPECT) => {
                 poll_fn(|cx| Poll::Ready(body.read_ahead(cx))).await?
             }
             stated => stated,
@@ -467,7 +468,7 @@ impl Upstream {
 }
 
 #[cold]
-fn restore_head<B: Default>(request: &mut Request<B>, parts: &Parts) {
+fn restore_head<B: Default>(request: &mut Request<B>, parts: &RequestParts) {
     *request = Request::from_parts(parts.clone(), B::default());
 }
 
@@ -477,7 +478,7 @@ fn idle_check(method: &Method, body: &impl Body) -> IdleCheck {
 }
 
 /// Returns the name for SNI and certificate verification: the host of the request.
-fn server_name(parts: &Parts) -> Box<str> {
+fn server_name(parts: &RequestParts) -> Box<str> {
     let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let host = host.or_else(|| parts.uri.authority().map(|authority| authority.as_str())).unwrap_or("");
     canonical_host(host).map_or_else(|_| host.into(), |name| name.into())

@@ -6,7 +6,8 @@ use std::sync::{Arc, LazyLock};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue};
+use portcullis_base::fields::{Fields, Value};
 use portcullis_base::names::object::ObjectName;
 
 /// Shorter keys could be guessed.
@@ -31,14 +32,14 @@ impl ApiKeyAuth {
     }
 
     /// The key in a line of [`Self::field`].
-    pub fn key_in<'a>(&self, line: &'a HeaderValue) -> Option<&'a [u8]> {
+    pub fn key_in<'a>(&self, line: Value<'a>) -> Option<&'a [u8]> {
         let scheme: &[u8] = if self.is_bearer() { b"bearer " } else { b"" };
         let (start, key) = line.as_bytes().split_at_checked(scheme.len())?;
         start.eq_ignore_ascii_case(scheme).then(|| key.trim_ascii())
     }
 
-    pub fn is_offered(&self, headers: &HeaderMap) -> bool {
-        headers.get_all(&self.field).iter().any(|line| self.key_in(line).is_some())
+    pub fn is_offered(&self, headers: &Fields) -> bool {
+        headers.get_all(&self.field).any(|line| self.key_in(line).is_some())
     }
 }
 

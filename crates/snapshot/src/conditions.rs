@@ -5,8 +5,10 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, Method, Request};
+use http::{HeaderName, Method};
 use percent_encoding::percent_decode_str;
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Request;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 
@@ -35,7 +37,7 @@ pub enum ValueMatch {
 pub struct Head<'a> {
     pub method: &'a Method,
     pub query: Option<&'a str>,
-    pub headers: &'a HeaderMap,
+    pub headers: &'a Fields,
 }
 
 impl<'a, B> From<&'a Request<B>> for Head<'a> {
@@ -85,14 +87,14 @@ impl Conditions {
 }
 
 /// A repeated field also has the value of its lines joined by commas (RFC 9110, section 5.3).
-fn has_field(headers: &HeaderMap, name: &HeaderName, wanted: &ValueMatch) -> bool {
-    work::spend(STEP_COST + name.as_str().len());
-    let mut values = headers.get_all(name).iter().map(|value| value.as_bytes());
+fn has_field(headers: &Fields, name: &HeaderName, wanted: &ValueMatch) -> bool {
+    work::spend(STEP_COST + name.as_str().len() + headers.lookup_cost(name));
+    let mut values = headers.get_all(name).map(|value| value.as_bytes());
     match (values.next(), values.next()) {
         (None, _) => false,
         (Some(value), None) => wanted.is_met(value),
         (Some(_), Some(_)) => {
-            let lines: Vec<_> = headers.get_all(name).iter().map(|value| value.as_bytes()).collect();
+            let lines: Vec<_> = headers.get_all(name).map(|value| value.as_bytes()).collect();
             let may_join = || work::spend(lines.iter().map(|line| line.len() / 4).sum());
             lines.iter().any(|line| wanted.is_met(line))
                 || may_join() && wanted.is_met(&lines.join(&b","[..]))
@@ -127,11 +129,11 @@ mod tests {
     }
 
     fn holds(conditions: &Conditions, method: Method, target: &str, fields: &[(&str, &str)]) -> bool {
-        let mut request = Request::builder().method(method).uri(target);
+        let mut request = http::Request::builder().method(method).uri(target);
         for (name, value) in fields {
             request = request.header(*name, *value);
         }
-        conditions.hold(&request.body(()).unwrap())
+        conditions.hold(&request.body(()).unwrap().into())
     }
 
     #[test]
@@ -155,7 +157,9 @@ mod tests {
             Conditions { headers: [(HeaderName::from_static("a"), exact("b"))].into(), ..Default::default() };
         let by_query = Conditions { query: [("a".into(), exact("b"))].into(), ..Default::default() };
         let is_affordable = |conditions: &Conditions, count, query: &str, lines| {
-            let headers = (0..lines).map(|_| (HeaderName::from_static("a"), "c".parse().unwrap())).collect();
+            let headers = (0..lines)
+                .map(|_| (HeaderName::from_static("a"), http::HeaderValue::from_static("c")))
+                .collect();
             let head = Head { method: &Method::GET, query: Some(query), headers: &headers };
             work::bounded(|| (0..count).any(|_| conditions.hold(head))).is_some()
         };

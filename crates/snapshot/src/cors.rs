@@ -6,7 +6,8 @@ use http::header::{
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
     ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, VARY,
 };
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue};
+use portcullis_base::fields::{Fields, Value};
 use portcullis_base::work;
 
 /// RFC 1035, section 2.3.4.
@@ -142,7 +143,7 @@ fn is_host(text: &str) -> bool {
 }
 
 impl Origins {
-    fn allows(&self, origin: &HeaderValue) -> bool {
+    fn allows(&self, origin: Value<'_>) -> bool {
         match self {
             Self::Any => true,
             Self::These(patterns) => patterns
@@ -155,23 +156,23 @@ impl Origins {
 
 impl Cors {
     /// Replaces the CORS fields in the response to a request from `origin`.
-    pub fn mark(&self, headers: &mut HeaderMap, origin: Option<&HeaderValue>) {
+    pub fn mark(&self, headers: &mut Fields, origin: Option<Value<'_>>) {
         for name in RESPONSE_FIELDS {
             headers.remove(name);
         }
         if self.allow(headers, origin)
             && let Some(exposed) = &self.exposed
         {
-            headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed.clone());
+            headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
         }
     }
 
     /// Fields of a preflight response. Without them, the browser does not send the request.
-    pub fn preflight(&self, request: &HeaderMap) -> HeaderMap {
-        let mut headers = HeaderMap::new();
+    pub fn preflight(&self, request: &Fields) -> Fields {
+        let mut headers = Fields::new();
         if self.allow(&mut headers, request.get(ORIGIN)) {
             let allowed = |value: &HeaderValue, requested| match request.get(requested) {
-                Some(requested) if self.echoes && value == "*" => requested.clone(),
+                Some(requested) if self.echoes && value == "*" => requested.owned(),
                 _ => value.clone(),
             };
             let methods = allowed(&self.methods, ACCESS_CONTROL_REQUEST_METHOD);
@@ -181,27 +182,27 @@ impl Cors {
                 headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, fields);
             }
             if let Some(exposed) = self.exposed.as_ref().filter(|_| self.echoes) {
-                headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed.clone());
+                headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
             }
-            headers.insert(ACCESS_CONTROL_MAX_AGE, self.max_age.into());
+            headers.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from(self.max_age));
         }
         headers
     }
 
     /// Returns whether `origin` is allowed. `Vary` keeps caches from serving the response to other origins.
-    fn allow(&self, headers: &mut HeaderMap, origin: Option<&HeaderValue>) -> bool {
+    fn allow(&self, headers: &mut Fields, origin: Option<Value<'_>>) -> bool {
         let allowed = match self.origins {
             // Also without `Origin`: caches store one response for all origins.
             Origins::Any => match origin.filter(|_| self.echoes) {
                 Some(origin) => {
                     vary_by_origin(headers);
-                    Some(origin.clone())
+                    Some(origin.owned())
                 }
                 None => Some(HeaderValue::from_static("*")),
             },
             Origins::These(_) => {
                 vary_by_origin(headers);
-                origin.filter(|origin| self.origins.allows(origin)).cloned()
+                origin.filter(|origin| self.origins.allows(*origin)).map(Value::owned)
             }
         };
         let Some(allowed) = allowed else { return false };
@@ -223,12 +224,12 @@ const RESPONSE_FIELDS: [HeaderName; 6] = [
     ACCESS_CONTROL_MAX_AGE,
 ];
 
-fn vary_by_origin(headers: &mut HeaderMap) {
-    let varies_by_origin = |value: &HeaderValue| {
+fn vary_by_origin(headers: &mut Fields) {
+    let varies_by_origin = |value: Value<'_>| {
         let mut names = value.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
         names.any(|name| name == b"*" || name.eq_ignore_ascii_case(b"origin"))
     };
-    if !headers.get_all(VARY).iter().any(varies_by_origin) {
+    if !headers.get_all(VARY).any(varies_by_origin) {
         headers.append(VARY, HeaderValue::from_static("Origin"));
     }
 }
@@ -328,11 +329,11 @@ mod tests {
             ..Cors::default()
         };
         let marked = |cors: &Cors, origin: &'static str| {
-            let mut headers = HeaderMap::new();
+            let mut headers = Fields::new();
             headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("https://backend.test"));
             headers.append(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
             headers.insert(VARY, HeaderValue::from_static("Accept"));
-            cors.mark(&mut headers, (!origin.is_empty()).then(|| HeaderValue::from_static(origin)).as_ref());
+            cors.mark(&mut headers, Value::new(origin.as_bytes()).filter(|it| !it.is_empty()));
             let mut lines: Vec<_> =
                 headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
             lines.sort();
@@ -359,17 +360,17 @@ mod tests {
         assert_eq!(preflight(&cors, "https://a.test").len(), 6);
         let echoing = Cors { methods: HeaderValue::from_static("*"), echoes: true, ..Cors::default() };
         let allowed = preflight(&echoing, "https://b.test");
-        assert_eq!(allowed[ACCESS_CONTROL_ALLOW_ORIGIN], "https://b.test");
-        assert_eq!(allowed[ACCESS_CONTROL_ALLOW_METHODS], "PUT");
+        assert_eq!(allowed.get(ACCESS_CONTROL_ALLOW_ORIGIN).unwrap(), "https://b.test");
+        assert_eq!(allowed.get(ACCESS_CONTROL_ALLOW_METHODS).unwrap(), "PUT");
     }
 
     #[test]
     fn vary_is_only_added_if_it_is_missing() {
         for (before, after) in [("accept, ORIGIN", 1), ("*", 1), ("X-Origin", 2)] {
-            let mut headers = HeaderMap::new();
+            let mut headers = Fields::new();
             headers.insert(VARY, HeaderValue::from_static(before));
             vary_by_origin(&mut headers);
-            assert_eq!(headers.get_all(VARY).iter().count(), after, "{before}");
+            assert_eq!(headers.get_all(VARY).count(), after, "{before}");
         }
     }
 

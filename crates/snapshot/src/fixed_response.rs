@@ -1,8 +1,9 @@
 //! The response of a route that needs no backend (`fixed-response-*`).
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response, StatusCode};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::{HeaderValue, StatusCode};
+use portcullis_base::message::Response;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct FixedResponse {
@@ -28,6 +29,9 @@ impl FixedResponse {
         let mut response = Response::new(self.body.clone());
         *response.status_mut() = self.status;
         response.headers_mut().extend(self.content_type.clone().map(|value| (CONTENT_TYPE, value)));
+        // For HEAD.
+        let length = (!self.body.is_empty()).then(|| HeaderValue::from(self.body.len()));
+        response.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length)));
         response
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use http::Request;
+use portcullis_base::message::Request;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_certs::keys::ClientKeys;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 use std::sync::Arc;
 
-use http::Request;
+use portcullis_base::message::Request;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostName, HostPattern, parent_of};
@@ -371,6 +371,8 @@ impl PartialEq for Canary {
 
 /// Stands in [`RouteAction::Refuse`] in place of an annotation if the whole object is refused.
 pub const REFUSED_OBJECT: &str = "object";
+/// Likewise, for a path that is invalid or has no backend.
+pub const REFUSED_PATH: &str = "path";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RouteAction {

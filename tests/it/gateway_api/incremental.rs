@@ -80,7 +80,7 @@ impl World {
         for host in ["a.example", "b.example"] {
             let found = [SiteKey::Http, SiteKey::Https].map(|site| {
                 let listener = snapshot.listener(site, Some(host))?;
-                let found = listener.find(Some(host), "/a", &http::Request::new(()));
+                let found = listener.find(Some(host), "/a", &http::Request::new(()).into());
                 Some((&listener.id, found.and_then(|it| it.route).map(describe)))
             });
             lines.push(format!("{host} {found:?}"));

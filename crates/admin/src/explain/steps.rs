@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, COOKIE};
+use portcullis_base::fields::Fields;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::Certificate;
 use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
@@ -71,6 +72,21 @@ impl<'a> Steps<'a> {
         let (verdict, checks) =
             (host.and_then(|host| survey.find(host)), Checks::new(&survey.configuration, survey.at));
         Self { list: Vec::new(), question, survey, verdict, listener, checks }
+    }
+
+    pub fn wrong_scheme(&mut self) -> Option<StatusCode> {
+        let (settings, host) = (&self.survey.configuration.snapshot.settings, &self.question.host);
+        let (cause, status) = if self.question.is_tls {
+            ("The handshake fails, because this port is for plain HTTP", None)
+        } else {
+            ("400 Bad Request. This port is for HTTPS", Some(StatusCode::BAD_REQUEST))
+        };
+        self.add(
+            Stage::Response,
+            State::Fails,
+            format!("{cause}. Use https://{host}:{}/.", settings.https_port),
+        );
+        status
     }
 
     pub fn rejected_handshake(&mut self, error: &HandshakeError) {
@@ -180,6 +196,9 @@ impl<'a> Steps<'a> {
     fn no_route(&mut self, state: State) {
         let Question { host, request, .. } = self.question;
         let text = match self.verdict {
+            Some(HostVerdict { host, .. }) if host.routes.is_empty() => {
+                format!("{} has no rules: add a path or a default backend.", host.pattern)
+            }
             Some(HostVerdict { host, .. }) => {
                 let rules = host.routes.iter().take(NAMED_PATHS);
                 let mut paths: Vec<_> =
@@ -193,7 +212,8 @@ impl<'a> Steps<'a> {
                 )
             }
             None => format!(
-                "No Ingress or route has the host {host} on this port. Check its spelling, and ingressClassName or parentRefs."
+                "No Ingress or route has the host {host} on this port. Check its spelling, and ingressClassName or parentRefs. \
+                 portcullis hosts lists the hosts that are served."
             ),
         };
         self.add(Stage::Route, state, text);
@@ -337,7 +357,7 @@ impl<'a> Steps<'a> {
                 self.add(Stage::Access, State::Works, text);
             }
         }
-        let headers = self.question.request.headers();
+        let headers = &Fields::from(self.question.request.headers());
         if let Some(auth) = policy.api_keys.as_deref().filter(|_| authenticates) {
             let text = format!(
                 "An API key is required in {}. The backend gets its name in {}.",
@@ -355,11 +375,9 @@ impl<'a> Steps<'a> {
         let lacks_token = token.map(|token| !dry_run::has_token(headers, &token.source));
         if policy.either_suffices && (lacks_token == Some(false) || policy.external_auth.is_some()) {
             None
-        } else if needs_password && !headers.contains_key(AUTHORIZATION) {
+        } else if needs_password && !headers.contains(AUTHORIZATION) {
             Some("Browsers ask for the password.")
-        } else if login.is_some()
-            && !headers.contains_key(COOKIE)
-            && !(needs_password && policy.either_suffices)
+        } else if login.is_some() && !headers.contains(COOKIE) && !(needs_password && policy.either_suffices)
         {
             Some("Browsers are redirected to the login.")
         } else {

@@ -17,7 +17,7 @@ fn routed(world: &World, path: &str) -> [String; 3] {
     let listener = world.compiled.snapshot.listener(SiteKey::Http, Some(HOST)).unwrap();
     ["application/grpc+proto", "application/grpc-web", "text/html"].map(|content_type| {
         let request = http::Request::builder().header("content-type", content_type).body(()).unwrap();
-        let route = listener.find(Some(HOST), path, &request).unwrap().route.unwrap();
+        let route = listener.find(Some(HOST), path, &request.into()).unwrap().route.unwrap();
         route.ingress.namespace.to_string()
     })
 }

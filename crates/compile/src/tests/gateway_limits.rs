@@ -1,5 +1,6 @@
 //! Routes beyond a limit close what they cover, and nothing of other namespaces.
 
+use portcullis_base::message::Request;
 use portcullis_snapshot::gateways::SiteKey;
 use portcullis_snapshot::hosts::RouteAction;
 use portcullis_store::Event;
@@ -45,7 +46,7 @@ fn parents(count: usize) -> Value {
 
 fn status(world: &World, host: &str, path: &str) -> u16 {
     let listener = world.compiled.snapshot.listener(SiteKey::Http, Some(host)).unwrap();
-    let route = listener.find(Some(host), path, &http::Request::new(())).and_then(|it| it.route);
+    let route = listener.find(Some(host), path, &Request::new(())).and_then(|it| it.route);
     match route.map(|route| &route.action) {
         Some(RouteAction::Redirect(_)) => 302,
         Some(RouteAction::Refuse(_)) => 503,

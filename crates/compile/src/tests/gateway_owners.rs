@@ -1,5 +1,6 @@
 //! Objects of the Gateway API of several namespaces on one host. Objects of `a` are older than those of `b`.
 
+use portcullis_base::message::Request;
 use portcullis_snapshot::gateways::SiteKey;
 use serde_json::{Value, json};
 
@@ -75,7 +76,7 @@ pub fn world(documents: impl IntoIterator<Item = Value>) -> World {
 /// The namespace of the backend for a request on the HTTP port, or the status.
 pub fn answer(world: &World, host: &str, path: &str) -> String {
     let route = match world.compiled.snapshot.listener(SiteKey::Http, Some(host)) {
-        Some(listener) => listener.find(Some(host), path, &http::Request::new(())).and_then(|it| it.route),
+        Some(listener) => listener.find(Some(host), path, &Request::new(())).and_then(|it| it.route),
         None => world.route(host, path),
     };
     match route.map(|route| &route.action) {

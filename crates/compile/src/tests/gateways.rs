@@ -1,5 +1,6 @@
 //! Matches and conditions of the Gateway API that its conformance suite does not cover.
 
+use portcullis_base::message::Request;
 use portcullis_settings::Settings;
 use portcullis_snapshot::gateways::SiteKey;
 use portcullis_snapshot::hosts::RouteAction;
@@ -55,7 +56,7 @@ pub(super) fn route(kind: Kind, matches: &[&Value]) -> Object {
 
 pub(super) fn status(world: &World, path: &str) -> u16 {
     let listener = world.compiled.snapshot.listener(SiteKey::Http, None);
-    let route = listener.and_then(|it| it.find(None, path, &http::Request::new(()))?.route);
+    let route = listener.and_then(|it| it.find(None, path, &Request::new(()))?.route);
     match route.map(|route| &route.action) {
         Some(RouteAction::Forward(_)) => 200,
         Some(RouteAction::Fail) => 500,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use portcullis_base::message::Request;
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_settings::Settings;
 use portcullis_snapshot::gateways::SiteKey;
@@ -209,7 +210,7 @@ fn with_route(listeners: usize, parents: usize, matches: usize, backends: usize)
 fn a_route_with_too_many_copies_is_closed() {
     let outcome = |world: World| {
         let listener = world.compiled.snapshot.listener(SiteKey::Http, Some("h0.test")).unwrap();
-        let route = listener.find(Some("h0.test"), "/0", &http::Request::new(())).and_then(|it| it.route);
+        let route = listener.find(Some("h0.test"), "/0", &Request::new(())).and_then(|it| it.route);
         let is_closed = route.map(|route| matches!(route.action, RouteAction::Refuse(_)));
         (is_closed, !reporting(&world, "OverBudget").is_empty())
     };
@@ -231,7 +232,7 @@ fn the_copies_of_the_routes_of_a_namespace_on_many_listeners_are_added_up() {
     };
     let outcome = |world: &World| {
         let listener = world.compiled.snapshot.listener(SiteKey::Http, Some("h63.test")).unwrap();
-        let route = listener.find(Some("h63.test"), "/c7", &http::Request::new(())).and_then(|it| it.route);
+        let route = listener.find(Some("h63.test"), "/c7", &Request::new(())).and_then(|it| it.route);
         (matches!(route.unwrap().action, RouteAction::Refuse(_)), reporting(world, "OverBudget").len())
     };
     let mut world = with_route(64, 1, 1, 1);

@@ -18,7 +18,9 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use http::{HeaderMap, Method, Request, StatusCode, Version};
+use http::{Method, StatusCode, Version};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Request;
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::drain::DrainWatch;
 use portcullis_snapshot::clusters::ClusterKey;
@@ -94,7 +96,7 @@ impl Connect {
     /// If the stream was reset, its next use fails.
     fn accept(&mut self) {
         if !std::mem::replace(&mut self.is_accepted, true)
-            && self.stream.send.send_head(StatusCode::OK, &HeaderMap::new(), false).is_ok()
+            && self.stream.send.send_head(StatusCode::OK, &Fields::new(), false).is_ok()
         {
             self.record.status = StatusCode::OK;
         }

@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt;
-use http::{Request, Response, Version};
+use http::Version;
+use portcullis_base::message::{Request, Response};
 use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_net::drain::DrainWatch;
 use portcullis_net::send_queue::{SendQueue, UNTRACKED};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, Version};
+use portcullis_base::fields::Fields;
 
 use crate::exchange::body_error::RequestBodyError;
 use crate::{http2, http3};
@@ -51,7 +52,7 @@ pub trait RequestStream {
 pub trait ResponseStream {
     const VERSION: Version;
 
-    fn send_head(&mut self, status: StatusCode, headers: &HeaderMap, last: bool) -> Result<(), Reset>;
+    fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset>;
 
     /// Sends the start of `data`, removes it from `data` and returns its length.
     fn poll_send(&mut self, cx: &mut Context<'_>, data: &mut Bytes, last: bool)
@@ -116,7 +117,7 @@ impl ResponseStream for http2::ResponseStream {
     const VERSION: Version = Version::HTTP_2;
 
     #[inline]
-    fn send_head(&mut self, status: StatusCode, headers: &HeaderMap, last: bool) -> Result<(), Reset> {
+    fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset> {
         self.send_head(status, headers, last).map_err(|_| Reset)
     }
 
@@ -200,7 +201,7 @@ impl RequestStream for http3::RequestStream {
 impl ResponseStream for http3::ResponseStream {
     const VERSION: Version = Version::HTTP_3;
 
-    fn send_head(&mut self, status: StatusCode, headers: &HeaderMap, last: bool) -> Result<(), Reset> {
+    fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset> {
         self.send_head(status, headers, last).map_err(|_| Reset)
     }
 

@@ -6,8 +6,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::{Request, Response, Version};
+use http::Version;
 use http_body::Body;
+use portcullis_base::message::{Request, Response};
 use portcullis_net::relay::RelayStream;
 use portcullis_settings::Settings;
 

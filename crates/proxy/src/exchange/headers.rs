@@ -9,15 +9,18 @@ mod via;
 pub mod websocket;
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 
 use http::header::{CONNECTION, COOKIE, HOST, TE, TRANSFER_ENCODING, UPGRADE};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_base::fields::{AsValue, Fields, Value};
 
 pub use via::ViaEntry;
 
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+pub const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+pub const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY: HeaderName = HeaderName::from_static("proxy");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+pub const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
 const X_ORIGINAL_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-original-forwarded-for");
 const X_ORIGINAL_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-original-forwarded-host");
@@ -74,38 +77,44 @@ const MANAGED: [(HeaderName, Handling); 18] = [
 
 /// Removes hop-by-hop fields (RFC 9110, section 7.6.1) and fields that only the gateway may set. Returns the protocol
 /// if the client requests an upgrade.
-pub fn strip_request(headers: &mut HeaderMap, underscores: bool) -> Option<HeaderValue> {
-    // Most requests have few of these fields, and one pass over the names is faster than a lookup for each field.
-    let (mut has_hop_by_hop, mut has_aliases, mut has_claims) = (false, false, false);
-    for name in headers.keys() {
-        // gRPC clients send `TE: trailers`, which is forwarded.
-        has_hop_by_hop |=
-            stays_here(name.as_str()) && !(name == TE && headers.get_all(TE).iter().eq(["trailers"]));
-        has_aliases |= is_odd(name);
-        has_claims |= is_claim(name);
-    }
+pub fn strip_request(headers: &mut Fields, underscores: bool) -> Option<HeaderValue> {
+    // gRPC clients send `TE: trailers`, which is forwarded.
+    let is_kept = |headers: &Fields| headers.get_all(TE).eq(["trailers"]);
+    let has_hop_by_hop = has_hop_by_hop(headers) || (headers.contains(TE) && !is_kept(headers));
     let upgrade = if has_hop_by_hop { strip_hop_by_hop(headers) } else { None };
-    if has_aliases {
+    if headers.may_have_odd_names() {
         strip_aliases(headers, underscores);
     }
-    if has_claims {
+    if headers.names().any(is_claim) {
         strip_claims(headers);
     }
     upgrade
 }
 
-/// Whether [`strip_request`] removes or renames a field that is not hop-by-hop, or may do so.
-pub fn has_reserved_names(headers: &HeaderMap) -> bool {
-    headers.keys().any(|name| is_claim(name) || is_odd(name))
+/// Like [`stays_here`] for each name, except `TE`.
+#[inline]
+fn has_hop_by_hop(headers: &Fields) -> bool {
+    headers.contains(CONNECTION)
+        || headers.contains(&KEEP_ALIVE)
+        || headers.contains(&PROXY_CONNECTION)
+        || headers.contains(TRANSFER_ENCODING)
+        || headers.contains(UPGRADE)
+        || headers.contains(&PROXY)
+        || headers.contains(&HTTP2_SETTINGS)
 }
 
-fn strip_hop_by_hop(headers: &mut HeaderMap) -> Option<HeaderValue> {
+/// Whether [`strip_request`] removes or renames a field that is not hop-by-hop, or may do so.
+pub fn has_reserved_names(headers: &Fields) -> bool {
+    headers.names().any(|name| is_claim(name) || is_odd(name))
+}
+
+fn strip_hop_by_hop(headers: &mut Fields) -> Option<HeaderValue> {
     let upgrade = wanted_upgrade(headers);
     let trailers = takes_trailers(headers);
     strip_connection(headers);
-    for name in [TE, PROXY, HTTP2_SETTINGS] {
-        headers.remove(name);
-    }
+    headers.remove(TE);
+    headers.remove(&PROXY);
+    headers.remove(&HTTP2_SETTINGS);
     if trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
@@ -138,9 +147,13 @@ pub fn is_managed(name: &str) -> bool {
     MANAGED.iter().any(|(managed, _)| managed == name)
 }
 
-/// Normalizes a name for backends that treat `_` and `.` like `-`.
+/// Normalizes a name for backends that treat all punctuation alike.
 pub fn dashed(name: &str) -> Cow<'_, str> {
-    if has_odd_letter(name) { name.replace(['_', '.'], "-").into() } else { name.into() }
+    if has_odd_letter(name) {
+        name.replace(|char: char| !char.is_ascii_alphanumeric(), "-").into()
+    } else {
+        name.into()
+    }
 }
 
 /// Whether a backend could take two lower-case names for the same: CGI variables have `_` for all punctuation.
@@ -155,10 +168,10 @@ fn is_odd(name: &HeaderName) -> bool {
 }
 
 fn has_odd_letter(name: &str) -> bool {
-    memchr::memchr2(b'_', b'.', name.as_bytes()).is_some()
+    name.bytes().any(|byte| !byte.is_ascii_alphanumeric() && byte != b'-')
 }
 
-fn strip_claims(headers: &mut HeaderMap) {
+fn strip_claims(headers: &mut Fields) {
     for (name, handling) in &MANAGED {
         if *handling == Handling::Decided {
             continue;
@@ -172,43 +185,29 @@ fn strip_claims(headers: &mut HeaderMap) {
     }
 }
 
-/// The first `Host`. Clients send it before other fields, so a search is faster than a hash.
-#[inline]
-pub fn host(headers: &HeaderMap) -> Option<&HeaderValue> {
-    headers.iter().find_map(|(name, value)| (name == HOST).then_some(value))
-}
-
-/// Whether any field has more than one line.
-#[inline]
-pub fn has_repeated_names(headers: &HeaderMap) -> bool {
-    headers.len() > headers.keys_len()
-}
-
 /// Joins the lines of a field (RFC 9110, section 5.3). Returns `None` if it is missing or empty.
-pub fn joined(headers: &HeaderMap, name: &HeaderName, separator: &[u8]) -> Option<HeaderValue> {
-    let lines: Vec<&[u8]> = headers.get_all(name).iter().map(HeaderValue::as_bytes).collect();
+pub fn joined(headers: &Fields, name: &HeaderName, separator: &[u8]) -> Option<HeaderValue> {
+    let lines: Vec<&[u8]> = headers.get_all(name).map(Value::as_bytes).collect();
     // Valid values joined by a separator are valid.
     HeaderValue::from_bytes(&lines.join(separator)).ok().filter(|value| !value.is_empty())
 }
 
 /// Joins `Cookie` fields, which HTTP/2 clients may split (RFC 9113, section 8.2.3).
-pub fn join_cookies(headers: &mut HeaderMap) {
-    if has_repeated_names(headers)
-        && headers.get_all(COOKIE).iter().nth(1).is_some()
-        && let Some(cookie) = joined(headers, &COOKIE, b"; ")
-    {
-        headers.insert(COOKIE, cookie);
+pub fn join_cookies(headers: &mut Fields) {
+    if headers.get_all(COOKIE).nth(1).is_some() {
+        headers.join(&COOKIE, HeaderValue::from_static("; ").as_value());
     }
 }
 
 /// Removes hop-by-hop fields. `Upgrade` is kept in 101 and 426 responses, where it is meant for the client (RFC 9110,
 /// sections 15.2.2 and 15.5.22).
-pub fn strip_response(headers: &mut HeaderMap, status: StatusCode) {
-    if !headers.keys().any(|name| stays_here(name.as_str())) {
+pub fn strip_response(headers: &mut Fields, status: StatusCode) {
+    headers.remove(TE);
+    if !has_hop_by_hop(headers) {
         return;
     }
     let names_protocols = matches!(status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED);
-    let protocol = headers.remove(UPGRADE).filter(|_| names_protocols);
+    let protocol = headers.take(UPGRADE).filter(|_| names_protocols);
     strip_connection(headers);
     if let Some(protocol) = protocol {
         headers.insert(UPGRADE, protocol);
@@ -216,40 +215,46 @@ pub fn strip_response(headers: &mut HeaderMap, status: StatusCode) {
 }
 
 /// Removes the fields that `Connection` names (RFC 9110, section 7.6.1), except those that are always hop-by-hop.
-pub fn strip_named_by_connection(headers: &mut HeaderMap) {
-    let is_usual =
-        |name: &[u8]| [&b"keep-alive"[..], b"close"].iter().any(|usual| name.eq_ignore_ascii_case(usual));
-    let names =
-        headers.get_all(CONNECTION).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-    let named: Vec<HeaderName> = names
-        .filter(|name| !is_usual(name))
-        .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
-        .filter(|name| *name != HOST && !stays_here(name.as_str()))
-        .collect();
-    for name in named {
-        headers.remove(name);
+#[inline]
+pub fn strip_named_by_connection(headers: &mut Fields) {
+    let is_usual = |value: Value<'_>| value == "keep-alive" || value == "close";
+    if !headers.get_all(CONNECTION).all(is_usual) {
+        strip_listed(headers);
     }
 }
 
-fn strip_connection(headers: &mut HeaderMap) {
-    strip_named_by_connection(headers);
-    for name in [CONNECTION, KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING, UPGRADE] {
-        headers.remove(name);
+fn strip_listed(headers: &mut Fields) {
+    let names = headers.get_all(CONNECTION).flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    let named: HashSet<HeaderName> = names
+        .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
+        .filter(|name| *name != HOST && name != "close" && !stays_here(name.as_str()))
+        .collect();
+    if !named.is_empty() {
+        headers.remove_if(|name| named.contains(name));
     }
+}
+
+fn strip_connection(headers: &mut Fields) {
+    strip_named_by_connection(headers);
+    headers.remove(CONNECTION);
+    headers.remove(&KEEP_ALIVE);
+    headers.remove(&PROXY_CONNECTION);
+    headers.remove(TRANSFER_ENCODING);
+    headers.remove(UPGRADE);
 }
 
 /// Returns the protocol of an upgrade request. Upgrades that carry HTTP are ignored.
-fn wanted_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
-    let listed = headers.get_all(CONNECTION).iter().any(|value| has_token(value, "upgrade"));
+fn wanted_upgrade(headers: &Fields) -> Option<HeaderValue> {
+    let listed = headers.get_all(CONNECTION).any(|value| has_token(value, "upgrade"));
     listed.then(|| upgrade::offer(headers))?
 }
 
 /// Whether the client sent `TE: trailers`.
-pub fn takes_trailers(headers: &HeaderMap) -> bool {
-    headers.get_all(TE).iter().any(|te| has_token(te, "trailers"))
+pub fn takes_trailers(headers: &Fields) -> bool {
+    headers.get_all(TE).any(|te| has_token(te, "trailers"))
 }
 
-fn has_token(value: &HeaderValue, token: &str) -> bool {
+fn has_token(value: Value<'_>, token: &str) -> bool {
     value
         .as_bytes()
         .split(|b| *b == b',')
@@ -258,20 +263,17 @@ fn has_token(value: &HeaderValue, token: &str) -> bool {
 
 /// Removes fields that backends could take for a field of the gateway: in CGI variables, `x_real_ip` equals
 /// `x-real-ip`.
-fn strip_aliases(headers: &mut HeaderMap, underscores: bool) {
+fn strip_aliases(headers: &mut Fields, underscores: bool) {
     let is_alias = |name: &HeaderName| {
         is_managed(&dashed(name.as_str())) || (!underscores && name.as_str().contains('_'))
     };
-    let aliases: Vec<_> = headers.keys().filter(|name| is_odd(name) && is_alias(name)).cloned().collect();
-    for name in aliases {
-        headers.remove(name);
-    }
+    headers.remove_if(|name| is_odd(name) && is_alias(name));
 }
 
 /// Whether a request has more than `limit` fields. All `Cookie` fields count as one, because browsers split them in
 /// HTTP/2 (RFC 9113, section 8.2.3).
-pub fn exceeds(headers: &HeaderMap, limit: usize) -> bool {
-    headers.len() > limit && headers.len() + 1 > limit + headers.get_all(COOKIE).iter().count().max(1)
+pub fn exceeds(headers: &Fields, limit: usize) -> bool {
+    headers.len() > limit && headers.len() + 1 > limit + headers.get_all(COOKIE).count().max(1)
 }
 
 #[cfg(test)]

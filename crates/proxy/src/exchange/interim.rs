@@ -6,7 +6,9 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use http::{HeaderMap, Response, StatusCode};
+use http::StatusCode;
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Response;
 
 use super::headers::strip_response;
 
@@ -16,7 +18,7 @@ pub struct Interim(RefCell<VecDeque<Response<()>>>);
 
 impl Interim {
     /// Removes hop-by-hop fields.
-    pub fn add(&self, status: StatusCode, mut headers: HeaderMap) {
+    pub fn add(&self, status: StatusCode, mut headers: Fields) {
         strip_response(&mut headers, status);
         let mut response = Response::new(());
         *response.status_mut() = status;

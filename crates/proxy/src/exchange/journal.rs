@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Request, StatusCode};
+use http::{Method, StatusCode};
+use portcullis_base::message::Request;
 use portcullis_base::names::HostName;
 use portcullis_base::work;
 use portcullis_net::deadlines::Deadlines;

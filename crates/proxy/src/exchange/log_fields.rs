@@ -3,8 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 
+use http::HeaderName;
 use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION, USER_AGENT};
-use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use portcullis_base::fields::{Fields, Value};
+use portcullis_base::message::Request;
 use portcullis_base::names::HostName;
 use portcullis_settings::log_line::{LogLineFormat, Variable};
 use portcullis_settings::snippets::facts::Upstream;
@@ -20,12 +22,6 @@ use super::own_cookies;
 /// The most bytes of text that are kept for the next request.
 const REUSED_TEXT: usize = 2048;
 
-/// The first line of a request field.
-#[inline]
-fn field<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a [u8]> {
-    headers.get(name).map(HeaderValue::as_bytes)
-}
-
 /// Values one after the other.
 #[derive(Default)]
 pub(super) struct Texts(Vec<u8>);
@@ -39,6 +35,20 @@ impl Texts {
         let start = self.0.len();
         self.0.extend_from_slice(value);
         start..self.0.len()
+    }
+
+    /// Joins all lines of a field (RFC 9110, section 5.3), without the cookies of the login.
+    fn add_lines(&mut self, headers: &Fields, name: &HeaderName) -> Option<Text> {
+        let start = self.0.len();
+        for line in headers.get_all(name).map(Value::as_bytes) {
+            let (separator, line) =
+                if name == COOKIE { (b"; ", own_cookies::without(line)) } else { (b", ", line.into()) };
+            if self.0.len() > start && !line.is_empty() {
+                self.0.extend_from_slice(separator);
+            }
+            self.0.extend_from_slice(&line);
+        }
+        headers.contains(name).then_some(start..self.0.len())
     }
 
     #[inline]
@@ -143,7 +153,7 @@ impl LogFields {
         (self.client, self.tls, self.protocol) = (client, tls, LoggedProtocol::Http(request.version()));
         let target = request.uri().path_and_query().map_or("", |target| target.as_str());
         self.target = self.texts.add(target.as_bytes());
-        self.user_agent = self.texts.add(field(request.headers(), &USER_AGENT).unwrap_or_default());
+        self.user_agent = self.texts.add(request.headers().get(USER_AGENT).map_or(&[], Value::as_bytes));
         // The query has an authorization code.
         if target.strip_prefix(CALLBACK_PATH).is_some_and(|rest| rest.starts_with('?')) {
             self.withhold_query();
@@ -153,23 +163,17 @@ impl LogFields {
         }
     }
 
-    fn start_custom(&mut self, named: &NamedFields, headers: &HeaderMap) {
+    fn start_custom(&mut self, named: &NamedFields, headers: &Fields) {
         let Self { texts, custom, .. } = self;
         custom.fields.extend(named.names.iter().map(|name| {
-            let value = match field(headers, name) {
-                None => LoggedValue::Absent,
-                Some(cookies) if name == COOKIE => {
-                    LoggedValue::Present(texts.add(&own_cookies::without(cookies)))
-                }
-                Some(value) => LoggedValue::Present(texts.add(value)),
-            };
+            let value = texts.add_lines(headers, name).map_or(LoggedValue::Absent, LoggedValue::Present);
             (name.clone(), value)
         }));
         if named.has_user {
             custom.user = user(headers).unwrap_or_default();
         }
         if named.has_forwarded_for {
-            custom.forwarded_for = field(headers, &X_FORWARDED_FOR).map(|value| texts.add(value));
+            custom.forwarded_for = texts.add_lines(headers, &X_FORWARDED_FOR);
         }
         self.is_custom = true;
     }

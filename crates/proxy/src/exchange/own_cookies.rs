@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::iter;
 use std::sync::LazyLock;
 
+use http::HeaderValue;
 use http::header::SET_COOKIE;
-use http::{HeaderMap, HeaderValue};
 use memchr::memchr_iter;
 use memchr::memmem::Finder;
+use portcullis_base::fields::{Fields, Value};
 
 /// Browsers accept such a cookie only over HTTPS and from the host itself, not from another one of its domain.
 pub const PREFIX: &str = "__Host-portcullis-";
@@ -15,12 +16,12 @@ pub const PREFIX: &str = "__Host-portcullis-";
 static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PREFIX));
 
 /// Whether a `Cookie` field may have one.
-pub fn are_in(field: &HeaderValue) -> bool {
+pub fn are_in(field: Value<'_>) -> bool {
     FINDER.find(field.as_bytes()).is_some()
 }
 
 /// The cookies of the login in a `Cookie` field: the name after [`PREFIX`], and the value.
-pub fn of(field: &HeaderValue) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub fn of(field: Value<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
     pairs(field.as_bytes()).filter_map(|pair| {
         let pair = pair.strip_prefix(PREFIX.as_bytes())?;
         let (name, value) = pair.split_at_checked(memchr::memchr(b'=', pair)?)?;
@@ -29,7 +30,7 @@ pub fn of(field: &HeaderValue) -> impl Iterator<Item = (&[u8], &[u8])> {
 }
 
 /// The field with only the other cookies, if it has any.
-pub fn others(field: &HeaderValue) -> Option<HeaderValue> {
+pub fn others(field: Value<'_>) -> Option<HeaderValue> {
     HeaderValue::try_from(join_others(field.as_bytes())).ok().filter(|kept| !kept.is_empty())
 }
 
@@ -52,11 +53,11 @@ fn join_others(field: &[u8]) -> Vec<u8> {
 }
 
 /// Removes the lines of `Set-Cookie` with which another server would replace the session of a user.
-pub fn remove_planted(response: &mut HeaderMap) {
-    if response.get_all(SET_COOKIE).iter().any(are_in) {
-        let kept: Vec<_> = response.get_all(SET_COOKIE).iter().filter(|it| !are_in(it)).cloned().collect();
+pub fn remove_planted(response: &mut Fields) {
+    if response.get_all(SET_COOKIE).any(are_in) {
+        let kept: Vec<_> = response.get_all(SET_COOKIE).filter(|it| !are_in(*it)).map(Value::owned).collect();
         response.remove(SET_COOKIE);
-        kept.into_iter().for_each(|line| _ = response.append(SET_COOKIE, line));
+        kept.into_iter().for_each(|line| response.append(SET_COOKIE, line));
     }
 }
 
@@ -85,6 +86,7 @@ impl SetCookies {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::fields::AsValue;
     use proptest::prelude::*;
 
     use super::*;
@@ -101,9 +103,9 @@ mod tests {
             let (own, other): (Vec<_>, Vec<_>) = cookies.iter().partition(|(is_own, ..)| *is_own);
             let own: Vec<_> = own.iter().map(|(_, name, value, _)| (name.as_bytes(), value.as_bytes())).collect();
             let other: Vec<_> = other.iter().map(|(_, name, value, _)| format!("{name}={value}")).collect();
-            prop_assert_eq!(are_in(&field), !own.is_empty());
-            prop_assert_eq!(of(&field).collect::<Vec<_>>(), own);
-            let kept = others(&field).map(|it| it.to_str().unwrap().to_owned());
+            prop_assert_eq!(are_in(field.as_value()), !own.is_empty());
+            prop_assert_eq!(of(field.as_value()).collect::<Vec<_>>(), own);
+            let kept = others(field.as_value()).map(|it| it.to_str().unwrap().to_owned());
             prop_assert_eq!(kept, (!other.is_empty()).then(|| other.join("; ")));
         }
     }

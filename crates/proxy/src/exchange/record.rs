@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri, Version};
+use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
+use portcullis_base::fields::Value;
+use portcullis_base::message::Request;
 use portcullis_settings::snippets::facts::Upstream;
 use portcullis_snapshot::endpoint_load::OpenRequest;
 use portcullis_snapshot::hosts::Route;
@@ -160,7 +162,7 @@ impl Record {
         }
     }
 
-    pub fn set_request_id(&mut self, id: &HeaderValue) {
+    pub fn set_request_id(&mut self, id: Value<'_>) {
         if let Some(log) = &mut self.log {
             log.request_id = Some(log.texts.add(id.as_bytes()));
         }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::clock;
+use portcullis_base::fields::Fields;
 use portcullis_settings::Settings;
 use portcullis_telemetry::traces::context::TraceContext;
 use portcullis_telemetry::traces::export::SpanQueue;
@@ -32,7 +33,7 @@ pub struct Recording {
 impl Trace {
     /// Makes this span the parent of the backend's.
     #[cold]
-    pub fn propagate(&self, headers: &mut HeaderMap) {
+    pub fn propagate(&self, headers: &mut Fields) {
         if !self.has_parent {
             headers.remove(TRACESTATE);
         }

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
+use portcullis_base::fields::Fields;
 
 use super::frame::{ErrorCode, Reset};
 use super::state::Http2State;
@@ -82,7 +83,7 @@ impl ResponseStream {
     }
 
     /// Sends a response head or an interim response. `last` ends the response.
-    pub fn send_head(&mut self, status: StatusCode, headers: &HeaderMap, last: bool) -> Result<(), Reset> {
+    pub fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset> {
         self.state.borrow_mut().send_head(self.key, status, headers, last)
     }
 

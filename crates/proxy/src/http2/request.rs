@@ -3,13 +3,15 @@
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use portcullis_base::fields::Fields;
 use portcullis_net::turns::Priority;
 
 use super::hpack::Field;
 use super::priority;
 
-/// Initial capacity for header fields: enough for a typical request and the fields that a proxy adds.
-const FIELDS: usize = 24;
+/// Initial capacity: enough for the request of a browser.
+const LINES: usize = 28;
+const VALUE_BYTES: usize = 840;
 
 #[derive(Debug)]
 pub struct RequestHead {
@@ -17,7 +19,7 @@ pub struct RequestHead {
     /// Original path. Empty for CONNECT without `:protocol`.
     pub path: Bytes,
     /// Contains `:authority` as Host, and `:protocol` as Upgrade, which clients cannot send themselves.
-    pub headers: HeaderMap,
+    pub headers: Fields,
     /// Host field in addition to `:authority`. It must contain the same host.
     pub second_host: Option<HeaderValue>,
     /// From Content-Length.
@@ -51,7 +53,7 @@ pub struct FieldCollector {
     protocol: bool,
     /// A regular field was received, so no pseudo-header field may follow.
     regular: bool,
-    headers: HeaderMap,
+    headers: Fields,
     second_host: Option<HeaderValue>,
     length: Option<u64>,
     priority: Option<Priority>,
@@ -78,7 +80,11 @@ impl FieldCollector {
             authority: false,
             protocol: false,
             regular: false,
-            headers: HeaderMap::with_capacity(if kind == Kind::Request { FIELDS } else { 0 }),
+            headers: if kind == Kind::Request {
+                Fields::with_capacity(LINES, VALUE_BYTES)
+            } else {
+                Fields::new()
+            },
             second_host: None,
             length: None,
             priority: None,
@@ -92,7 +98,7 @@ impl FieldCollector {
     }
 
     #[inline]
-    pub fn add(&mut self, field: Field, size: usize) {
+    pub fn add(&mut self, field: &Field, size: usize) {
         match self.room.checked_sub(size) {
             Some(room) => self.room = room,
             None => self.fault = Some(HeadFault::TooLarge),
@@ -103,7 +109,7 @@ impl FieldCollector {
     }
 
     /// Returns `None` if the field makes the message malformed.
-    fn take(&mut self, field: Field) -> Option<()> {
+    fn take(&mut self, field: &Field) -> Option<()> {
         if let Field::Header(name, value) = field {
             return self.header(name, value);
         }
@@ -111,8 +117,8 @@ impl FieldCollector {
             return None;
         }
         let repeated = match field {
-            Field::Method(method) => self.method.replace(method).is_some(),
-            Field::Path(path) => self.path.replace(path).is_some(),
+            Field::Method(method) => self.method.replace(method.clone()).is_some(),
+            Field::Path(path) => self.path.replace(path.clone()).is_some(),
             Field::Scheme => std::mem::replace(&mut self.scheme, true),
             Field::Authority(authority) => {
                 self.headers.insert(HOST, authority);
@@ -127,7 +133,7 @@ impl FieldCollector {
         (!repeated).then_some(())
     }
 
-    fn header(&mut self, name: HeaderName, value: HeaderValue) -> Option<()> {
+    fn header(&mut self, name: &HeaderName, value: &HeaderValue) -> Option<()> {
         self.regular = true;
         if name == CONTENT_LENGTH && self.kind == Kind::Request {
             if self.length.is_some() {
@@ -136,17 +142,17 @@ impl FieldCollector {
             self.length = Some(parse_length(value.as_bytes())?);
         }
         if name == HOST && self.authority {
-            return self.second_host.replace(value).is_none().then_some(());
+            return self.second_host.replace(value.clone()).is_none().then_some(());
         }
         if name.as_str() == "priority" {
             self.priority = Some(priority::parse(value.as_bytes(), self.priority.unwrap_or(priority::EMPTY)));
         }
-        // The size limit also limits the number of fields, so this does not fail.
-        self.headers.try_append(name, value).ok().map(drop)
+        self.headers.append(name, value);
+        Some(())
     }
 
     pub fn trailers(self) -> Result<HeaderMap, HeadFault> {
-        self.fault.map_or(Ok(self.headers), Err)
+        self.fault.map_or_else(|| self.headers.to_map().ok_or(HeadFault::TooLarge), Err)
     }
 
     #[inline]

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
+use portcullis_base::fields::Fields;
 use portcullis_net::buffers;
 use portcullis_net::connections::HoldsMemory;
 use portcullis_net::deadlines::Deadlines;
@@ -226,7 +227,7 @@ impl Http2State {
         &mut self,
         key: usize,
         status: StatusCode,
-        headers: &HeaderMap,
+        headers: &Fields,
         last: bool,
     ) -> Result<(), Reset> {
         let stream = self.writable(key)?;

@@ -3,7 +3,8 @@
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode};
+use portcullis_base::fields::Fields;
 use portcullis_net::deadlines::Deadlines;
 use proptest::prelude::*;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
@@ -13,6 +14,7 @@ use super::frame::{
 };
 use super::frame::{PING, PRIORITY, RST_STREAM, SETTINGS, WINDOW_UPDATE};
 use super::*;
+use crate::testing::fields::name;
 use crate::testing::frames::{block, frame, get};
 
 mod budget;
@@ -150,12 +152,12 @@ fn serves_a_request() {
     assert!(request.body.is_none());
     let head = request.head.unwrap();
     assert_eq!((head.method, &head.path[..], head.length), (Method::GET, &b"/a?b=\"c\"#d"[..], None));
-    let names: Vec<_> = head.headers.keys().map(|name| name.as_str()).collect();
+    let names: Vec<_> = head.headers.names().map(|name| name.as_str()).collect();
     assert_eq!(
-        (names, &head.headers["host"]),
-        (vec!["host", "accept", "te"], &HeaderValue::from_static("a.example"))
+        (names, head.headers.get(name("host")).unwrap().to_str().unwrap()),
+        (vec!["host", "accept", "te"], "a.example")
     );
-    let headers = HeaderMap::from_iter([("server".parse().unwrap(), HeaderValue::from_static("x"))]);
+    let headers = Fields::from_iter([(name("server"), HeaderValue::from_static("x"))]);
     request.response.send_head(StatusCode::OK, &headers, false).unwrap();
     let mut body = Bytes::from_static(b"hello");
     assert!(request.response.poll_send(&mut context(), &mut body, true).is_ready());
@@ -214,7 +216,7 @@ fn reports_malformed_and_large_heads() {
         let stream = 2 * number as u32 + 1;
         let mut request = server.request(stream, &fields, END_STREAM);
         assert_eq!(request.head.unwrap_err(), fault, "{name}: {value}");
-        request.response.send_head(StatusCode::BAD_REQUEST, &HeaderMap::new(), true).unwrap();
+        request.response.send_head(StatusCode::BAD_REQUEST, &Fields::new(), true).unwrap();
         request.response.reject();
         assert_eq!(server.frames()[1..], [reset(stream, ErrorCode::PROTOCOL_ERROR)]);
     }
@@ -236,7 +238,7 @@ fn rejects_bodies_with_a_wrong_length() {
 fn discards_unread_bodies() {
     let mut server = Server::new(&[]);
     let mut request = server.request(1, &post(), 0);
-    request.response.send_head(StatusCode::PAYLOAD_TOO_LARGE, &HeaderMap::new(), true).unwrap();
+    request.response.send_head(StatusCode::PAYLOAD_TOO_LARGE, &Fields::new(), true).unwrap();
     drop(request.body.take());
     let mut sent = 0;
     let mut window = 100_000;
@@ -311,7 +313,7 @@ fn splits_long_header_blocks() {
     let mut server = Server::new(&[]);
     let mut request = server.request(1, &get("a.example", "/"), END_STREAM);
     let value = HeaderValue::from_str(&"x".repeat(40_000)).unwrap();
-    let headers = HeaderMap::from_iter([("x".parse().unwrap(), value)]);
+    let headers = Fields::from_iter([(name("x"), value)]);
     request.response.send_head(StatusCode::OK, &headers, true).unwrap();
     let frames: Vec<_> =
         server.frames().iter().map(|frame| (frame.kind, frame.flags, frame.payload.len())).collect();
@@ -335,7 +337,7 @@ fn graceful_shutdown_sends_two_goaways() {
     assert_eq!(server.frames(), [reset(5, ErrorCode::REFUSED_STREAM)]);
     for mut request in [first, late] {
         assert_eq!(server.poll(), Poll::Pending);
-        request.response.send_head(StatusCode::OK, &HeaderMap::new(), true).unwrap();
+        request.response.send_head(StatusCode::OK, &Fields::new(), true).unwrap();
     }
     assert_eq!(server.poll(), Poll::Ready(End::Finished));
 }

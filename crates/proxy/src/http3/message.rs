@@ -119,8 +119,10 @@ impl MessageReader {
     fn decode(&mut self, block: &[u8]) -> Result<Part, Http3Error> {
         let kind = if self.expected == Expected::Head { BlockKind::Request } else { BlockKind::Trailers };
         let mut fields = FieldCollector::new(kind, self.quota.header_bytes);
-        let add = |field, size| fields.add(field, size);
-        self.quota.recent_fields.borrow_mut().decode(block, self.quota.header_bytes, add)?;
+        self.quota
+            .recent_fields
+            .borrow_mut()
+            .decode(block, self.quota.header_bytes, |field, size| fields.add(field, size))?;
         if kind == BlockKind::Trailers {
             self.expected = Expected::End;
             return fields.trailers().map(Part::Trailers).map_err(|_| MALFORMED);

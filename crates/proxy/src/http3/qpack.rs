@@ -3,7 +3,8 @@
 mod recent;
 pub(super) mod static_table;
 
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
+use portcullis_base::fields::Fields;
 
 use super::error::{ErrorCode, Violation};
 use crate::http2::hpack::{decode_integer, encode_integer, huffman};
@@ -72,14 +73,14 @@ fn string<'a, 'b: 'a>(
 }
 
 /// Appends the block of a response head or, without a status, of trailers.
-pub fn encode(status: Option<StatusCode>, headers: &HeaderMap, output: &mut Vec<u8>) {
+pub fn encode(status: Option<StatusCode>, headers: &Fields, output: &mut Vec<u8>) {
     output.extend([0, 0]);
     match status {
         Some(StatusCode::OK) => output.push(STATUS_200),
         Some(status) => encode_field(":status", status.as_str().as_bytes(), false, output),
         None => {}
     }
-    for (name, value) in headers {
+    for (name, value) in headers.iter() {
         encode_field(name.as_str(), value.as_bytes(), value.is_sensitive(), output);
     }
 }

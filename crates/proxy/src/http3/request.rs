@@ -80,7 +80,7 @@ impl IncomingRequest {
 fn probably_ends(head: &RequestHead) -> bool {
     matches!(head.method, Method::GET | Method::HEAD | Method::DELETE | Method::OPTIONS)
         && head.length.is_none()
-        && !head.headers.contains_key(EXPECT)
+        && !head.headers.contains(EXPECT)
 }
 
 /// Request body. Dropping it asks the client to stop sending.

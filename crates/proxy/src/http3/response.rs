@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
+use portcullis_base::fields::Fields;
 use portcullis_net::quic::{Aborted, SendStream};
 use portcullis_net::turns::Priority;
 
@@ -75,7 +76,7 @@ impl ResponseStream {
     }
 
     /// Sends a response head or an interim response. `last` ends the response.
-    pub fn send_head(&mut self, status: StatusCode, headers: &HeaderMap, last: bool) -> Result<(), Aborted> {
+    pub fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Aborted> {
         // Interim responses must not accumulate for a client that does not read.
         if status.is_informational() && self.collected.len() > MAX_COLLECTED {
             return Ok(());
@@ -85,15 +86,10 @@ impl ResponseStream {
 
     /// Sends trailers, which end the response.
     pub fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Aborted> {
-        self.send_block(None, trailers, true)
+        self.send_block(None, &trailers.into(), true)
     }
 
-    fn send_block(
-        &mut self,
-        status: Option<StatusCode>,
-        fields: &HeaderMap,
-        last: bool,
-    ) -> Result<(), Aborted> {
+    fn send_block(&mut self, status: Option<StatusCode>, fields: &Fields, last: bool) -> Result<(), Aborted> {
         if self.is_reset() {
             return Err(Aborted);
         }

@@ -10,8 +10,10 @@ use http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, EXPIRES, HOST,
     SET_COOKIE, TRANSFER_ENCODING, UPGRADE,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use portcullis_base::fields::{AsValue, Fields};
+use portcullis_base::message::{Request, Response};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::snippets::facts::{Upstream, Upstreams};
 use portcullis_settings::snippets::header_rules::HeaderRules;
@@ -19,7 +21,6 @@ use portcullis_settings::snippets::variables::{Assigned, Inherited};
 use portcullis_snapshot::paths::assembled_path;
 use portcullis_telemetry::reasons::Reason;
 
-use super::fields::remove_all;
 use super::refusal::Refusal;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{X_ACCEL_REDIRECT, X_FORWARDED_HOST, X_REQUEST_ID};
@@ -39,7 +40,7 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add
 #[derive(Default)]
 pub struct Accel {
     /// The header of the client, if that of the request for the backend differs in more than the usual fields.
-    pub client_fields: Option<HeaderMap>,
+    pub client_fields: Option<Fields>,
     /// A valid API key, with its field. It is not in `client_fields`, so only a route that checks keys gets it.
     pub api_key: Option<(HeaderName, HeaderValue)>,
     /// The cookies of the login, which are not in `client_fields` either.
@@ -47,7 +48,7 @@ pub struct Accel {
     /// The redirect to follow, and its origin.
     pub target: Option<(HeaderValue, Redirected)>,
     /// From the responses that redirected.
-    carried: HeaderMap,
+    carried: Fields,
     count: usize,
     /// For the variables of the target.
     upstreams: Upstreams,
@@ -69,27 +70,22 @@ pub struct Redirected {
 /// Removes the `X-Accel-*` fields that no rule passes on. Returns the redirect, unless a rule ignores it, with all
 /// fields that the backend sent.
 #[inline]
-pub fn strip<'a, R>(
-    headers: &mut HeaderMap,
-    rules: impl FnOnce() -> R,
-) -> Option<Box<(HeaderValue, HeaderMap)>>
+pub fn strip<'a, R>(headers: &mut Fields, rules: impl FnOnce() -> R) -> Option<Box<(HeaderValue, Fields)>>
 where
     R: Iterator<Item = &'a HeaderRules> + Clone,
 {
-    if headers.keys().any(is_accel) { remove_fields(headers, rules()) } else { None }
+    if headers.names().any(is_accel) { remove_fields(headers, rules()) } else { None }
 }
 
 #[inline(never)]
 fn remove_fields<'a>(
-    headers: &mut HeaderMap,
+    headers: &mut Fields,
     rules: impl Iterator<Item = &'a HeaderRules> + Clone,
-) -> Option<Box<(HeaderValue, HeaderMap)>> {
+) -> Option<Box<(HeaderValue, Fields)>> {
     let is_ignored = rules.clone().any(|rules| rules.ignores_accel_redirect);
-    let received = headers.contains_key(X_ACCEL_REDIRECT).then(|| headers.clone());
-    let target = if is_ignored { None } else { headers.remove(X_ACCEL_REDIRECT) };
-    remove_all(headers, |name| {
-        is_accel(name) && !rules.clone().any(|rules| rules.passed_accel.contains(name))
-    });
+    let received = headers.contains(X_ACCEL_REDIRECT).then(|| headers.clone());
+    let target = if is_ignored { None } else { headers.take(X_ACCEL_REDIRECT) };
+    headers.remove_if(|name| is_accel(name) && !rules.clone().any(|rules| rules.passed_accel.contains(name)));
     target.filter(|target| !target.is_empty()).zip(received).map(Box::new)
 }
 
@@ -102,7 +98,7 @@ impl Accel {
     #[cold]
     pub fn follow(
         &mut self,
-        (target, fields): (HeaderValue, HeaderMap),
+        (target, fields): (HeaderValue, Fields),
         namespace: &Arc<str>,
         upstream: Upstream,
     ) {
@@ -155,12 +151,12 @@ impl Accel {
         let headers = request.headers_mut();
         match self.client_fields.take() {
             Some(mut of_client) => {
-                if let Some(id) = headers.remove(X_REQUEST_ID) {
+                if let Some(id) = headers.take(X_REQUEST_ID) {
                     of_client.insert(X_REQUEST_ID, id);
                 }
                 *headers = of_client;
             }
-            None => _ = headers.remove(X_FORWARDED_HOST),
+            None => headers.remove(X_FORWARDED_HOST),
         }
         for name in [CONTENT_LENGTH, EXPECT, HOST, TRANSFER_ENCODING, UPGRADE] {
             headers.remove(name);
@@ -172,11 +168,11 @@ impl Accel {
     /// Keeps what outlasts the response that redirects, and its record.
     pub fn keep<B>(&mut self, response: &Response<B>, cookies: &[HeaderValue], record: &mut Record) {
         let fields = response.headers().iter().filter(|(name, _)| CARRIED.contains(name));
-        if response.headers().contains_key(CONTENT_TYPE) {
+        if response.headers().contains(CONTENT_TYPE) {
             self.carried.remove(CONTENT_TYPE);
         }
-        for (name, value) in fields.chain(cookies.iter().map(|line| (&SET_COOKIE, line))) {
-            self.carried.append(name, value.clone());
+        for (name, value) in fields.chain(cookies.iter().map(|line| (&SET_COOKIE, line.as_value()))) {
+            self.carried.append(name, value);
         }
         record.status = response.status();
         record.set_reason(Reason::AccelRedirect.name());
@@ -197,17 +193,11 @@ impl Accel {
 
     /// Adds the fields of the responses that redirected. A refusal of the gateway gets only their cookies, so that
     /// it is neither cached nor saved like the file.
-    pub fn complete(&self, headers: &mut HeaderMap, is_refusal: bool) {
-        for name in self.carried.keys().filter(|name| !is_refusal || *name == SET_COOKIE) {
-            if name == CONTENT_TYPE && headers.contains_key(name) {
-                continue;
-            }
-            let own: Vec<_> = headers.get_all(name).iter().cloned().collect();
-            headers.remove(name);
-            for line in self.carried.get_all(name).iter().cloned().chain(own) {
-                headers.append(name, line);
-            }
-        }
+    pub fn complete(&self, headers: &mut Fields, is_refusal: bool) {
+        let is_added = |name: &HeaderName| {
+            (!is_refusal || name == SET_COOKIE) && !(name == CONTENT_TYPE && headers.contains(CONTENT_TYPE))
+        };
+        *headers = self.carried.iter().filter(|(name, _)| is_added(name)).chain(headers.iter()).collect();
     }
 }
 

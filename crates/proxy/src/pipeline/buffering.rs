@@ -36,7 +36,7 @@ pub fn applies(request: &ClientRequest<'_>, policy: &RoutePolicy) -> bool {
         && request.head().body().size_hint().exact().is_none()
         && !matches!(policy.protocol, BackendProtocol::H2c | BackendProtocol::Grpcs)
         && grpc_type(request.headers()).is_none()
-        && !request.headers().contains_key(UPGRADE)
+        && !request.headers().contains(UPGRADE)
 }
 
 /// Trailers are dropped, because a message with a length cannot have any.

@@ -7,7 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::header::HOST;
-use http::{HeaderMap, HeaderValue, Uri};
+use http::{HeaderValue, Uri};
+use portcullis_base::fields::{Fields, Value};
 use portcullis_base::names::HostName;
 use portcullis_net::connections::OpenConnection;
 use portcullis_snapshot::gateways::{Listener, SiteKey};
@@ -43,6 +44,10 @@ pub struct ClientConnection {
     pub counted: Option<Rc<OpenConnection>>,
     /// Fields of the last request, with the port they contain.
     fields: RefCell<Option<(u16, Rc<ClientFields>)>>,
+    /// Of the last request.
+    authority: RefCell<Option<HeaderValue>>,
+    /// The last host that had no reserved fields, with the revision of the snapshot.
+    pub(super) unreserved: RefCell<Option<(u64, Box<str>)>>,
 }
 
 /// The route of a subrequest, and what it inherits from its visitor.
@@ -87,6 +92,8 @@ impl ClientConnection {
             counted: None,
             bound: BoundConnections::default(),
             fields: RefCell::default(),
+            authority: RefCell::default(),
+            unreserved: RefCell::default(),
         }
     }
 
@@ -110,6 +117,18 @@ impl ClientConnection {
     #[inline]
     pub fn settings(&self) -> Rc<RequestSettings> {
         if self.tunnel.is_some() { self.pipeline.waypoint_settings() } else { self.pipeline.settings() }
+    }
+
+    /// A copy that outlives changes to the header. Requests for the same host share it.
+    #[inline]
+    pub fn keep_authority(&self, sent: Value<'_>) -> HeaderValue {
+        let mut last = self.authority.borrow_mut();
+        match &*last {
+            Some(known) if sent == known => known.clone(),
+            // Too long for a host, and not worth the memory of an idle connection.
+            _ if sent.len() > 300 => sent.owned(),
+            _ => last.insert(sent.owned()).clone(),
+        }
     }
 
     /// Host from the TLS handshake.
@@ -136,7 +155,7 @@ impl ClientConnection {
 
     /// The port to advertise, if this client should use HTTP/3. Hosts with client certificates serve it but do not
     /// advertise it, because not all browsers present a certificate over QUIC.
-    pub fn http3_port(&self, alt_svc: &AltSvc, request: &HeaderMap) -> Option<NonZeroU16> {
+    pub fn http3_port(&self, alt_svc: &AltSvc, request: &Fields) -> Option<NonZeroU16> {
         let tls = self.tls.as_ref().filter(|tls| tls.policy.authorities().is_none())?;
         let is_served =
             self.pipeline.serves_http3.get() && tls.port == TlsPort::Https && self.site == SiteKey::Https;

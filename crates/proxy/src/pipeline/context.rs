@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Version};
+use http::{HeaderName, HeaderValue, Version};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Request;
 use portcullis_base::work::Allowance;
 use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_snapshot::gateways::ListenerFilters;
@@ -95,7 +97,7 @@ pub struct ListenerPass {
     /// They have not allowed the request yet.
     pub is_due: bool,
     /// The fields about the client certificate.
-    pub certificate: HeaderMap,
+    pub certificate: Fields,
     /// For a subrequest, the route that matched before the filters.
     pub route: Option<Arc<Route>>,
 }

@@ -1,24 +1,24 @@
 //! Reads the cookies of a request.
 
-use http::HeaderMap;
 use http::header::COOKIE;
 use memchr::memchr_iter;
 use portcullis_base::clock;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::affinity::{Affinity, Token};
 
 /// Returns the first valid token of a session.
-pub fn session(headers: &HeaderMap, affinity: &Affinity) -> Option<Token> {
+pub fn session(headers: &Fields, affinity: &Affinity) -> Option<Token> {
     let read = |value| affinity.read(value, clock::seconds);
     match &affinity.header {
-        Some(name) => headers.get_all(name).iter().find_map(|value| read(value.as_bytes())),
+        Some(name) => headers.get_all(name).find_map(|value| read(value.as_bytes())),
         None => all(headers, &affinity.cookie.name).find_map(read),
     }
 }
 
 /// Returns the values of all cookies with this name, in the order of the request. Browsers send the one with the
 /// longest path first.
-pub fn all<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
-    let pairs = headers.get_all(COOKIE).iter().flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
+pub fn all<'a>(headers: &'a Fields, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
+    let pairs = headers.get_all(COOKIE).flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
     pairs.filter_map(move |pair| {
         let value = pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"=")?;
         Some(value)
@@ -27,8 +27,8 @@ pub fn all<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = &'
 
 /// One item for each place where some parser finds a cookie with this name: also after a space or a comma, and with
 /// spaces before `=`.
-pub fn lookalikes<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = ()> {
-    headers.get_all(COOKIE).iter().flat_map(move |field| {
+pub fn lookalikes<'a>(headers: &'a Fields, name: &'a str) -> impl Iterator<Item = ()> {
+    headers.get_all(COOKIE).flat_map(move |field| {
         let bytes = field.as_bytes();
         memchr_iter(b'=', bytes).filter_map(move |at| {
             let before = bytes.get(..at)?.trim_ascii_end().strip_suffix(name.as_bytes())?;
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn finds_cookies_by_name_in_all_fields() {
-        let mut headers = HeaderMap::new();
+        let mut headers = Fields::new();
         for field in ["a=1; ab=2;a=3", "b; a; =; ;;a=;xa=4", "a=x=y; A=5"] {
             headers.append(COOKIE, HeaderValue::from_static(field));
         }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use http::header::LOCATION;
-use http::{HeaderValue, Request, StatusCode, Uri};
+use http::{HeaderValue, StatusCode, Uri};
+use portcullis_base::message::Request;
 use portcullis_base::work;
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::gateways::ListenerFilters;
@@ -53,7 +54,7 @@ impl ClientConnection {
         let outcome = outcome.map_err(|refusal| LocalResponse {
             status: refusal.status(),
             reason: refusal.reason,
-            location: refusal.into_response(None).headers_mut().remove(LOCATION),
+            location: refusal.into_response(None).headers_mut().take(LOCATION),
         });
         // Otherwise the record would export a span, and count the request in the metrics of its route.
         context.record.trace = None;

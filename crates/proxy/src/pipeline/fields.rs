@@ -4,7 +4,8 @@
 use std::rc::Rc;
 
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, EXPECT, HOST};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_base::fields::{Fields, Value};
 use portcullis_base::work;
 use portcullis_settings::Settings;
 use portcullis_settings::flags::NGINX_CONTROLLER;
@@ -82,15 +83,9 @@ pub fn is_changed_by(name: &HeaderName, rule: &InputRule) -> bool {
     }
 }
 
-pub fn remove_all(headers: &mut HeaderMap, is_removed: impl Fn(&HeaderName) -> bool) {
-    for name in headers.keys().filter(|name| is_removed(name)).cloned().collect::<Vec<_>>() {
-        headers.remove(name);
-    }
-}
-
 /// The header of a request that leaves the gateway.
 pub struct OutgoingFields {
-    pub headers: HeaderMap,
+    pub headers: Fields,
     /// Shared by the requests of a connection until a rule changes one.
     pub about_client: Rc<ClientFields>,
 }
@@ -102,7 +97,7 @@ impl OutgoingFields {
 }
 
 pub struct FieldWriter<'a> {
-    pub headers: &'a mut HeaderMap,
+    pub headers: &'a mut Fields,
     pub about_client: &'a mut Rc<ClientFields>,
 }
 
@@ -133,7 +128,7 @@ impl FieldWriter<'_> {
         {
             match self.about_client.extended(name, &value) {
                 Some(changed) => *self.about_client = Rc::new(changed),
-                None => _ = self.headers.append(name, value),
+                None => self.headers.append(name, value),
             }
         }
     }
@@ -152,7 +147,7 @@ impl FieldWriter<'_> {
         let text = |text: &str| HeaderValue::from_str(text).ok().filter(|text| !text.is_empty());
         let described = [
             ("x-code", text(status.as_str())),
-            ("x-format", self.headers.get(ACCEPT).cloned()),
+            ("x-format", self.headers.get(ACCEPT).map(Value::owned)),
             ("x-namespace", text(&route.ingress.namespace)),
             ("x-ingress-name", text(&route.ingress.name)),
             ("x-service-name", backend.and_then(|backend| text(&backend.service.name))),
@@ -164,7 +159,7 @@ impl FieldWriter<'_> {
     /// Removes the values that the client sent for these fields.
     pub fn remove_vouched(&mut self, names: &[HeaderName]) {
         if !names.is_empty() {
-            remove_all(self.headers, |name| is_one_of(name, names));
+            self.headers.remove_if(|name| is_one_of(name, names));
         }
     }
 }

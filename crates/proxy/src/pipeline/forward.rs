@@ -4,7 +4,7 @@ pub mod send;
 
 use std::time::Instant;
 
-use http::Response;
+use portcullis_base::message::Response;
 
 use super::accel;
 use super::context::RequestContext;

@@ -11,8 +11,10 @@ use std::mem::take;
 use std::rc::Rc;
 
 use http::header::MAX_FORWARDS;
-use http::{HeaderName, HeaderValue, Request, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
+use portcullis_base::fields::{AsValue, Value};
+use portcullis_base::message::Request;
 use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::snippets::header_rules::InputRule;
 use portcullis_snapshot::auth_filter::FieldEdit;
@@ -68,10 +70,11 @@ pub fn prepare<'a>(
     let (head, visitor) = request.into_parts();
     let (record, version) = (&mut context.record, head.version());
     // An empty ID prevents the access log from generating one.
-    let log = |id: Option<&HeaderValue>| record.set_request_id(id.unwrap_or(&HeaderValue::from_static("")));
+    let log =
+        |id: Option<Value<'_>>| record.set_request_id(id.unwrap_or(HeaderValue::from_static("").as_value()));
     let mut about_client = visitor.introduce(head.headers_mut(), version, log);
     if let Some(left) = forwards_left(head) {
-        head.headers_mut().insert(MAX_FORWARDS, left.saturating_sub(1).into());
+        head.headers_mut().insert(MAX_FORWARDS, HeaderValue::from(left.saturating_sub(1)));
     }
     if let Some(trace) = &record.trace {
         trace.propagate(head.headers_mut());
@@ -105,7 +108,7 @@ pub fn prepare<'a>(
 /// Only the session describes the user of a login, and no header rule does.
 #[inline(never)]
 fn introduce_user(admitted: &Admitted, head: &mut Request<RequestBody>, about_client: &mut Rc<ClientFields>) {
-    fields::remove_all(head.headers_mut(), fields::is_user_field);
+    head.headers_mut().remove_if(fields::is_user_field);
     if let Some(session) = admitted.session() {
         *about_client = session.added_to(about_client);
     }

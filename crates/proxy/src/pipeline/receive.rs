@@ -7,7 +7,8 @@ pub mod request;
 pub mod target;
 pub mod visitor;
 
-use http::{HeaderValue, Request, Version};
+use http::{HeaderValue, Version};
+use portcullis_base::message::Request;
 
 use self::request::ClientRequest;
 use self::target::CanonicalPath;
@@ -30,7 +31,7 @@ pub fn authority(
     if connection.subrequest.is_none() {
         head::check(head, &settings.settings)?;
     }
-    target::authority(head)
+    Ok(target::authority(head)?.map(|authority| connection.keep_authority(authority)))
 }
 
 #[inline]

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderValue, StatusCode};
+use portcullis_base::message::Response;
 use portcullis_base::work;
 use portcullis_telemetry::reasons::Reason;
 

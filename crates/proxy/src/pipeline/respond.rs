@@ -18,8 +18,10 @@ use std::time::Instant;
 use http::header::{
     CACHE_CONTROL, EXPIRES, RETRY_AFTER, SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
+use portcullis_base::fields::Fields;
+use portcullis_base::message::{Request, Response};
 use portcullis_settings::snippets::facts::Upstream;
 use portcullis_telemetry::reasons::Reason;
 
@@ -27,7 +29,6 @@ use self::body::RecordedBody;
 use self::error_page::ErrorPage;
 use super::accel::Accel;
 use super::context::{LoginRole, RequestContext};
-use super::fields::remove_all;
 use super::receive::target::allows_hsts;
 use super::refusal::Refusal;
 use super::responses;
@@ -41,7 +42,7 @@ type Unfinished = Response<ResponseBody<RequestBody>>;
 
 /// A response of the gateway itself. `headers` are those of the request.
 #[cold]
-pub fn refuse(refusal: Refusal, headers: &HeaderMap, context: &mut RequestContext<'_>) -> Unfinished {
+pub fn refuse(refusal: Refusal, headers: &Fields, context: &mut RequestContext<'_>) -> Unfinished {
     if refusal.reason == Reason::FixedResponse {
         // Its status is intended, and its body is the page.
         context.error_page = None;
@@ -97,7 +98,7 @@ pub fn redirect(
             Err(refusal) => {
                 context.record.discard_upstream(Some(response.status()));
                 (context.is_from_backend, context.record.guard) = (false, None);
-                *response = refuse(*refusal, &HeaderMap::new(), context);
+                *response = refuse(*refusal, &Fields::new(), context);
             }
         }
     }
@@ -116,7 +117,7 @@ pub fn to_extended_connect(response: &mut Unfinished, context: &mut RequestConte
             format!("the response to the WebSocket handshake was {} instead of 101", status.as_u16());
         context.record.discard_upstream(Some(status));
         context.is_from_backend = false;
-        *response = refuse(*Refusal::new(Reason::WebSocketNotAccepted, message), &HeaderMap::new(), context);
+        *response = refuse(*Refusal::new(Reason::WebSocketNotAccepted, message), &Fields::new(), context);
     } else if status == StatusCode::MISDIRECTED_REQUEST {
         // The server refuses the stream instead, and an unsent body would be logged as a broken response.
         *response.body_mut() = ResponseBody::Empty;
@@ -154,14 +155,14 @@ pub fn from_backend(
         headers.remove(SERVER);
     }
     match session.map(|field| *field) {
-        Some((name, cookie)) if name == SET_COOKIE => _ = headers.append(name, cookie),
-        Some((name, token)) => _ = headers.insert(name, token),
+        Some((name, cookie)) if name == SET_COOKIE => headers.append(name, cookie),
+        Some((name, token)) => headers.insert(name, token),
         None => {}
     }
     if context.allowance.is_exhausted() {
         context.record.discard_upstream(Some(status));
         context.is_from_backend = false;
-        *response = refuse(*Refusal::matching_limit(), &HeaderMap::new(), context);
+        *response = refuse(*Refusal::matching_limit(), &Fields::new(), context);
     }
 }
 
@@ -201,14 +202,14 @@ pub async fn replace(
         None if !is_from_backend => return response,
         None => responses::plain(status, "the backend responded with an error").map(ResponseBody::from),
     };
-    if page.status() == StatusCode::UNAUTHORIZED && response.headers().contains_key(WWW_AUTHENTICATE) {
+    if page.status() == StatusCode::UNAUTHORIZED && response.headers().contains(WWW_AUTHENTICATE) {
         page.headers_mut().remove(WWW_AUTHENTICATE);
         for line in response.headers().get_all(WWW_AUTHENTICATE) {
-            page.headers_mut().append(WWW_AUTHENTICATE, line.clone());
+            page.headers_mut().append(WWW_AUTHENTICATE, line);
         }
     }
     if let Some(wait) = response.headers().get(RETRY_AFTER).filter(|_| !is_from_backend) {
-        page.headers_mut().insert(RETRY_AFTER, wait.clone());
+        page.headers_mut().insert(RETRY_AFTER, wait);
     }
     page
 }
@@ -248,35 +249,35 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
     if !context.is_from_backend
         && let Some(SetCookies(lines)) = response.extensions_mut().remove()
     {
-        lines.into_iter().for_each(|line| _ = response.headers_mut().append(SET_COOKIE, line));
+        lines.into_iter().for_each(|line| response.headers_mut().append(SET_COOKIE, line));
     }
     response.map(|body| RecordedBody::new(body, encoder, context.record))
 }
 
 /// Follows all that a backend or the configuration can do to a response.
 #[inline(never)]
-fn protect_login(headers: &mut HeaderMap, role: LoginRole) {
+fn protect_login(headers: &mut Fields, role: LoginRole) {
     own_cookies::remove_planted(headers);
     if role == LoginRole::Responds {
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         // A CDN prefers its own field.
         let is_for_caches = |name: &str| name.ends_with("-cache-control") || name == "surrogate-control";
-        remove_all(headers, |name| name == EXPIRES || is_for_caches(name.as_str()));
+        headers.remove_if(|name| name == EXPIRES || is_for_caches(name.as_str()));
     }
 }
 
-fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestContext<'_>) {
+fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext<'_>) {
     let (connection, settings) = (context.connection, context.settings);
     if let Some(cookies) = &context.login_cookies
         && (cookies.for_all_statuses || rules::is_usual(status))
     {
-        cookies.lines.iter().for_each(|line| _ = headers.append(SET_COOKIE, line.clone()));
+        cookies.lines.iter().for_each(|line| headers.append(SET_COOKIE, line));
     }
     if let Some(filtering) = &context.filtering {
         let fields = &filtering.for_client;
         let replacing = fields.iter().filter(|(name, _, appends)| !appends && name != SET_COOKIE);
-        replacing.for_each(|(name, ..)| _ = headers.remove(name));
-        fields.iter().for_each(|(name, value, _)| _ = headers.append(name, value.clone()));
+        replacing.for_each(|(name, ..)| headers.remove(name));
+        fields.iter().for_each(|(name, value, _)| headers.append(name, value));
     }
     if let Some(cors) = &context.cors {
         cors.mark(headers);
@@ -286,7 +287,7 @@ fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestCont
         && connection.tls.as_ref().is_some_and(|tls| tls.certificate.pair.local_root.is_none())
         && context.allows_hsts.unwrap_or_else(|| connection.sni().is_some_and(allows_hsts))
     {
-        headers.insert(STRICT_TRANSPORT_SECURITY, hsts.clone());
+        headers.insert(STRICT_TRANSPORT_SECURITY, hsts);
     }
     if let Some(port) = context.http3_port
         && let Some(alt_svc) = &settings.alt_svc
@@ -294,7 +295,7 @@ fn add_fields(status: StatusCode, headers: &mut HeaderMap, context: &RequestCont
     {
         alt_svc.insert_into(headers, port);
     }
-    if settings.settings.server_tokens {
-        headers.entry(SERVER).or_insert(HeaderValue::from_static("portcullis"));
+    if settings.settings.server_tokens && !headers.contains(SERVER) {
+        headers.insert(SERVER, HeaderValue::from_static("portcullis"));
     }
 }

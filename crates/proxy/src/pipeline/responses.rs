@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, LOCATION};
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Response;
 
 use crate::exchange::own_cookies::SetCookies;
 
@@ -71,7 +73,7 @@ pub fn failure(status: StatusCode, reason: &str, grpc: Option<&HeaderValue>) -> 
 
 /// Returns the content type of gRPC responses for a request, or `None` if the client does not use gRPC. gRPC-Web
 /// clients get the type that they sent, because binary and text formats differ.
-pub fn grpc_type(headers: &HeaderMap) -> Option<HeaderValue> {
+pub fn grpc_type(headers: &Fields) -> Option<HeaderValue> {
     const GRPC: &[u8] = b"application/grpc";
     let sent = headers.get(CONTENT_TYPE)?;
     let (start, rest) = sent.as_bytes().split_at_checked(GRPC.len())?;
@@ -82,7 +84,7 @@ pub fn grpc_type(headers: &HeaderMap) -> Option<HeaderValue> {
     let end = rest.iter().position(|byte| b"+; \t".contains(byte)).unwrap_or(rest.len());
     match rest.get(..end)?.to_ascii_lowercase().as_slice() {
         b"" => Some(HeaderValue::from_static("application/grpc")),
-        b"-web" | b"-web-text" => Some(sent.clone()),
+        b"-web" | b"-web-text" => Some(sent.owned()),
         _ => None,
     }
 }
@@ -94,7 +96,7 @@ mod tests {
     #[test]
     fn detects_grpc_clients_by_content_type() {
         let answered = |sent: &'static str| {
-            let mut headers = HeaderMap::new();
+            let mut headers = Fields::new();
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(sent));
             grpc_type(&headers).map(|kind| kind.to_str().unwrap().to_owned())
         };

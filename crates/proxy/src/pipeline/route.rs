@@ -44,9 +44,10 @@ pub fn select(
 ) -> Result<Matched, Box<Refusal>> {
     let worker = &context.connection.pipeline.worker;
     let matched = worker.with_snapshot(|snapshot| {
-        let reservations = match snapshot.reserved_fields.hosts {
-            0 => Ok(Vec::new()),
-            _ => reserved::remove(request, snapshot, context),
+        let reservations = if reserved::may_apply(request, snapshot, context) {
+            reserved::remove(request, snapshot, context)
+        } else {
+            Ok(Vec::new())
         };
         if snapshot.has_logins {
             logins::intercept(request, snapshot, context)?;

@@ -13,9 +13,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use http::response::Parts;
-use http::{HeaderValue, Method, Request, Response, Uri};
+use http::{HeaderValue, Method, Uri};
 use http_body::Body;
+use portcullis_base::fields::Value;
+use portcullis_base::message::ResponseParts;
+use portcullis_base::message::{Request, Response};
 use portcullis_base::names::HostName;
 use portcullis_base::names::object::ServicePortRef;
 use portcullis_net::deadlines::Deadlines;
@@ -158,7 +160,11 @@ impl Receiver {
     }
 
     /// Returns the response head as soon as it has arrived, however slow the body is.
-    pub async fn send(self, outgoing: Outgoing, retries: Retries<'_>) -> Result<Parts, SubrequestError> {
+    pub async fn send(
+        self,
+        outgoing: Outgoing,
+        retries: Retries<'_>,
+    ) -> Result<ResponseParts, SubrequestError> {
         let deadlines = self.pipeline.worker.deadlines.clone();
         let (head, body) = self.exchange(outgoing, retries).await?;
         drain(body, &deadlines).await;
@@ -170,7 +176,7 @@ impl Receiver {
         self,
         outgoing: Outgoing,
         retries: Retries<'_>,
-    ) -> Result<(Parts, LocalBoxFuture<'static, ()>), SubrequestError> {
+    ) -> Result<(ResponseParts, LocalBoxFuture<'static, ()>), SubrequestError> {
         let Self { pipeline, peer, place } = self;
         let outside = match place {
             Place::Inside(connection) => return Ok(enter(*connection, outgoing).await),
@@ -278,7 +284,12 @@ fn connect(
         client: Some(visitor.address.client),
         https: Some(is_https),
         // Another namespace gets nothing that a visitor could not send.
-        host: outgoing.fields.headers.get(X_FORWARDED_HOST).filter(|_| reach == Reach::Trusted).cloned(),
+        host: outgoing
+            .fields
+            .headers
+            .get(X_FORWARDED_HOST)
+            .filter(|_| reach == Reach::Trusted)
+            .map(Value::owned),
         port: None,
         chain: visitor.forwarded.as_ref().and_then(|forwarded| forwarded.chain.clone()),
     };
@@ -303,7 +314,7 @@ fn connect(
 fn enter(
     connection: ClientConnection,
     outgoing: Outgoing,
-) -> LocalBoxFuture<'static, (Parts, LocalBoxFuture<'static, ()>)> {
+) -> LocalBoxFuture<'static, (ResponseParts, LocalBoxFuture<'static, ()>)> {
     Box::pin(async move {
         let (head, body) = connection.call(outgoing.into_request(), None).await.into_parts();
         (head, discard(body).boxed_local())

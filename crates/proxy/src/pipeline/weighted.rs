@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::HeaderMap;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::affinity::{AffinityMode, Token};
 use portcullis_snapshot::clusters::{Cluster, ClusterMap};
 use portcullis_snapshot::hosts::{Route, RouteAction};
@@ -12,7 +12,7 @@ use super::cookies;
 
 /// The route of a backend if it has to be selected before access control, otherwise `route`.
 #[inline]
-pub fn choose_early<'a>(route: &'a Arc<Route>, headers: &HeaderMap, clusters: &ClusterMap) -> &'a Arc<Route> {
+pub fn choose_early<'a>(route: &'a Arc<Route>, headers: &Fields, clusters: &ClusterMap) -> &'a Arc<Route> {
     match &route.action {
         RouteAction::Split(split) if split.is_early => choose(route, split, headers, clusters),
         _ => route,
@@ -24,7 +24,7 @@ pub fn choose_early<'a>(route: &'a Arc<Route>, headers: &HeaderMap, clusters: &C
 pub fn choose<'a>(
     main: &'a Arc<Route>,
     split: &'a Split<Route>,
-    headers: &HeaderMap,
+    headers: &Fields,
     clusters: &ClusterMap,
 ) -> &'a Arc<Route> {
     let of_session = main.policy.affinity.as_ref().and_then(|affinity| {

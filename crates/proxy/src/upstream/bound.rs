@@ -12,7 +12,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::header::{AUTHORIZATION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
-use http::{HeaderMap, Response};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Response;
 use portcullis_snapshot::clusters::{Cluster, ClusterKey};
 
 use super::choice::Preference;
@@ -134,9 +135,9 @@ impl Preference for SelectedEndpoints<'_> {
     }
 }
 
-fn has_credentials(headers: &HeaderMap) -> bool {
-    let has = |name| headers.get_all(name).iter().any(|value| has_bound_scheme(value.as_bytes()));
-    headers.keys().any(|name| (name == AUTHORIZATION || name == PROXY_AUTHORIZATION) && has(name))
+fn has_credentials(headers: &Fields) -> bool {
+    let has = |name| headers.get_all(name).any(|value| has_bound_scheme(value.as_bytes()));
+    has(AUTHORIZATION) || has(PROXY_AUTHORIZATION)
 }
 
 /// Compares only the start, because backends differ in what may follow the name of the scheme.
@@ -154,7 +155,7 @@ fn continues_login<B>(response: &Response<B>) -> bool {
         407 => PROXY_AUTHENTICATE,
         _ => return false,
     };
-    let lines = response.headers().get_all(name).into_iter();
+    let lines = response.headers().get_all(name);
     let mut challenges = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
     challenges.any(|challenge| has_bound_scheme(challenge) && challenge.trim_ascii().contains(&b' '))
 }

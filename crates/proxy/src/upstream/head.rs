@@ -1,6 +1,6 @@
 //! Request head for a backend, for HTTP/1 and HTTP/2.
 
-use http::request::Parts;
+use portcullis_base::message::RequestParts;
 use portcullis_snapshot::hosts::Persistence;
 
 use crate::exchange::headers::client_fields::ClientFields;
@@ -8,7 +8,7 @@ use crate::exchange::interim::Interim;
 
 #[derive(Clone, Copy)]
 pub struct OutgoingHead<'a> {
-    pub parts: &'a Parts,
+    pub parts: &'a RequestParts,
     /// Header fields about the client.
     pub client_fields: &'a ClientFields,
     /// Receives interim responses, if the client supports them.

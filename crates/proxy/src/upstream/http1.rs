@@ -17,8 +17,9 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
 
-use http::request::Parts;
-use http::{Response, StatusCode, Version};
+use http::{StatusCode, Version};
+use portcullis_base::message::RequestParts;
+use portcullis_base::message::Response;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::hosts::Persistence;
 
@@ -126,7 +127,7 @@ fn respond<B: UploadBody>(mut exchange: Http1Exchange<B>, head: ResponseHead) ->
 fn upgrade<B: UploadBody>(
     exchange: Http1Exchange<B>,
     head: ResponseHead,
-    request: &Parts,
+    request: &RequestParts,
     idle_timeout: Duration,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
     if !upgrade::is_offered(&request.headers) {

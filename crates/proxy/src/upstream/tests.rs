@@ -17,9 +17,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::{HeaderMap, StatusCode, Version};
+use http::{StatusCode, Version};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
+use portcullis_base::fields::Fields;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_net::drain::Drain;
 use portcullis_net::testing::ports;
@@ -179,8 +180,8 @@ pub fn policy(protocol: BackendProtocol) -> RoutePolicy {
 }
 
 pub fn request(method: Method, body: impl Into<Bytes>) -> Request<Upload> {
-    let request = Request::builder().method(method).uri("/a?b=c").header("host", "shop.example");
-    request.body(Upload { data: body.into(), ..Upload::default() }).unwrap()
+    let request = http::Request::builder().method(method).uri("/a?b=c").header("host", "shop.example");
+    request.body(Upload { data: body.into(), ..Upload::default() }).unwrap().into()
 }
 
 pub async fn get(
@@ -192,7 +193,7 @@ pub async fn get(
 
 pub async fn collect(
     response: Response<ResponseBody<Upload>>,
-) -> Result<(Bytes, Option<HeaderMap>), UpstreamError> {
+) -> Result<(Bytes, Option<http::HeaderMap>), UpstreamError> {
     let collected = response.into_body().collect().await?;
     let trailers = collected.trailers().cloned();
     Ok((collected.to_bytes(), trailers))

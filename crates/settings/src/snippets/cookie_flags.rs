@@ -1,7 +1,7 @@
 //! `proxy_cookie_flags`: sets or removes attributes of the cookies of a backend.
 
-use http::HeaderMap;
 use http::header::SET_COOKIE;
+use portcullis_base::fields::Fields;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 
@@ -73,7 +73,7 @@ impl CookieFlags {
 }
 
 /// Applies the first rule that covers a cookie.
-pub fn apply(rules: &[CookieFlags], headers: &mut HeaderMap) {
+pub fn apply(rules: &[CookieFlags], headers: &mut Fields) {
     edit(headers, SET_COOKIE, |cookie| {
         let (name, _) = cookie.split(';').next()?.split_once('=')?;
         let mut affordable = rules.iter().take_while(|_| work::spend(20 + name.len()));

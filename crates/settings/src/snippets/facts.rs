@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use http::header::SET_COOKIE;
-use http::{HeaderMap, HeaderName, StatusCode};
+use http::{HeaderName, StatusCode};
+use portcullis_base::fields::Fields;
 use portcullis_base::work;
 
 /// Provides the values of one kind of variable.
@@ -123,13 +124,13 @@ pub(super) enum ResponseFact {
 pub struct ResponseValues<'a> {
     /// For the client.
     pub status: Option<StatusCode>,
-    pub sent: Option<&'a HeaderMap>,
+    pub sent: Option<&'a Fields>,
     /// Since the head of the request arrived.
     pub duration: Duration,
     /// Several after `X-Accel-Redirect`, and with an error page.
     pub upstreams: &'a [Upstream],
     /// Of the last of `upstreams`.
-    pub upstream_fields: Option<&'a HeaderMap>,
+    pub upstream_fields: Option<&'a Fields>,
 }
 
 /// The outcome of a request to a backend or to the authentication service.
@@ -144,11 +145,11 @@ pub struct Upstream {
 #[derive(Clone, Debug, Default)]
 pub struct Upstreams {
     all: Vec<Upstream>,
-    last_fields: HeaderMap,
+    last_fields: Fields,
 }
 
 impl Upstreams {
-    pub fn push(&mut self, upstream: Upstream, fields: HeaderMap) {
+    pub fn push(&mut self, upstream: Upstream, fields: Fields) {
         self.all.push(upstream);
         self.last_fields = fields;
     }
@@ -197,8 +198,8 @@ impl ResponseFact {
     }
 }
 
-fn lines<'a>(fields: Option<&'a HeaderMap>, name: &HeaderName) -> Vec<&'a [u8]> {
-    let fields = fields.filter(|fields| work::spend(10 * fields.len())).into_iter().flatten();
+fn lines<'a>(fields: Option<&'a Fields>, name: &HeaderName) -> Vec<&'a [u8]> {
+    let fields = fields.filter(|fields| work::spend(10 * fields.len())).into_iter().flat_map(Fields::iter);
     let lines = fields.filter(|(other, _)| is_read_as(other, name)).map(|(_, line)| line.as_bytes());
     lines.take_while(|line| work::spend(30 + line.len())).collect()
 }

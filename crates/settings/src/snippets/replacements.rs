@@ -1,8 +1,9 @@
 //! Replacements in the redirects and cookies of a backend that does not know its public URL: `proxy_redirect`,
 //! `proxy_cookie_domain` and `proxy_cookie_path` of nginx.
 
-use http::header::{Entry, LOCATION, REFRESH, SET_COOKIE};
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::header::{LOCATION, REFRESH, SET_COOKIE};
+use http::{HeaderName, HeaderValue};
+use portcullis_base::fields::Fields;
 use portcullis_base::regex::{BoundedRegex, Bounds, Options};
 use portcullis_base::work;
 
@@ -125,7 +126,7 @@ pub(super) fn nest(outer: &mut Vec<Replacement>, inner: &[Replacement]) {
 
 /// Applies the first matching replacement to each value. They must be results of [`Replacement::for_request`].
 /// Returns whether one matched `Location`.
-pub fn apply(replacements: &[Replacement], headers: &mut HeaderMap) -> bool {
+pub fn apply(replacements: &[Replacement], headers: &mut Fields) -> bool {
     let replace = |part, value: &str| {
         let affordable = replacements.iter().take_while(|_| work::spend(20 + value.len() / 8));
         affordable.filter(|it| it.part == part).find_map(|it| it.replace(value))
@@ -155,15 +156,12 @@ pub fn apply(replacements: &[Replacement], headers: &mut HeaderMap) -> bool {
 }
 
 /// Returns whether a line was replaced.
-pub fn edit(headers: &mut HeaderMap, name: HeaderName, change: impl Fn(&str) -> Option<String>) -> bool {
-    let Entry::Occupied(values) = headers.entry(name) else { return false };
+pub fn edit(headers: &mut Fields, name: HeaderName, change: impl Fn(&str) -> Option<String>) -> bool {
     let mut is_changed = false;
-    for value in values {
-        let changed = str::from_utf8(value.as_bytes()).ok().and_then(&change);
-        if let Some(changed) = changed.and_then(|changed| HeaderValue::try_from(changed).ok()) {
-            (*value, is_changed) = (changed, true);
-        }
-    }
+    headers.edit(|other, value| {
+        let text = (*other == name).then(|| str::from_utf8(value.as_bytes()).ok())??;
+        HeaderValue::try_from(change(text)?).ok().inspect(|_| is_changed = true)
+    });
     is_changed
 }
 
@@ -175,9 +173,9 @@ mod tests {
     use super::*;
 
     fn replaced(replacement: Replacement, name: &HeaderName, value: &str) -> String {
-        let mut headers = HeaderMap::from_iter([(name.clone(), value.parse().unwrap())]);
+        let mut headers = Fields::from_iter([(name, value.parse::<HeaderValue>().unwrap())]);
         apply(&[replacement], &mut headers);
-        String::from_utf8(headers[name].as_bytes().to_vec()).unwrap()
+        String::from_utf8(headers.get(name).unwrap().as_bytes().to_vec()).unwrap()
     }
 
     #[test]

@@ -237,7 +237,8 @@ fn lossy(bytes: Vec<u8>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use http::{HeaderMap, HeaderName, HeaderValue, Method};
+    use http::{HeaderName, HeaderValue, Method};
+    use portcullis_base::fields::Fields;
     use proptest::prelude::*;
 
     use super::*;
@@ -254,7 +255,7 @@ mod tests {
             target,
             path: target.split('?').next().unwrap(),
             client: [192, 0, 2, 7].into(),
-            headers: &fields.iter().map(field).collect::<HeaderMap>(),
+            headers: &fields.iter().map(field).collect::<Fields>(),
             has_underscores: text.contains("both"),
             assigned: None,
             of_owner: None,

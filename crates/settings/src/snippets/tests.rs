@@ -1,4 +1,5 @@
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::{HeaderName, HeaderValue, Method};
+use portcullis_base::fields::Fields;
 use proptest::prelude::*;
 
 use super::error::Cause;
@@ -24,8 +25,8 @@ fn text(text: &str) -> RequestText {
 
 /// The outcome and the final target of a request for `/old/a?b=c`.
 fn outcome(snippet: &str) -> (String, Option<String>) {
-    let mut headers = HeaderMap::new();
-    headers.insert("x-market", HeaderValue::from_static("us"));
+    let mut headers = Fields::new();
+    headers.insert(http::HeaderName::from_static("x-market"), HeaderValue::from_static("us"));
     let request = RequestValues {
         https: true,
         host: "www.shop.test",

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, UPGRADE};
-use http::{HeaderMap, HeaderName, Method};
+use http::{HeaderName, Method};
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use portcullis_base::fields::Fields;
 use portcullis_base::work;
 use zeroize::Zeroizing;
 
@@ -103,7 +104,7 @@ pub struct RequestValues<'a> {
     /// The canonical path of `target`.
     pub path: &'a str,
     pub client: IpAddr,
-    pub headers: &'a HeaderMap,
+    pub headers: &'a Fields,
     /// Fields with `_` in their names are accepted, so `$http_x_a` also reads `x_a`.
     pub has_underscores: bool,
     /// Values assigned by the snippets of the host and the route.
@@ -168,7 +169,7 @@ pub struct Inherited {
     pub assigned: Assigned,
     pub upstreams: Upstreams,
     /// The fields of the response that the client will get.
-    pub sent: HeaderMap,
+    pub sent: Fields,
 }
 
 /// Values that a snippet assigns for one request.
@@ -279,8 +280,10 @@ impl Variable {
     fn search_cost(&self, request: &RequestValues<'_>) -> usize {
         let assigned = request.assigned;
         let target = assigned.and_then(|it| it.target.as_deref()).unwrap_or(request.target).len();
-        let lines =
-            |name: &HeaderName| request.headers.get_all(name).iter().map(|it| 30 + it.len()).sum::<usize>();
+        let lines = |name: &HeaderName| {
+            request.headers.lookup_cost(name)
+                + request.headers.get_all(name).map(|it| 30 + it.len()).sum::<usize>()
+        };
         let own = match self {
             Self::Argument(_) => 5 * target,
             Self::Cookie(_) => 5 * lines(&COOKIE),
@@ -323,7 +326,7 @@ impl Variable {
             Self::User => out.extend(user(request.headers).unwrap_or_default()),
             Self::Field(name) => write_field(out, name, request),
             Self::Cookie(name) => {
-                let fields = request.headers.get_all(COOKIE).iter();
+                let fields = request.headers.get_all(COOKIE);
                 let pairs = fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
                 out.extend_from_slice(first_value(pairs, name).trim_ascii_start());
             }
@@ -331,7 +334,7 @@ impl Variable {
                 out.extend_from_slice(first_value(query.split('&').map(str::as_bytes), name))
             }
             Self::ForwardedFor => {
-                for value in request.headers.get_all("x-forwarded-for") {
+                for value in request.headers.get_all(const { HeaderName::from_static("x-forwarded-for") }) {
                     out.extend([value.as_bytes(), b", "].concat());
                 }
                 _ = write!(out, "{}", request.client);
@@ -342,7 +345,7 @@ impl Variable {
                 _ = write!(out, "{} {} ", request.method, request.target);
                 Self::Connection(ConnectionFact::Protocol).write_value(out, request);
             }
-            Self::Upgrade => text(if request.headers.contains_key(UPGRADE) { "upgrade" } else { "" }),
+            Self::Upgrade => text(if request.headers.contains(UPGRADE) { "upgrade" } else { "" }),
             Self::Constant(value) => text(value),
             Self::Connection(fact) => request.connection.into_iter().for_each(|it| it.write(*fact, out)),
             Self::Route(fact) => match request.variable(fact.name()) {
@@ -389,7 +392,7 @@ pub fn decoded_path(path: &str) -> Cow<'_, str> {
 
 /// All lines of a field, joined (RFC 9110, section 5.3; RFC 9113, section 8.2.3).
 fn write_field(out: &mut Vec<u8>, name: &HeaderName, request: &RequestValues<'_>) {
-    let mut lines: Vec<_> = request.headers.get_all(name).iter().map(|value| value.as_bytes()).collect();
+    let mut lines: Vec<_> = request.headers.get_all(name).map(|value| value.as_bytes()).collect();
     if request.has_underscores {
         let aliases = request.headers.iter().filter(|(other, _)| *other != name && is_read_as(other, name));
         lines.extend(aliases.map(|(_, value)| value.as_bytes()));
@@ -398,7 +401,7 @@ fn write_field(out: &mut Vec<u8>, name: &HeaderName, request: &RequestValues<'_>
 }
 
 /// User name from the credentials of basic authentication (RFC 7617), whether or not the password is right.
-pub fn user(headers: &HeaderMap) -> Option<Vec<u8>> {
+pub fn user(headers: &Fields) -> Option<Vec<u8>> {
     let (scheme, encoded) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked("Basic ".len())?;
     let decoded = Zeroizing::new(STANDARD.decode(encoded.trim_ascii()).ok()?);
     let name = decoded.get(..decoded.iter().position(|byte| *byte == b':')?)?;

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::{HeaderName, Method};
+use portcullis_base::fields::{Fields, Value};
 use portcullis_base::names::canonical_host;
 use portcullis_base::work;
 use portcullis_tokens::claims::Claims;
@@ -18,7 +19,7 @@ pub struct RequestAttributes {
     /// In lower case.
     pub authority: String,
     pub path: RequestPath,
-    pub headers: HeaderMap,
+    pub headers: Fields,
     /// Of the token that a RequestAuthentication has verified.
     pub claims: Option<Arc<Claims>>,
 }
@@ -102,9 +103,7 @@ impl RequestMatch {
             Self::PathTemplate(template, _) => {
                 (1 + request.path.others.len()) * (30 * template.0.len() + request.path.forwarded.len() / 8)
             }
-            Self::Header { name, .. } => {
-                name.as_str().len() + 30 * request.headers.get_all(name).iter().count()
-            }
+            Self::Header { name, .. } => name.as_str().len() + 3 * request.headers.lookup_cost(name),
             Self::TokenPrincipal(..) => 300,
             Self::Claim(path, _) => 100 * path.len(),
         };
@@ -123,7 +122,7 @@ impl RequestMatch {
                 request.path.matches(*effect, |path| template.matches(path))
             }
             Self::Header { name, value, effect } => {
-                let texts = || request.headers.get_all(name).iter().map(HeaderValue::as_bytes);
+                let texts = || request.headers.get_all(name).map(Value::as_bytes);
                 let matches_joined = || {
                     work::spend(texts().map(|text| text.len() / 4).sum())
                         && value.matches(texts().collect::<Vec<_>>().join(&b','))

@@ -107,7 +107,9 @@ fn a_request_that_takes_too_much_work_is_denied() {
     let connection =
         ConnectionAttributes { principal: None, source: address, destination: address, port: 80 };
     for (lines, expected) in [(1, (true, Reason::NoAllowPolicy)), (30, (false, Reason::Undecidable))] {
-        let headers = (0..lines).map(|_| (name.clone(), "b".repeat(2000).parse().unwrap())).collect();
+        let headers = (0..lines)
+            .map(|_| (name.clone(), "b".repeat(2000).parse::<http::HeaderValue>().unwrap()))
+            .collect();
         let request = RequestAttributes {
             method: http::Method::GET,
             authority: "a".into(),

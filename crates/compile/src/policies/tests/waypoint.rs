@@ -45,7 +45,7 @@ fn allows(policies: &Policies, request: &str) -> bool {
         method: http::Method::GET,
         authority: "api".into(),
         path: RequestPath::new("/"),
-        headers: http::HeaderMap::new(),
+        headers: Default::default(),
         claims: None,
     };
     for part in request.split_whitespace() {
@@ -60,7 +60,10 @@ fn allows(policies: &Policies, request: &str) -> bool {
                 http.claims = Some(Claims::from_json(json.replace('\'', "\"").as_bytes()).unwrap().into());
             }
             Some((name, value)) => {
-                http.headers.append(name.parse::<http::HeaderName>().unwrap(), value.parse().unwrap());
+                http.headers.append(
+                    name.parse::<http::HeaderName>().unwrap(),
+                    value.parse::<http::HeaderValue>().unwrap(),
+                );
             }
         }
     }

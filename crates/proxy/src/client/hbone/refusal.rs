@@ -4,7 +4,8 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderValue, StatusCode};
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::policies::Reason;
 
 use super::target::TargetError;
@@ -54,7 +55,7 @@ impl TunnelRefusal {
         let mut text = Bytes::from(self.message + "\n");
         let length = text.len() as u64;
         // If the client has closed the connection or has no window for one line, it gets no text.
-        let _ = response.send_head(self.status, &HeaderMap::from_iter([content_type]), false);
+        let _ = response.send_head(self.status, &Fields::from_iter([content_type]), false);
         let _ = response.poll_send(&mut Context::from_waker(Waker::noop()), &mut text, true);
         length
     }

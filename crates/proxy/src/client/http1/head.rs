@@ -2,10 +2,11 @@
 //! to prevent request smuggling.
 
 use bytes::{Bytes, BytesMut};
-use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TE, TRANSFER_ENCODING, UPGRADE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
+use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TRANSFER_ENCODING, UPGRADE};
+use http::{Method, StatusCode, Uri, Version};
 use httparse::Status;
 use memchr::memchr;
+use portcullis_base::fields::Fields;
 
 use crate::exchange::field_case::ReceivedHead;
 use crate::exchange::headers::takes_trailers;
@@ -25,7 +26,7 @@ pub struct Head {
     /// Set if the case of field names is kept.
     pub received: Option<Box<ReceivedHead>>,
     pub version: Version,
-    pub headers: HeaderMap,
+    pub headers: Fields,
     pub framing: Framing,
     pub keep_alive: bool,
     /// The client waits for `100 Continue` before it sends the body.
@@ -180,17 +181,9 @@ fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
     let method = request.method.unwrap_or_default();
     let method = Method::from_bytes(method.as_bytes()).map_err(|_| HeadError::RequestLine)?;
     let (target, original_target) = parse_target(&head, request.path.unwrap_or_default())?;
-    let mut headers = HeaderMap::with_capacity(request.headers.len() + 8);
-    let mut seen = SeenFields::default();
-    for field in request.headers.iter() {
-        let name = HeaderName::from_bytes(field.name.as_bytes()).map_err(|_| HeadError::Field)?;
-        let value =
-            HeaderValue::from_maybe_shared(head.slice_ref(field.value)).map_err(|_| HeadError::Field)?;
-        seen.add(&name);
-        headers.append(name, value);
-    }
+    let headers = Fields::parsed(&head, request.headers).ok_or(HeadError::Field)?;
     let received = limits.keeps_case.then(|| Box::new(ReceivedHead(head.clone())));
-    Ok(Head { original_target, received, ..finish(method, target, version, headers, seen)? })
+    Ok(Head { original_target, received, ..finish(method, target, version, headers)? })
 }
 
 /// Whether the request line ends with an HTTP version, supported or not.
@@ -237,54 +230,24 @@ fn escaped(target: &str) -> Result<Uri, HeadError> {
     Uri::try_from(escaped).map_err(|_| HeadError::RequestLine)
 }
 
-/// Fields that the server interprets. Noting them while parsing saves a lookup for each.
-#[derive(Clone, Copy, Default)]
-struct SeenFields {
-    hosts: usize,
-    framing: bool,
-    connection: bool,
-    expect: bool,
-    upgrade: bool,
-    te: bool,
-}
-
-impl SeenFields {
-    fn add(&mut self, name: &HeaderName) {
-        match *name {
-            HOST => self.hosts += 1,
-            CONTENT_LENGTH | TRANSFER_ENCODING => self.framing = true,
-            CONNECTION => self.connection = true,
-            EXPECT => self.expect = true,
-            UPGRADE => self.upgrade = true,
-            TE => self.te = true,
-            _ => {}
-        }
-    }
-}
-
-fn finish(
-    method: Method,
-    target: Uri,
-    version: Version,
-    headers: HeaderMap,
-    seen: SeenFields,
-) -> Result<Head, HeadError> {
+fn finish(method: Method, target: Uri, version: Version, headers: Fields) -> Result<Head, HeadError> {
     let http11 = version == Version::HTTP_11;
-    if seen.hosts > 1 || (http11 && seen.hosts == 0) {
+    let hosts = headers.get_all(HOST).count();
+    if hosts > 1 || (http11 && hosts == 0) {
         return Err(HeadError::Host);
     }
-    let framing = if seen.framing { framing(&headers, http11)? } else { Framing::Length(0) };
-    let (close, keep) = if seen.connection { connection_options(&headers) } else { (false, false) };
-    let expect_continue = match seen.expect.then(|| headers.get(EXPECT)).flatten() {
+    let framing = framing(&headers, http11)?;
+    let (close, keep) = connection_options(&headers);
+    let expect_continue = match headers.get(EXPECT) {
         Some(value) if value.as_bytes().eq_ignore_ascii_case(b"100-continue") => http11,
         Some(_) => return Err(HeadError::Expect),
         None => false,
     };
-    let upgrade = http11 && seen.upgrade;
+    let upgrade = http11 && headers.contains(UPGRADE);
     let keep_alive = !close && (http11 || keep);
     let original_target = None;
     Ok(Head {
-        takes_trailers: seen.te && takes_trailers(&headers),
+        takes_trailers: takes_trailers(&headers),
         method,
         target,
         original_target,
@@ -299,9 +262,9 @@ fn finish(
 }
 
 /// RFC 9112, section 6.3, but stricter: rejects both fields together, repeated fields and unusual values.
-fn framing(headers: &HeaderMap, http11: bool) -> Result<Framing, HeadError> {
-    let mut encodings = headers.get_all(TRANSFER_ENCODING).iter();
-    let mut lengths = headers.get_all(CONTENT_LENGTH).iter();
+fn framing(headers: &Fields, http11: bool) -> Result<Framing, HeadError> {
+    let mut encodings = headers.get_all(TRANSFER_ENCODING);
+    let mut lengths = headers.get_all(CONTENT_LENGTH);
     match (encodings.next(), lengths.next()) {
         (None, None) => Ok(Framing::Length(0)),
         (Some(_), Some(_)) => Err(HeadError::ContentLength),
@@ -333,7 +296,7 @@ fn parse_length(value: &[u8]) -> Option<u64> {
 }
 
 /// Returns whether `Connection` lists `close` and `keep-alive`.
-fn connection_options(headers: &HeaderMap) -> (bool, bool) {
+fn connection_options(headers: &Fields) -> (bool, bool) {
     let mut found = (false, false);
     for value in headers.get_all(CONNECTION) {
         for option in value.as_bytes().split(|b| *b == b',') {

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING, UPGRADE};
-use http::{HeaderValue, Method, Response, StatusCode, Version};
+use http::{HeaderValue, Method, StatusCode, Version};
 use http_body::Frame;
+use portcullis_base::message::Response;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::send_queue::{SendQueue, UNTRACKED};
 use portcullis_net::stall::{MIN_PROGRESS, Stall};
@@ -88,8 +89,7 @@ fn framing(request: &RequestInfo, status: StatusCode, body: &impl DownloadBody) 
 
 fn set_connection<B>(response: &mut Response<B>, version: Version, keep_alive: bool) {
     // A sender of Upgrade must list it in Connection (RFC 9110, section 7.8).
-    let upgrades =
-        response.status() == StatusCode::UPGRADE_REQUIRED && response.headers().contains_key(UPGRADE);
+    let upgrades = response.status() == StatusCode::UPGRADE_REQUIRED && response.headers().contains(UPGRADE);
     let options = match (upgrades, keep_alive) {
         _ if response.status() == StatusCode::SWITCHING_PROTOCOLS => "upgrade",
         (true, true) => "upgrade",
@@ -109,7 +109,7 @@ fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
     out.extend_from_slice(response.status().canonical_reason().unwrap_or("").as_bytes());
     out.extend_from_slice(b"\r\n");
     let mut has_date = false;
-    for (name, value) in response.headers() {
+    for (name, value) in response.headers().iter() {
         has_date |= name == DATE;
         // HEAD responses may have the Content-Length of the GET response.
         if name != TRANSFER_ENCODING && (is_head || name != CONTENT_LENGTH) {
@@ -311,7 +311,7 @@ mod tests {
             if upgrade {
                 response = response.header(UPGRADE, "TLS/1.3");
             }
-            let mut response = response.body(()).unwrap();
+            let mut response = Response::from(response.body(()).unwrap());
             set_connection(&mut response, version, keep_alive);
             response.headers().get(CONNECTION).map(|options| options.to_str().unwrap().to_owned())
         };

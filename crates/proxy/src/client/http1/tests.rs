@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::task::Context;
 
 use bytes::{Bytes, BytesMut};
-use http::{Request, Response, StatusCode};
+use http::StatusCode;
 use http_body_util::{BodyExt, Full};
+use portcullis_base::message::{Request, Response};
 use portcullis_net::drain::Drain;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

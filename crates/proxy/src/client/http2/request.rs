@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, HOST, SEC_WEBSOCKET_KEY, UPGRADE};
-use http::{HeaderValue, Method, Request, Uri, Version};
+use http::{HeaderValue, Method, Uri, Version};
 use http_body::{Frame, SizeHint};
+use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
 use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_net::stall::MIN_PROGRESS;
@@ -78,7 +79,7 @@ fn to_upgrade(request: &mut Request<()>) -> Result<(), HeadError> {
         (CONNECTION, HeaderValue::from_static("Upgrade")),
         (SEC_WEBSOCKET_KEY, new_key().ok_or(HeadError::Protocol)?),
     ] {
-        headers.try_insert(name, value).map_err(|_| HeadError::TooLarge)?;
+        headers.insert(name, value);
     }
     *request.method_mut() = Method::GET;
     request.extensions_mut().insert(ExtendedConnect);

@@ -9,7 +9,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, DATE, EXPECT};
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use http::{HeaderValue, Method, StatusCode};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::{Response, ResponseParts};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::stall::Stall;
 
@@ -139,7 +141,7 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
 
 /// Whether the client waits for `100 Continue` before it sends the body.
 #[inline]
-fn expects_continue(headers: &HeaderMap) -> Result<bool, HeadError> {
+fn expects_continue(headers: &Fields) -> Result<bool, HeadError> {
     match headers.get(EXPECT) {
         Some(value) if value.as_bytes().eq_ignore_ascii_case(b"100-continue") => Ok(true),
         Some(_) => Err(HeadError::Expect),
@@ -165,7 +167,7 @@ async fn response_of<B>(
         let is_refused = || matches!(&called, Poll::Ready(answer) if !answer.status().is_success());
         if awaited.take_if(|progress| progress.body_requested.get() && !is_refused()).is_some() {
             // Like above.
-            let _ = response.send_head(StatusCode::CONTINUE, &HeaderMap::new(), false);
+            let _ = response.send_head(StatusCode::CONTINUE, &Fields::new(), false);
         }
         if let Poll::Ready(answer) = called {
             return Poll::Ready(Some(answer));
@@ -195,16 +197,15 @@ async fn read_empty_body<B: RequestStream>(mut body: StreamBody<B>) -> Result<Re
 
 /// Returns no body if the stream ends with the head.
 #[inline]
-fn finish_head<B: DownloadBody>(response: Response<B>, bodiless: bool) -> (StatusCode, HeaderMap, Option<B>) {
-    let (http::response::Parts { status, mut headers, .. }, body) = response.into_parts();
+fn finish_head<B: DownloadBody>(response: Response<B>, bodiless: bool) -> (StatusCode, Fields, Option<B>) {
+    let (ResponseParts { status, mut headers, .. }, body) = response.into_parts();
     let bodiless = bodiless || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    let (has_length, has_date) = headers.keys().fold((false, false), |(length, date), name| {
-        (length | (name == CONTENT_LENGTH), date | (name == DATE))
-    });
-    if !has_length && let Some(length @ 1..) = body.size_hint().exact() {
+    if !headers.contains(CONTENT_LENGTH)
+        && let Some(length @ 1..) = body.size_hint().exact()
+    {
         headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
     }
-    if !has_date {
+    if !headers.contains(DATE) {
         headers.insert(DATE, date::now());
     }
     let ends = bodiless || body.is_end_stream();

@@ -8,8 +8,9 @@ use std::io::ErrorKind;
 use std::pin::Pin;
 
 use bytes::BytesMut;
+use http::StatusCode;
 use http::header::{CONTENT_LENGTH, DATE, SEC_WEBSOCKET_ACCEPT, UPGRADE};
-use http::{Response, StatusCode};
+use portcullis_base::message::Response;
 use tokio::io::AsyncWrite;
 
 use self::bytestream::ByteStream;
@@ -36,7 +37,9 @@ pub fn serve<'a, S: Service>(
         for name in [UPGRADE, SEC_WEBSOCKET_ACCEPT, CONTENT_LENGTH] {
             head.headers.remove(name);
         }
-        head.headers.entry(DATE).or_insert_with(date::now);
+        if !head.headers.contains(DATE) {
+            head.headers.insert(DATE, date::now());
+        }
         send.send_head(StatusCode::OK, &head.headers, false).map(|()| tunnel)
     });
     Box::pin(async move {

@@ -11,9 +11,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use http::{Request, Response, Version};
+use http::Version;
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
+use portcullis_base::message::{Request, Response};
 use portcullis_settings::Settings;
 use tokio::sync::Semaphore;
 

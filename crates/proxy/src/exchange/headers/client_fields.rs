@@ -3,7 +3,8 @@
 
 use std::net::IpAddr;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue};
+use portcullis_base::fields::Fields;
 
 use super::{X_FORWARDED_FOR, X_FORWARDED_PORT, X_FORWARDED_PROTO, X_FORWARDED_SCHEME, X_REAL_IP, X_SCHEME};
 use crate::exchange::field_line::write_field;
@@ -79,10 +80,11 @@ impl ClientFields {
     }
 
     /// Replaces fields with the same names.
-    pub fn insert_into(&self, headers: &mut HeaderMap) {
-        headers.reserve(self.fields.len());
-        for (name, value) in &self.fields {
-            headers.insert(name, value.clone());
-        }
+    pub fn insert_into(&self, headers: &mut Fields) {
+        self.iter().for_each(|(name, value)| headers.insert(name, value));
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &(HeaderName, HeaderValue)> {
+        self.fields.iter()
     }
 }

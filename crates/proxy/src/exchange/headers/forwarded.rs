@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue};
 use ipnet::IpNet;
+use portcullis_base::fields::{Fields, Value};
 
 use super::client_fields::ClientFields;
 use super::{
@@ -22,10 +23,10 @@ pub struct ForwardedInfo {
 }
 
 /// `client` is the field with the client address. Call it only if the peer is trusted.
-pub fn forwarded_info(headers: &HeaderMap, client: &HeaderName, trusted: &[IpNet]) -> ForwardedInfo {
+pub fn forwarded_info(headers: &Fields, client: &HeaderName, trusted: &[IpNet]) -> ForwardedInfo {
     // A proxy appends to the line of the client, so what the client wrote must not invalidate the line.
     let lines = |name: &HeaderName| -> Vec<_> {
-        headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect()
+        headers.get_all(name).map(|value| String::from_utf8_lossy(value.as_bytes())).collect()
     };
     let port = first(headers, X_FORWARDED_PORT);
     ForwardedInfo {
@@ -38,18 +39,17 @@ pub fn forwarded_info(headers: &HeaderMap, client: &HeaderName, trusted: &[IpNet
 }
 
 /// The entries of the field with the client address; `None` for one that is not an address.
-pub fn claimed_addresses(headers: &HeaderMap, field: &HeaderName) -> impl Iterator<Item = Option<IpAddr>> {
-    let entries =
-        headers.get_all(field).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+pub fn claimed_addresses(headers: &Fields, field: &HeaderName) -> impl Iterator<Item = Option<IpAddr>> {
+    let entries = headers.get_all(field).flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
     let entries = entries.map(<[u8]>::trim_ascii).filter(|entry| !entry.is_empty());
     entries.map(|entry| parse_address(str::from_utf8(entry).ok()?))
 }
 
-pub fn forwarded_https(headers: &HeaderMap) -> Option<bool> {
+pub fn forwarded_https(headers: &Fields) -> Option<bool> {
     first(headers, X_FORWARDED_PROTO).map(|proto| is_secure(&proto))
 }
 
-fn first(headers: &HeaderMap, name: HeaderName) -> Option<HeaderValue> {
+fn first(headers: &Fields, name: HeaderName) -> Option<HeaderValue> {
     let value = headers.get(name)?.to_str().ok()?;
     HeaderValue::from_str(value.split(',').next()?.trim()).ok().filter(|value| !value.is_empty())
 }
@@ -80,8 +80,8 @@ impl ForwardedInfo {
 
 /// Describes the client of a request that is ready for the backend, if it came through a proxy: a trusted one, or any
 /// that sent `X-Forwarded-For`. The description only tells clients apart, and does not identify them.
-pub fn proxied_client(headers: &HeaderMap, fields: &ClientFields) -> Option<Box<[u8]>> {
-    let claimed = headers.get(X_ORIGINAL_FORWARDED_FOR).map(HeaderValue::as_bytes);
+pub fn proxied_client(headers: &Fields, fields: &ClientFields) -> Option<Box<[u8]>> {
+    let claimed = headers.get(X_ORIGINAL_FORWARDED_FOR).map(Value::as_bytes);
     (fields.is_proxied || claimed.is_some())
         .then(|| [fields.lines(), claimed.unwrap_or_default()].concat().into())
 }

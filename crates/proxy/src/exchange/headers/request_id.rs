@@ -1,7 +1,7 @@
 //! `X-Request-ID`. Valid IDs from clients are kept, so that traces continue at the backend.
 
-use http::header::Entry;
-use http::{HeaderMap, HeaderValue};
+use http::HeaderValue;
+use portcullis_base::fields::{Fields, Value};
 
 use super::X_REQUEST_ID;
 
@@ -9,29 +9,26 @@ use super::X_REQUEST_ID;
 const MAX_LENGTH: usize = 128;
 
 /// Returns the ID from the client if it is valid. If there are several fields, the first one counts.
-pub fn sent(headers: &HeaderMap) -> Option<&HeaderValue> {
-    headers.get(X_REQUEST_ID).filter(|id| is_safe(id))
+pub fn sent(headers: &Fields) -> Option<Value<'_>> {
+    headers.get(&X_REQUEST_ID).filter(|id| is_safe(*id))
 }
 
 /// Keeps a valid ID from the client. Otherwise sets a new one if `generate` is set, or removes the field.
-pub fn ensure(headers: &mut HeaderMap, generate: bool) -> Option<&HeaderValue> {
-    match headers.entry(X_REQUEST_ID) {
-        Entry::Vacant(entry) => generate.then(|| &*entry.insert(new_request_id())),
-        Entry::Occupied(mut entry) => {
-            let sent = is_safe(entry.get()).then(|| entry.get().clone());
-            let Some(id) = sent.or_else(|| generate.then(new_request_id)) else {
-                entry.remove();
-                return None;
-            };
-            // Replaces all fields of this name.
-            entry.insert(id);
-            Some(entry.into_mut())
+pub fn ensure(headers: &mut Fields, generate: bool) -> Option<Value<'_>> {
+    if let Some(sent) = sent(headers) {
+        if headers.get_all(&X_REQUEST_ID).nth(1).is_some() {
+            headers.insert(&X_REQUEST_ID, sent.owned());
         }
+    } else if generate {
+        headers.insert(&X_REQUEST_ID, Value::new(&random())?);
+    } else {
+        headers.remove(&X_REQUEST_ID);
     }
+    headers.get(&X_REQUEST_ID)
 }
 
 /// Allows the characters of hexadecimal, UUID, Base64, ULID and hierarchical IDs, which need no escaping in logs.
-fn is_safe(id: &HeaderValue) -> bool {
+fn is_safe(id: Value<'_>) -> bool {
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.:=+/|@~".contains(byte);
     (1..=MAX_LENGTH).contains(&id.len()) && id.as_bytes().iter().all(is_allowed)
 }
@@ -72,13 +69,13 @@ mod tests {
     use super::*;
 
     fn settled(sent: &[&str], generate: bool) -> Vec<String> {
-        let mut headers = HeaderMap::new();
+        let mut headers = Fields::new();
         for id in sent {
             headers.append(X_REQUEST_ID, HeaderValue::from_bytes(id.as_bytes()).unwrap());
         }
-        let logged = ensure(&mut headers, generate).cloned();
-        assert_eq!(logged.as_ref(), headers.get(X_REQUEST_ID));
-        headers.get_all(X_REQUEST_ID).iter().map(|id| id.to_str().unwrap().to_owned()).collect()
+        let logged = ensure(&mut headers, generate).map(Value::owned);
+        assert_eq!(logged, headers.get(X_REQUEST_ID).map(Value::owned));
+        headers.get_all(X_REQUEST_ID).map(|id| id.to_str().unwrap().to_owned()).collect()
     }
 
     #[test]

@@ -1,20 +1,22 @@
-use http::{HeaderMap, Version};
+use http::Version;
 use ipnet::IpNet;
+use portcullis_base::fields::Fields;
 
 use super::client_fields::ClientFields;
 use super::forwarded::{ConnectionInfo, ForwardedInfo, client_of, forwarded_info};
 use super::*;
+use crate::testing::fields::name;
 
-fn headers(fields: &[(&str, &str)]) -> HeaderMap {
-    let mut map = HeaderMap::new();
+fn headers(fields: &[(&str, &str)]) -> Fields {
+    let mut map = Fields::new();
     for (name, value) in fields {
         map.append(HeaderName::from_bytes(name.as_bytes()).unwrap(), HeaderValue::from_str(value).unwrap());
     }
     map
 }
 
-fn names(map: &HeaderMap) -> Vec<&str> {
-    let mut names: Vec<_> = map.keys().map(HeaderName::as_str).collect();
+fn names(map: &Fields) -> Vec<&str> {
+    let mut names: Vec<_> = map.names().map(HeaderName::as_str).collect();
     names.sort_unstable();
     names
 }
@@ -33,7 +35,7 @@ fn removes_hop_by_hop_fields() {
     ]);
     assert_eq!(strip_request(&mut map, false), None);
     assert_eq!(names(&map), ["accept", "host", "te"]);
-    assert_eq!(map[TE], "trailers");
+    assert_eq!(map.get(TE).unwrap(), "trailers");
 }
 
 #[test]
@@ -92,8 +94,8 @@ fn renames_or_removes_client_information() {
     ]);
     strip_request(&mut map, false);
     assert_eq!(names(&map), ["x-original-forwarded-for", "x-original-forwarded-host"]);
-    assert_eq!(map[X_ORIGINAL_FORWARDED_FOR], "6.6.6.6, 7.7.7.7");
-    assert_eq!(map[X_ORIGINAL_FORWARDED_HOST], "evil.example");
+    assert_eq!(map.get(X_ORIGINAL_FORWARDED_FOR).unwrap(), "6.6.6.6, 7.7.7.7");
+    assert_eq!(map.get(X_ORIGINAL_FORWARDED_HOST).unwrap(), "evil.example");
 }
 
 #[test]
@@ -102,13 +104,13 @@ fn clients_cannot_forge_managed_fields() {
         let sent = [(name.as_str(), "forged")];
         let mut map = headers(&sent);
         strip_request(&mut map, true);
-        let left: Vec<_> = map.keys().cloned().collect();
+        let left: Vec<_> = map.names().cloned().collect();
         match handling {
             Handling::Dropped => assert!(left.is_empty(), "{name}: {left:?}"),
             Handling::Renamed(other) => assert_eq!(left, [other], "{name}"),
             Handling::Decided => assert_eq!(left, [name], "{name}"),
         }
-        let others = ["_", "."].map(|letter| name.as_str().replacen('-', letter, 1));
+        let others = ["_", ".", "~", "+", "!"].map(|letter| name.as_str().replacen('-', letter, 1));
         for other in others.iter().filter(|other| *other != name.as_str()) {
             let mut map = headers(&[(other, "forged")]);
             strip_request(&mut map, true);
@@ -117,10 +119,10 @@ fn clients_cannot_forge_managed_fields() {
         }
     }
     // All fields about the client must be managed.
-    let mut map = HeaderMap::new();
+    let mut map = Fields::new();
     let value = HeaderValue::from_static("x");
     ClientFields::new(&value, &value, value.clone(), true).insert_into(&mut map);
-    assert!(map.keys().all(is_claim), "{map:?}");
+    assert!(map.names().all(is_claim), "{map:?}");
 }
 
 #[test]
@@ -155,12 +157,8 @@ fn http1_and_http2_client_fields_are_equal() {
         let mut map = headers(&[("X-Real-IP", "6.6.6.6")]);
         fields.insert_into(&mut map);
         assert_eq!(
-            (&map[X_REAL_IP], &map[X_FORWARDED_FOR], &map[X_SCHEME]),
-            (
-                &HeaderValue::from_static(client),
-                &HeaderValue::from_static(chain),
-                &HeaderValue::from_static(proto)
-            )
+            [X_REAL_IP, X_FORWARDED_FOR, X_SCHEME].map(|name| map.get(name).unwrap()),
+            [client, chain, proto]
         );
         let lines: String =
             map.iter().map(|(name, value)| format!("{name}: {}\r\n", value.to_str().unwrap())).collect();
@@ -190,9 +188,9 @@ fn selects_the_port() {
                 ForwardedInfo { https, port, ..ForwardedInfo::default() }.fields(&connection, named, false)
             }
         };
-        let mut map = HeaderMap::new();
+        let mut map = Fields::new();
         fields.insert_into(&mut map);
-        map[X_FORWARDED_PORT].to_str().unwrap().to_owned()
+        map.get(X_FORWARDED_PORT).unwrap().to_str().unwrap().to_owned()
     };
     for (proxied, https, claimed, named, expected) in [
         (None, false, None, None, "80"),
@@ -243,10 +241,26 @@ fn forwards_upgrade_in_101_and_426_responses() {
 }
 
 #[test]
+fn responses_lose_te() {
+    let mut map = headers(&[("TE", "gzip"), ("Age", "1")]);
+    strip_response(&mut map, StatusCode::OK);
+    assert_eq!(names(&map), ["age"]);
+}
+
+#[test]
+fn empty_lines_add_no_separator_to_cookies() {
+    for (lines, joined) in [(&["", "a=1", "", "b=2", ""][..], "a=1; b=2"), (&["", ""], "")] {
+        let mut map = headers(&lines.iter().map(|line| ("cookie", *line)).collect::<Vec<_>>());
+        join_cookies(&mut map);
+        assert_eq!(map.get_all(COOKIE).collect::<Vec<_>>(), [joined]);
+    }
+}
+
+#[test]
 fn appends_via() {
     let via = ViaEntry::new("edge").unwrap();
     let mut map = headers(&[("Via", "1.0 fred")]);
     via.append_to(&mut map, Version::HTTP_2);
     via.append_to(&mut map, Version::HTTP_11);
-    assert_eq!(map.get_all("via").iter().collect::<Vec<_>>(), ["1.0 fred", "2 edge", "1.1 edge"]);
+    assert_eq!(map.get_all(name("via")).collect::<Vec<_>>(), ["1.0 fred", "2 edge", "1.1 edge"]);
 }

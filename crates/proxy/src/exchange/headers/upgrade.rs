@@ -4,8 +4,9 @@
 //! access rules and policies, so it is never offered to a backend. SPDY is not in the list: `kubectl exec` needs it, and
 //! servers accept it in an upgrade only for such streams.
 
+use http::HeaderValue;
 use http::header::UPGRADE;
-use http::{HeaderMap, HeaderValue};
+use portcullis_base::fields::Fields;
 
 /// Also matches the names of drafts, such as `h2c-14`.
 const CARRIERS_OF_HTTP: [&str; 8] = ["h2", "h2c", "h3", "http", "http2", "https", "ssl", "tls"];
@@ -37,7 +38,7 @@ fn is_token(text: &str) -> bool {
 }
 
 /// The protocols of all `Upgrade` lines. `None` if there is none, or if any is not [opaque](Protocol::opaque).
-fn protocols(headers: &HeaderMap) -> Option<Vec<Protocol<'_>>> {
+fn protocols(headers: &Fields) -> Option<Vec<Protocol<'_>>> {
     let mut protocols = Vec::new();
     for line in headers.get_all(UPGRADE) {
         for text in line.to_str().ok()?.split(',').map(str::trim).filter(|text| !text.is_empty()) {
@@ -48,17 +49,17 @@ fn protocols(headers: &HeaderMap) -> Option<Vec<Protocol<'_>>> {
 }
 
 /// Whether a request offers an upgrade that may be forwarded.
-pub fn is_offered(request: &HeaderMap) -> bool {
+pub fn is_offered(request: &Fields) -> bool {
     protocols(request).is_some()
 }
 
 /// The value of `Upgrade` for the backend, if it may be forwarded.
-pub fn offer(request: &HeaderMap) -> Option<HeaderValue> {
+pub fn offer(request: &Fields) -> Option<HeaderValue> {
     is_offered(request).then(|| super::joined(request, &UPGRADE, b", "))?
 }
 
 /// Whether a 101 response switches only to protocols that the request offered.
-pub fn is_agreed(request: &HeaderMap, response: &HeaderMap) -> bool {
+pub fn is_agreed(request: &Fields, response: &Fields) -> bool {
     protocols(request).zip(protocols(response)).is_some_and(|(offered, chosen)| {
         chosen.iter().all(|chosen| offered.iter().any(|offered| offered.matches(chosen)))
     })
@@ -68,8 +69,8 @@ pub fn is_agreed(request: &HeaderMap, response: &HeaderMap) -> bool {
 mod tests {
     use super::*;
 
-    fn fields(lines: &[&str]) -> HeaderMap {
-        lines.iter().map(|line| (UPGRADE, line.parse().unwrap())).collect()
+    fn fields(lines: &[&str]) -> Fields {
+        lines.iter().map(|line| (UPGRADE, line.parse::<HeaderValue>().unwrap())).collect()
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //! compress responses to requests with this field.
 
 use http::header::VIA;
-use http::{HeaderMap, HeaderValue, Version};
+use http::{HeaderValue, Version};
+use portcullis_base::fields::Fields;
 
 /// One value for each HTTP version in which the gateway receives messages.
 pub struct ViaEntry {
@@ -20,7 +21,7 @@ impl ViaEntry {
     }
 
     /// `version` is the HTTP version in which the message was received.
-    pub fn append_to(&self, headers: &mut HeaderMap, version: Version) {
+    pub fn append_to(&self, headers: &mut Fields, version: Version) {
         let entry = match version {
             Version::HTTP_10 => &self.http10,
             Version::HTTP_2 => &self.http2,

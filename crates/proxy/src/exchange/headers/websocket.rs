@@ -4,8 +4,10 @@
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use http::HeaderValue;
 use http::header::{SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY};
-use http::{HeaderMap, HeaderValue, Request};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Request;
 
 const GUID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
@@ -28,10 +30,10 @@ pub fn new_key() -> Option<HeaderValue> {
 }
 
 /// Whether `response` has exactly one `Sec-WebSocket-Accept`, which matches the key of `request`.
-pub fn is_accepted(request: &HeaderMap, response: &HeaderMap) -> bool {
+pub fn is_accepted(request: &Fields, response: &Fields) -> bool {
     request.get(SEC_WEBSOCKET_KEY).is_some_and(|key| {
         let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), GUID].concat());
-        response.get_all(SEC_WEBSOCKET_ACCEPT).iter().eq([&BASE64_STANDARD.encode(hash)])
+        response.get_all(SEC_WEBSOCKET_ACCEPT).eq([&BASE64_STANDARD.encode(hash)])
     })
 }
 
@@ -43,14 +45,14 @@ mod tests {
     fn verifies_the_example_of_rfc_6455() {
         const ACCEPT: &str = "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=";
         let key = HeaderValue::from_static("dGhlIHNhbXBsZSBub25jZQ==");
-        let request = HeaderMap::from_iter([(SEC_WEBSOCKET_KEY, key)]);
-        let response = |lines: &[&str]| -> HeaderMap {
-            lines.iter().map(|line| (SEC_WEBSOCKET_ACCEPT, line.parse().unwrap())).collect()
+        let request = Fields::from_iter([(SEC_WEBSOCKET_KEY, key)]);
+        let response = |lines: &[&str]| -> Fields {
+            lines.iter().map(|line| (SEC_WEBSOCKET_ACCEPT, line.parse::<HeaderValue>().unwrap())).collect()
         };
         assert!(is_accepted(&request, &response(&[ACCEPT])));
         for lines in [&[][..], &[""], &[&ACCEPT.to_lowercase()], &[ACCEPT, ACCEPT]] {
             assert!(!is_accepted(&request, &response(lines)), "{lines:?}");
         }
-        assert!(!is_accepted(&HeaderMap::new(), &response(&[ACCEPT])));
+        assert!(!is_accepted(&Fields::new(), &response(&[ACCEPT])));
     }
 }

@@ -27,7 +27,7 @@ pub struct Malformed;
 
 impl Decoder {
     /// Calls `accept` for each field with its size.
-    pub fn decode(&mut self, block: &[u8], mut accept: impl FnMut(Field, usize)) -> Result<(), Malformed> {
+    pub fn decode(&mut self, block: &[u8], mut accept: impl FnMut(&Field, usize)) -> Result<(), Malformed> {
         let mut rest = block;
         while let [first @ 0x20..0x40, ..] = *rest {
             let size = integer(&mut rest, first, 5)?;
@@ -37,30 +37,28 @@ impl Decoder {
         while let [first, ..] = *rest {
             match first {
                 0x80.. => {
-                    let (field, size) = self.field(integer(&mut rest, first, 7)?)?;
-                    accept(field, size);
+                    let index = integer(&mut rest, first, 7)?;
+                    if let Some(index) = index.checked_sub(static_table::LENGTH + 1) {
+                        let (field, size) = self.table.get(index).ok_or(Malformed)?;
+                        accept(field, *size);
+                    } else {
+                        let (field, size) = static_table::field(index).ok_or(Malformed)?;
+                        accept(&field, size);
+                    }
                 }
                 0x40.. => {
                     let (field, size) = self.literal(&mut rest, first, 6)?;
-                    self.insert(field.clone(), size);
-                    accept(field, size);
+                    accept(&field, size);
+                    self.insert(field, size);
                 }
                 0x20.. => return Err(Malformed),
                 _ => {
                     let (field, size) = self.literal(&mut rest, first, 4)?;
-                    accept(field, size);
+                    accept(&field, size);
                 }
             }
         }
         Ok(())
-    }
-
-    fn field(&self, index: usize) -> Result<(Field, usize), Malformed> {
-        match index.checked_sub(static_table::LENGTH + 1) {
-            Some(index) => self.table.get(index).cloned(),
-            None => static_table::field(index),
-        }
-        .ok_or(Malformed)
     }
 
     fn literal(&mut self, rest: &mut &[u8], first: u8, prefix: u32) -> Result<(Field, usize), Malformed> {

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use portcullis_base::fields::{AsValue, Fields, Value};
 
 use super::{OVERHEAD, TABLE_SIZE, static_table};
 
@@ -62,7 +63,7 @@ impl Encoder {
         }
     }
 
-    pub fn encode_response(&mut self, status: StatusCode, headers: &HeaderMap, output: &mut Vec<u8>) {
+    pub fn encode_response(&mut self, status: StatusCode, headers: &Fields, output: &mut Vec<u8>) {
         self.start(output);
         match static_table::index_of_status(status) {
             Some(index) => output.push(0x80 | index),
@@ -71,12 +72,12 @@ impl Encoder {
                 output.extend(status.as_str().as_bytes());
             }
         }
-        self.encode(headers, output);
+        headers.iter().for_each(|(name, value)| self.field(name, value, output));
     }
 
     pub fn encode_trailers(&mut self, trailers: &HeaderMap, output: &mut Vec<u8>) {
         self.start(output);
-        self.encode(trailers, output);
+        trailers.iter().for_each(|(name, value)| self.field(name, value.as_value(), output));
     }
 
     fn start(&mut self, output: &mut Vec<u8>) {
@@ -88,13 +89,7 @@ impl Encoder {
         }
     }
 
-    fn encode(&mut self, headers: &HeaderMap, output: &mut Vec<u8>) {
-        for (name, value) in headers {
-            self.field(name, value, output);
-        }
-    }
-
-    fn field(&mut self, name: &HeaderName, value: &HeaderValue, output: &mut Vec<u8>) {
+    fn field(&mut self, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
         let size = name.as_str().len() + value.len() + OVERHEAD;
         if value.is_sensitive() || value.len() > MAX_INDEXED || size > self.limit {
             return literal(if value.is_sensitive() { 0x10 } else { 0 }, 4, name, value, output);
@@ -112,21 +107,17 @@ impl Encoder {
             && let Some((known_name, known_value)) =
                 self.table.len().checked_sub(age + 1).and_then(|place| self.table.get(place))
             && known_name == name
-            && known_value == value
+            && value == known_value
         {
             return integer(0x80, 7, static_table::LENGTH + 1 + age, output);
         }
-        // Copied, because the value may be a slice of a larger buffer.
-        let Ok(copy) = HeaderValue::from_bytes(value.as_bytes()) else {
-            return literal(0, 4, name, value, output);
-        };
         literal(0x40, 6, name, value, output);
         while self.size + size > self.limit
             && let Some((name, value)) = self.table.pop_front()
         {
             self.size -= name.as_str().len() + value.len() + OVERHEAD;
         }
-        self.table.push_back((name.clone(), copy));
+        self.table.push_back((name.clone(), value.owned()));
         self.size += size;
         self.added = self.added.wrapping_add(1).max(1);
         self.recent[slot].number = self.added;
@@ -134,7 +125,7 @@ impl Encoder {
 }
 
 /// Collisions are allowed, because the fields are compared afterwards.
-fn hash(name: &HeaderName, value: &HeaderValue) -> u32 {
+fn hash(name: &HeaderName, value: Value<'_>) -> u32 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let [first, last] = ends(value.as_bytes());
     let [name, _] = ends(name.as_str().as_bytes());
@@ -152,7 +143,7 @@ fn ends(text: &[u8]) -> [u64; 2] {
 }
 
 /// Encodes a literal field, with an indexed name if possible. `form` contains the bits before `prefix`.
-fn literal(form: u8, prefix: u32, name: &HeaderName, value: &HeaderValue, output: &mut Vec<u8>) {
+fn literal(form: u8, prefix: u32, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
     match static_table::index_of(name) {
         Some(index) => integer(form, prefix, usize::from(index), output),
         None => {

@@ -1,13 +1,15 @@
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
+use portcullis_base::fields::Fields;
 use proptest::prelude::*;
 
 use super::decoder::Malformed;
 use super::field::Name;
 use super::*;
+use crate::testing::fields::name;
 
 fn decode(decoder: &mut Decoder, block: &[u8]) -> Result<Vec<Field>, Malformed> {
     let mut fields = Vec::new();
-    decoder.decode(block, |field, _| fields.push(field))?;
+    decoder.decode(block, |field, _| fields.push(field.clone()))?;
     Ok(fields)
 }
 
@@ -80,11 +82,11 @@ fn keeps_malformed_fields_in_the_table() {
 #[test]
 fn indexes_fields_that_were_sent_twice() {
     let mut encoder = Encoder::default();
-    let mut headers = HeaderMap::new();
-    headers.insert("x-served-by", HeaderValue::from_static("backend"));
+    let mut headers = Fields::new();
+    headers.insert(name("x-served-by"), HeaderValue::from_static("backend"));
     let mut lengths = Vec::new();
     for request in 0..4 {
-        headers.insert("x-request-id", HeaderValue::from(request));
+        headers.insert(name("x-request-id"), HeaderValue::from(request));
         let mut block = Vec::new();
         encoder.encode_response(StatusCode::OK, &headers, &mut block);
         lengths.push(block.len());
@@ -113,7 +115,7 @@ proptest! {
             if let Some(size) = table {
                 encoder.set_limit(size);
             }
-            let mut headers = HeaderMap::new();
+            let mut headers = Fields::new();
             for (name, value) in &fields {
                 let value = HeaderValue::from_str(value.trim()).unwrap();
                 headers.append(HeaderName::from_bytes(name.as_bytes()).unwrap(), value);
@@ -122,7 +124,7 @@ proptest! {
             encoder.encode_response(StatusCode::from_u16(status).unwrap(), &headers, &mut block);
             let decoded = decode(&mut decoder, &block).unwrap();
             let sent: Vec<_> =
-                headers.iter().map(|(name, value)| Field::Header(name.clone(), value.clone())).collect();
+                headers.iter().map(|(name, value)| Field::Header(name.clone(), value.owned())).collect();
             prop_assert_eq!(&decoded[1..], sent);
         }
     }

@@ -47,7 +47,7 @@ fn the_window_of_the_connection_covers_all_streams_and_no_more() {
     let mut fill = |stream| {
         let mut request = server.request(stream, &post(), 0);
         // A stream that has ended no longer counts as concurrent.
-        request.response.send_head(StatusCode::OK, &HeaderMap::new(), true).unwrap();
+        request.response.send_head(StatusCode::OK, &Fields::new(), true).unwrap();
         (upload(&mut server, stream, 10, END_STREAM), request)
     };
     let held: Vec<_> = (0..105).map(|number| fill(2 * number + 1)).collect();

@@ -30,7 +30,7 @@ impl RecentFields {
         &mut self,
         block: &[u8],
         limit: usize,
-        mut add: impl FnMut(Field, usize),
+        mut add: impl FnMut(&Field, usize),
     ) -> Result<(), Violation> {
         let mut decoder = Decoder::new(block)?;
         let (mut position, mut total) = (0, 0);
@@ -43,7 +43,7 @@ impl RecentFields {
             {
                 decoder.rest = rest;
                 total += line.size;
-                add(line.field.clone(), line.size);
+                add(&line.field, line.size);
             } else {
                 let Some((name, value)) = decoder.next_field()? else { break };
                 let (field, size) = Name::parse(name).with(value);
@@ -57,7 +57,7 @@ impl RecentFields {
                     None if position < MAX_LINES => self.0.push(line),
                     None => {}
                 }
-                add(field, size);
+                add(&field, size);
             }
             position += 1;
         }
@@ -76,7 +76,7 @@ mod tests {
 
     fn decode(recent: &mut RecentFields, block: &[u8]) -> Vec<(Field, usize)> {
         let mut fields = Vec::new();
-        recent.decode(block, 8192, |field, size| fields.push((field, size))).unwrap();
+        recent.decode(block, 8192, |field, size| fields.push((field.clone(), size))).unwrap();
         fields
     }
 

@@ -4,12 +4,13 @@
 //! error pages and header rules therefore all get the name, and none of them the key.
 
 use http::HeaderValue;
+use portcullis_base::fields::AsValue;
 use portcullis_snapshot::api_keys::ApiKeyAuth;
 use portcullis_telemetry::reasons::Reason;
 
 use super::outcome::{Challenge, Identity, RuleOutcome};
 use crate::pipeline::context::RequestContext;
-use crate::pipeline::fields::{is_one_of, remove_all};
+use crate::pipeline::fields::is_one_of;
 use crate::pipeline::receive::request::ClientRequest;
 
 pub fn exchange(
@@ -19,10 +20,10 @@ pub fn exchange(
 ) -> RuleOutcome {
     let (headers, kept) =
         (request.headers(), context.accel.as_ref().and_then(|accel| accel.api_key.as_ref()));
-    let kept = kept.filter(|(field, _)| *field == auth.field).map(|(_, line)| line);
-    let lines = || headers.get_all(&auth.field).iter().chain(kept);
+    let kept = kept.filter(|(field, _)| *field == auth.field).map(|(_, line)| line.as_value());
+    let lines = || headers.get_all(&auth.field).chain(kept);
     let name_in = |line| auth.keys.name_of(auth.key_in(line)?);
-    let valid = lines().find_map(|line| Some((line.clone(), name_in(line)?.clone())));
+    let valid = lines().find_map(|line| Some((line.owned(), name_in(line)?.clone())));
     let (is_repeated, is_offered) = (lines().nth(1).is_some(), auth.is_offered(headers));
 
     // Other values of `Authorization` are for other rules, or for the backend.
@@ -30,7 +31,7 @@ pub fn exchange(
     let removed: Vec<_> = with_key.into_iter().chain([auth.name_field.clone()]).collect();
     let valid = valid.filter(|_| !is_repeated);
     if let Some(accel) = &mut context.accel {
-        accel.client_fields.iter_mut().for_each(|all| remove_all(all, |name| is_one_of(name, &removed)));
+        accel.client_fields.iter_mut().for_each(|all| all.remove_if(|name| is_one_of(name, &removed)));
         accel.api_key = valid.as_ref().map(|(line, _)| (auth.field.clone(), line.clone()));
     }
     request.remove_fields(removed);

@@ -12,7 +12,9 @@ mod verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName, Response};
+use http::HeaderName;
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Response;
 use portcullis_snapshot::auth_filter::{AuthFilter, AuthProtocol, AuthService};
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_telemetry::reasons::Reason;
@@ -37,7 +39,7 @@ pub struct Scope<'a> {
     /// Its budget pays for request bodies.
     pub namespace: &'a Arc<str>,
     /// The fields about the client certificate.
-    pub certificate: HeaderMap,
+    pub certificate: Fields,
     /// The fields in which other rules report an identity. The Service must not get those of the client.
     pub vouched: Vec<HeaderName>,
     /// Shortens the time for the whole response of a Service.
@@ -88,7 +90,10 @@ pub async fn run(
         afford(replaced.len(), request.headers().len() + identity.0.len());
         Refusal::check_work()?;
         identity.0.retain(|(name, _)| !is_one_of(name, &replaced));
-        identity.0.extend(fields.iter().map(|(name, value)| (name.clone(), value.clone())));
+        let mut lines: Vec<_> = fields.iter().map(|(name, value)| (name.clone(), value.owned())).collect();
+        // The lines of one name must be adjacent.
+        lines.sort_by(|a, b| a.0.as_str().cmp(b.0.as_str()));
+        identity.0.extend(lines);
         request.remove_fields(replaced);
         if !for_client.is_empty() {
             context.filtering.get_or_insert_default().for_client.extend(for_client);
@@ -105,7 +110,7 @@ fn fields_for(
     identity: &Identity,
 ) -> OutgoingFields {
     let mut fields = request.copy_fields();
-    fields.headers.extend(scope.certificate.clone());
+    fields.headers.insert_all(&scope.certificate);
     if afford(scope.vouched.len() + filter.edits.len() + identity.0.len(), fields.headers.len()) {
         let mut writer = fields.writer();
         writer.remove_vouched(&scope.vouched);

@@ -1,7 +1,8 @@
 //! Verifies client certificates and passes them to backends as header fields.
 
-use http::{HeaderMap, HeaderValue};
+use http::HeaderValue;
 use portcullis_base::clock;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
 use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
 use portcullis_telemetry::reasons::Reason;
@@ -41,14 +42,14 @@ impl CertificateFields {
         self.subject.as_ref().filter(|_| self.verify == "SUCCESS").map(HeaderValue::as_bytes)
     }
 
-    pub fn to_map(&self) -> HeaderMap {
-        let mut headers = HeaderMap::new();
+    pub fn to_map(&self) -> Fields {
+        let mut headers = Fields::new();
         self.insert_into(&mut headers);
         headers
     }
 
     /// Fields that the client sent under these names must be removed before.
-    pub fn insert_into(&self, headers: &mut HeaderMap) {
+    pub fn insert_into(&self, headers: &mut Fields) {
         headers.insert(SSL_CLIENT_VERIFY, self.verify.clone());
         for (name, value) in [
             (SSL_CLIENT_SUBJECT_DN, &self.subject),

@@ -1,6 +1,6 @@
 //! Refusals that no credential lifts: blocklists, and restrictions that cannot be enforced.
 
-use portcullis_snapshot::hosts::{HttpsRedirect, REFUSED_OBJECT, Route, RouteAction};
+use portcullis_snapshot::hosts::{HttpsRedirect, REFUSED_OBJECT, REFUSED_PATH, Route, RouteAction};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::pipeline::receive::request::ClientRequest;
@@ -39,16 +39,15 @@ pub fn check_settings(settings: &RequestSettings, route: &Route) -> Result<(), B
 #[inline]
 pub fn check_route(route: &Route) -> Result<(), Box<Refusal>> {
     let RouteAction::Refuse(annotation) = route.action else { return Ok(()) };
-    if annotation == REFUSED_OBJECT {
-        return Err(Refusal::new(
-            Reason::UnsupportedProtection,
-            "the route is closed: its object is refused",
-        ));
-    }
-    Err(Refusal::new(
-        Reason::UnsupportedProtection,
-        format!(
-            "the route is closed: the annotation {annotation} of its Ingress is invalid or not supported"
+    let reason = Reason::UnsupportedProtection;
+    Err(match annotation {
+        REFUSED_OBJECT => Refusal::new(reason, "the route is closed: its object is refused"),
+        REFUSED_PATH => Refusal::new(reason, "the route is closed: its path is invalid or has no backend"),
+        _ => Refusal::new(
+            reason,
+            format!(
+                "the route is closed: the annotation {annotation} of its Ingress is invalid or not supported"
+            ),
         ),
-    ))
+    })
 }

@@ -7,11 +7,12 @@ use std::net::IpAddr;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use data_encoding::HEXLOWER;
+use http::HeaderValue;
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, HeaderValue};
 use md5::{Digest, Md5};
 use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::passwords::{PasswordAuth, Users};
 use portcullis_snapshot::paths::canonical_path;
 
@@ -40,7 +41,7 @@ pub fn check(request: &ClientRequest<'_>, auth: &PasswordAuth, realm: &str) -> R
     Err(challenge.unwrap_or_else(|_| auth.challenge.clone()))
 }
 
-pub fn user(headers: &HeaderMap) -> Option<Vec<u8>> {
+pub fn user(headers: &Fields) -> Option<Vec<u8>> {
     Some(DigestCredentials::of(headers)?.get("username").into())
 }
 
@@ -77,8 +78,8 @@ impl Nonces<'_> {
 pub struct DigestCredentials<'a>(Vec<(&'a str, String)>);
 
 impl<'a> DigestCredentials<'a> {
-    fn of(headers: &'a HeaderMap) -> Option<Self> {
-        let mut fields = headers.get_all(AUTHORIZATION).iter();
+    fn of(headers: &'a Fields) -> Option<Self> {
+        let mut fields = headers.get_all(AUTHORIZATION);
         let field = fields.next().filter(|_| fields.next().is_none())?;
         Self::parse(str::from_utf8(field.as_bytes()).ok()?)
     }

@@ -7,7 +7,8 @@ use http::header::{
     CONTENT_LENGTH, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
     SET_COOKIE, WWW_AUTHENTICATE,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, StatusCode, Uri};
+use portcullis_base::fields::{Fields, Value};
 use portcullis_base::work;
 use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::snippets::facts::{ResponseValues, Upstream};
@@ -48,7 +49,7 @@ pub async fn check(
     let of_snippet = run_snippet(request, &matched.route, auth, &mut context.scripted);
     let response = match of_snippet {
         Some(status) => {
-            Refusal::check_work().map(|()| Rc::new(LoginResponse { status, headers: HeaderMap::new() }))
+            Refusal::check_work().map(|()| Rc::new(LoginResponse { status, headers: Fields::new() }))
         }
         None => response_for(request, matched, auth, context.scripted.as_deref()).await,
     };
@@ -60,8 +61,8 @@ pub async fn check(
         Err(refusal) => return RuleOutcome::Unavailable(refusal),
     };
     let lines =
-        |name: &HeaderName| headers.get_all(name).iter().filter(|it| !it.is_empty()).cloned().collect();
-    if headers.contains_key(SET_COOKIE) {
+        |name: &HeaderName| headers.get_all(name).filter(|it| !it.is_empty()).map(Value::owned).collect();
+    if headers.contains(SET_COOKIE) {
         let cookies = LoginCookies { lines: lines(&SET_COOKIE), for_all_statuses: auth.always_set_cookie };
         context.login_cookies = Some(Box::new(cookies));
     }
@@ -143,7 +144,7 @@ async fn response_for(
             // The query can contain credentials of the client.
             let (host, path) = (url.host().unwrap_or_default(), url.path());
             tracing::debug!(client = %connection.peer, host, path, %error, "authentication service failed");
-            return Ok(Rc::new(LoginResponse { status: status_for(&error)?, headers: HeaderMap::new() }));
+            return Ok(Rc::new(LoginResponse { status: status_for(&error)?, headers: Fields::new() }));
         }
     };
     Refusal::check_work()?;
@@ -170,7 +171,7 @@ fn client_of<'a>(request: &'a ClientRequest<'_>, route: &'a Route) -> [&'a [u8];
     let (policy, headers) = (&route.policy, request.headers());
     let name = policy.api_keys.as_ref().and_then(|auth| headers.get(&auth.name_field));
     let token = policy.token.as_ref().and_then(|auth| token::find(headers, &auth.source).ok()?);
-    [name.map(HeaderValue::as_bytes), token].map(Option::unwrap_or_default)
+    [name.map(Value::as_bytes), token].map(Option::unwrap_or_default)
 }
 
 /// The status that stands for a missing response. No status of these allows, challenges or denies.
@@ -234,7 +235,7 @@ fn fields_for(
     }
     fields.headers.remove(CONTENT_LENGTH);
     if auth.cache.is_some() {
-        CONDITIONS.iter().for_each(|name| _ = fields.headers.remove(name));
+        CONDITIONS.iter().for_each(|name| fields.headers.remove(name));
     }
     let text = |text: &str| HeaderValue::from_str(text).ok();
     let scheme = if values.https { "https" } else { "http" };

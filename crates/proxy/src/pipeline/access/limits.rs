@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use http::HeaderValue;
 use http::header::{CONTENT_LENGTH, RETRY_AFTER};
 use http_body::Body;
 use portcullis_net::subscriber::network_of;
@@ -119,7 +120,7 @@ fn refusal(exceeded: ExceededLimit, context: &RequestContext<'_>) -> Box<Refusal
         ExceededLimit::Global(wait) => {
             let mut response = responses::failure(status, RATE, context.grpc.as_ref());
             let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-            response.headers_mut().insert(RETRY_AFTER, seconds.into());
+            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
             Refusal::ready(response, reason)
         }
     }

@@ -9,7 +9,8 @@ use std::time::{Duration, SystemTime};
 use ahash::AHashMap;
 use aws_lc_rs::digest::{Context, SHA256};
 use http::header::{CACHE_CONTROL, EXPIRES, SET_COOKIE, VARY};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use http::{HeaderName, StatusCode, Uri};
+use portcullis_base::fields::{Fields, Value};
 use portcullis_net::deadlines::Tick;
 use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::external_auth::AuthCache;
@@ -21,7 +22,7 @@ const MAX_SIZE: usize = 32 << 20;
 
 pub struct LoginResponse {
     pub status: StatusCode,
-    pub headers: HeaderMap,
+    pub headers: Fields,
 }
 
 /// A digest, so that credentials do not stay in memory and each key has the same size.
@@ -85,7 +86,7 @@ struct Entry {
 }
 
 impl LoginCache {
-    pub fn get(&self, key: &CacheKey, request: &HeaderMap, now: Tick) -> Option<Rc<LoginResponse>> {
+    pub fn get(&self, key: &CacheKey, request: &Fields, now: Tick) -> Option<Rc<LoginResponse>> {
         let entries = self.entries.borrow();
         let entry = entries.get(&key.digest).filter(|entry| entry.is_fresh(now))?;
         (entry.variant == variant(&entry.response.headers, request)).then(|| entry.response.clone())
@@ -97,7 +98,7 @@ impl LoginCache {
         key: CacheKey,
         rules: &AuthCache,
         response: &LoginResponse,
-        request: &HeaderMap,
+        request: &Fields,
         now: Tick,
     ) {
         let Some(configured) = rules.lifetime(response.status) else { return };
@@ -105,11 +106,8 @@ impl LoginCache {
         if lifetime.is_zero() {
             return;
         }
-        // A value of the response would keep the whole buffer of its connection.
-        let copy = |(name, value): (&HeaderName, &HeaderValue)| {
-            Some((name.clone(), HeaderValue::from_bytes(value.as_bytes()).ok()?))
-        };
-        let headers: HeaderMap = response.headers.iter().filter_map(copy).collect();
+        // A clone would keep the text of removed lines, which the size does not count.
+        let headers: Fields = response.headers.iter().collect();
         let size = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let variant = variant(&headers, request);
         let response = Rc::new(LoginResponse { status: response.status, headers });
@@ -140,20 +138,22 @@ impl Entry {
 }
 
 /// The elements of a list in all lines of a field, in lower case.
-fn elements(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = String> {
-    let lines =
-        headers.get_all(name).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+fn elements(headers: &Fields, name: HeaderName) -> impl Iterator<Item = String> {
+    let lines = headers.get_all(name).flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
     lines.map(|element| String::from_utf8_lossy(element.trim_ascii()).to_ascii_lowercase())
 }
 
 /// `None` if the response does not vary.
-fn variant(response: &HeaderMap, request: &HeaderMap) -> Option<Digest> {
-    let lines = |name: String| request.get_all(name).iter().map(HeaderValue::as_bytes).chain([&b"\n"[..]]);
-    response.contains_key(VARY).then(|| digest_of(elements(response, VARY).flat_map(lines)))?
+fn variant(response: &Fields, request: &Fields) -> Option<Digest> {
+    let lines = |name: String| {
+        let lines = HeaderName::try_from(name).into_iter().flat_map(|name| request.get_all(name));
+        lines.map(Value::as_bytes).chain([&b"\n"[..]])
+    };
+    response.contains(VARY).then(|| digest_of(elements(response, VARY).flat_map(lines)))?
 }
 
 /// How long a shared cache may use a response (RFC 9111, sections 3 and 4.2.1). `None` if it does not say.
-fn stated_lifetime(headers: &HeaderMap) -> Option<Duration> {
+fn stated_lifetime(headers: &Fields) -> Option<Duration> {
     let seconds = |text: &str| Duration::from_secs(text.trim_matches('"').parse().unwrap_or(0));
     let of_directive = |directive: String| match directive.split_once('=').unwrap_or((&directive, "")) {
         ("no-store" | "no-cache" | "private", _) => Some(Duration::ZERO),
@@ -165,10 +165,12 @@ fn stated_lifetime(headers: &HeaderMap) -> Option<Duration> {
         Some(date.and_then(|date| date.duration_since(SystemTime::now()).ok()).unwrap_or_default())
     };
     // A cookie is meant for one client.
-    let is_personal = headers.contains_key(SET_COOKIE) || elements(headers, VARY).any(|name| name == "*");
+    let is_personal = headers.contains(SET_COOKIE) || elements(headers, VARY).any(|name| name == "*");
     let limits = [
         is_personal.then_some(Duration::ZERO),
-        headers.get("x-accel-expires").map(|value| seconds(value.to_str().unwrap_or_default())),
+        headers
+            .get(HeaderName::from_static("x-accel-expires"))
+            .map(|value| seconds(value.to_str().unwrap_or_default())),
         elements(headers, CACHE_CONTROL).filter_map(of_directive).min().or_else(expires),
     ];
     limits.into_iter().flatten().min()
@@ -178,9 +180,11 @@ fn stated_lifetime(headers: &HeaderMap) -> Option<Duration> {
 mod tests {
     use portcullis_settings::snippets::request_text::RequestText;
 
+    use http::HeaderValue;
+
     use super::*;
 
-    fn headers(lines: &str) -> HeaderMap {
+    fn headers(lines: &str) -> Fields {
         let field = |line: &str| {
             let (name, value) = line.split_once(": ").unwrap();
             (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap())

@@ -49,7 +49,7 @@ pub async fn check(
     }
     // `prepare` removes all these fields, but one without a token can have other credentials.
     let kept = tokens.consumed.iter().filter(|name| !removed.contains(name));
-    fields.extend(kept.filter_map(|name| Some((name.clone(), request.headers().get(name)?.clone()))));
+    fields.extend(kept.filter_map(|name| Some((name.clone(), request.headers().get(name)?.owned()))));
     RuleOutcome::Allow(Identity(fields))
 }
 

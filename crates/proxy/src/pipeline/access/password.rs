@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::HeaderMap;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::passwords::PasswordAuth;
 use portcullis_telemetry::reasons::Reason;
 
@@ -13,7 +13,7 @@ use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 
 /// The name that [`check`] verifies.
-pub fn user(headers: &HeaderMap, auth: &PasswordAuth) -> Option<Vec<u8>> {
+pub fn user(headers: &Fields, auth: &PasswordAuth) -> Option<Vec<u8>> {
     if auth.digest_realm.is_some() { digest::user(headers) } else { Some(Credentials::of(headers)?.name) }
 }
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::passwords::{PasswordHash, Users};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -46,8 +46,8 @@ pub struct Credentials {
 
 impl Credentials {
     /// Parses the credentials (RFC 7617). Returns `None` if there are several `Authorization` fields.
-    pub fn of(headers: &HeaderMap) -> Option<Self> {
-        let mut fields = headers.get_all(AUTHORIZATION).iter();
+    pub fn of(headers: &Fields) -> Option<Self> {
+        let mut fields = headers.get_all(AUTHORIZATION);
         let field = fields.next().filter(|_| fields.next().is_none())?;
         let (scheme, encoded) = field.as_bytes().split_at_checked("Basic ".len())?;
         if !scheme.eq_ignore_ascii_case(b"Basic ") {
@@ -138,7 +138,7 @@ mod tests {
     const SLOW: &str = "ann:$apr1$saltsalt$LrttParrLPdxvgutaSXWJ0";
     const QUICK: &str = "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=";
 
-    fn headers(fields: &[&str]) -> HeaderMap {
+    fn headers(fields: &[&str]) -> Fields {
         fields.iter().map(|field| (AUTHORIZATION, HeaderValue::from_str(field).unwrap())).collect()
     }
 

@@ -3,10 +3,11 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use http::HeaderValue;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue};
 use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
+use portcullis_base::fields::{Fields, Value};
 use portcullis_snapshot::tokens::{TokenAuth, TokenSource};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
@@ -109,7 +110,7 @@ pub(super) fn invalid(fault: &impl ToString) -> Challenge {
 }
 
 /// Whether [`check`] would find something to verify.
-pub fn has_token(headers: &HeaderMap, source: &TokenSource) -> bool {
+pub fn has_token(headers: &Fields, source: &TokenSource) -> bool {
     find(headers, source) != Ok(None)
 }
 
@@ -125,13 +126,10 @@ pub(super) fn is_in_query(request: &ClientRequest<'_>) -> bool {
 pub(super) struct Repeated;
 
 #[inline]
-pub(super) fn find<'a>(
-    headers: &'a HeaderMap,
-    source: &'a TokenSource,
-) -> Result<Option<&'a [u8]>, Repeated> {
+pub(super) fn find<'a>(headers: &'a Fields, source: &'a TokenSource) -> Result<Option<&'a [u8]>, Repeated> {
     let token = match source {
         TokenSource::Bearer => {
-            let line = only(headers.get_all(AUTHORIZATION).iter())?;
+            let line = only(headers.get_all(AUTHORIZATION))?;
             line.and_then(|line| after(b"bearer ", line).or_else(|| after(b"bearer\t", line)))
         }
         TokenSource::Field(name, prefix) => {
@@ -151,7 +149,7 @@ fn only<T>(mut values: impl Iterator<Item = T>) -> Result<Option<T>, Repeated> {
     if first.is_some() && values.next().is_some() { Err(Repeated) } else { Ok(first) }
 }
 
-fn after<'a>(prefix: &[u8], line: &'a HeaderValue) -> Option<&'a [u8]> {
+fn after<'a>(prefix: &[u8], line: Value<'a>) -> Option<&'a [u8]> {
     let (start, rest) = line.as_bytes().split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then(|| rest.trim_ascii())
 }
@@ -183,8 +181,7 @@ mod tests {
             (&bearer, "authorization: Bearer\ta", Ok(Some("a"))),
         ] {
             let fields = lines.lines().map(|line| line.split_once(": ").unwrap());
-            let headers =
-                fields.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+            let headers = crate::testing::fields::fields(fields);
             assert_eq!(find(&headers, source), expected.map(|it| it.map(str::as_bytes)), "{lines}");
         }
     }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use http::header::HOST;
-use http::{Request, Response};
+use portcullis_base::message::{Request, Response};
 use portcullis_snapshot::clusters::Endpoint;
 use portcullis_snapshot::policies::{RequestAttributes, RequestPath};
 

@@ -4,9 +4,10 @@ use std::cell::Cell;
 use std::fmt::{Display, Write};
 use std::time::{Duration, SystemTime};
 
+use http::HeaderValue;
 use http::header::USER_AGENT;
-use http::{HeaderMap, HeaderValue};
 use portcullis_base::clock;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::affinity::{Affinity, AffinityMode, SameSite, SessionCookie, Token};
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::split::WeightedShare;
@@ -36,7 +37,7 @@ pub struct Session {
 
 impl Session {
     /// `https` is set if the client used TLS, and `split` if the route has a canary that sessions stick to.
-    pub fn new(headers: &HeaderMap, affinity: &Affinity, https: bool, split: bool) -> Self {
+    pub fn new(headers: &Fields, affinity: &Affinity, https: bool, split: bool) -> Self {
         let cookie = &affinity.cookie;
         let client_token = cookies::session(headers, affinity);
         let new_key = || draw_key(affinity.share);
@@ -180,7 +181,7 @@ fn cookie_path(path: &str) -> &str {
 }
 
 /// Detects browsers that misinterpret `SameSite=None`, with the same list as ingress-nginx.
-fn knows_same_site_none(headers: &HeaderMap) -> bool {
+fn knows_same_site_none(headers: &Fields) -> bool {
     let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or("");
     let has = |part: &str| agent.contains(part);
     let version = agent.split_once("Chrome/").map_or("", |(_, rest)| rest);

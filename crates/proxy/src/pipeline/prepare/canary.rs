@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::HeaderMap;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::canary::{CanaryRules, HeaderRule, HeaderValues};
 use portcullis_snapshot::clusters::{Cluster, ClusterMap};
 use portcullis_snapshot::hosts::{Canary, Route, RouteAction};
@@ -13,7 +13,7 @@ use crate::pipeline::cookies;
 pub fn choose<'a>(
     main: &'a Arc<Route>,
     canary: &'a Canary,
-    headers: &HeaderMap,
+    headers: &Fields,
     clusters: &ClusterMap,
 ) -> &'a Arc<Route> {
     let new = cluster_of(&canary.route, clusters).filter(|cluster| cluster.is_usable());
@@ -35,13 +35,13 @@ fn cluster_of<'a>(route: &Route, clusters: &'a ClusterMap) -> Option<&'a Arc<Clu
 }
 
 /// Whether the rules send a request to the canary.
-fn takes(rules: &CanaryRules, headers: &HeaderMap) -> bool {
+fn takes(rules: &CanaryRules, headers: &Fields) -> bool {
     let by_header = || rules.header.as_ref().and_then(|rule| by_header(rule, headers));
     let by_cookie = || word(cookies::all(headers, rules.cookie.as_ref()?).next()?);
     by_header().or_else(by_cookie).unwrap_or_else(|| fastrand::u32(0..rules.total.max(1)) < rules.weight)
 }
 
-fn by_header(rule: &HeaderRule, headers: &HeaderMap) -> Option<bool> {
+fn by_header(rule: &HeaderRule, headers: &Fields) -> Option<bool> {
     let value = headers.get(&rule.name)?.as_bytes();
     match &rule.values {
         HeaderValues::Words => word(value),
@@ -65,17 +65,18 @@ mod tests {
     use portcullis_base::regex::{BoundedRegex, Bounds};
 
     use super::*;
+    use crate::testing::fields::name;
 
     fn rules(values: Option<HeaderValues>, cookie: Option<&str>, weight: u32) -> CanaryRules {
         let header = values.map(|values| HeaderRule { name: HeaderName::from_static("x-canary"), values });
         CanaryRules { sticky: true, header, cookie: cookie.map(Into::into), weight, total: 100 }
     }
 
-    fn headers(header: &str, cookie: &str) -> HeaderMap {
+    fn headers(header: &str, cookie: &str) -> Fields {
         let value = |text: &str| HeaderValue::from_str(text).unwrap();
-        let mut headers = HeaderMap::from_iter([(COOKIE, value(cookie))]);
+        let mut headers = Fields::from_iter([(COOKIE, value(cookie))]);
         if !header.is_empty() {
-            headers.insert("x-canary", value(header));
+            headers.insert(name("x-canary"), value(header));
         }
         headers
     }
@@ -110,7 +111,7 @@ mod tests {
     #[test]
     fn weight_is_relative_to_total() {
         let rules = CanaryRules { total: 1000, ..rules(None, None, 300) };
-        let taken = (0..10_000).filter(|_| takes(&rules, &HeaderMap::new())).count();
+        let taken = (0..10_000).filter(|_| takes(&rules, &Fields::new())).count();
         assert!((2700..3300).contains(&taken), "{taken}");
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use http::header::SET_COOKIE;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue};
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::{Cluster, hash};
 use portcullis_snapshot::fixed_response::FixedResponse;
@@ -126,7 +127,7 @@ fn fixed_response(request: &ClientRequest<'_>, fixed: &FixedResponse) -> Box<Ref
 
 /// The route of the canary or of the weighted backend that gets this request.
 #[inline]
-fn share(main: Arc<Route>, headers: &HeaderMap, snapshot: &Snapshot, record: &mut Record) -> Arc<Route> {
+fn share(main: Arc<Route>, headers: &Fields, snapshot: &Snapshot, record: &mut Record) -> Arc<Route> {
     match (&main.canary, &main.action) {
         (Some(canary), _) => {
             record.route.insert(canary::choose(&main, canary, headers, &snapshot.clusters).clone()).clone()

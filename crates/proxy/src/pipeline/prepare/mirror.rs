@@ -4,7 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::header::{EXPECT, HOST, UPGRADE};
-use http::{HeaderName, Request, Uri};
+use http::{HeaderName, Uri};
+use portcullis_base::message::Request;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_snapshot::mirror::{Mirror, Mirrors, ServiceMirror};
 use portcullis_snapshot::subrequests::Purpose;

@@ -1,7 +1,8 @@
 //! The target and the host for the backend.
 
 use http::header::HOST;
-use http::{HeaderValue, Request, StatusCode, Uri};
+use http::{HeaderValue, StatusCode, Uri};
+use portcullis_base::message::Request;
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::rewrites::RewriteError;
 use portcullis_telemetry::reasons::Reason;
@@ -94,7 +95,7 @@ impl Rewritten {
         }
         let fields = [(X_FORWARDED_PREFIX, self.prefix), (HOST, self.host)];
         for (name, value) in fields {
-            value.into_iter().for_each(|value| _ = head.headers_mut().insert(&name, value));
+            value.into_iter().for_each(|value| head.headers_mut().insert(&name, value));
         }
     }
 }

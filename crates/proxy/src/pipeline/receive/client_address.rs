@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use http::HeaderMap;
+use portcullis_base::fields::Fields;
 
 use crate::exchange::headers::forwarded::{
     ForwardedInfo, claimed_addresses, forwarded_https, forwarded_info, is_private, is_trusted,
@@ -23,7 +23,7 @@ impl ClientAddress {
     #[inline]
     pub fn of(
         peer: IpAddr,
-        headers: &HeaderMap,
+        headers: &Fields,
         settings: &RequestSettings,
     ) -> (Self, Option<Box<ForwardedInfo>>) {
         if settings.settings.use_forwarded_headers || settings.settings.enable_real_ip {
@@ -35,7 +35,7 @@ impl ClientAddress {
 
     fn behind_proxy(
         peer: IpAddr,
-        headers: &HeaderMap,
+        headers: &Fields,
         settings: &RequestSettings,
     ) -> (Self, Option<Box<ForwardedInfo>>) {
         let (field, settings) = (&settings.forwarded_for, &settings.settings);

@@ -1,7 +1,8 @@
 //! The `X-Forwarded-Client-Cert` header, which passes the client certificate to backends. A received header is
 //! forwarded only if `forward-client-cert` allows it and the peer is trusted.
 
-use http::{HeaderMap, HeaderValue};
+use http::HeaderValue;
+use portcullis_base::fields::Fields;
 use portcullis_settings::choices::ForwardClientCert;
 use portcullis_tls::mesh::MeshClient;
 use portcullis_tls::spiffe::SpiffeId;
@@ -11,7 +12,7 @@ use crate::exchange::headers::{X_FORWARDED_CLIENT_CERT, joined};
 /// `client` is the verified client certificate, `by` the identity of the gateway, and `trusted` allows the received
 /// header.
 pub fn set(
-    headers: &mut HeaderMap,
+    headers: &mut Fields,
     mode: ForwardClientCert,
     client: Option<&MeshClient>,
     by: Option<&SpiffeId>,
@@ -30,7 +31,7 @@ pub fn set(
         Sanitize | ForwardOnly | AlwaysForwardOnly => None,
     };
     // Hashing the long name takes longer than a pass over the usual number of fields.
-    if headers.keys().any(|name| name == X_FORWARDED_CLIENT_CERT) {
+    if headers.contains(&X_FORWARDED_CLIENT_CERT) {
         headers.remove(X_FORWARDED_CLIENT_CERT);
     }
     let value = match (kept, own) {
@@ -64,12 +65,12 @@ mod tests {
         client: Option<&MeshClient>,
         trusted: bool,
     ) -> Vec<String> {
-        let mut headers = HeaderMap::new();
+        let mut headers = Fields::new();
         for line in lines {
             headers.append(X_FORWARDED_CLIENT_CERT, HeaderValue::from_str(line).unwrap());
         }
         set(&mut headers, mode, client, None, trusted);
-        let values = headers.get_all(X_FORWARDED_CLIENT_CERT).iter();
+        let values = headers.get_all(X_FORWARDED_CLIENT_CERT);
         values.map(|value| value.to_str().unwrap().to_owned()).collect()
     }
 

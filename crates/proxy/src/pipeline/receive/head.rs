@@ -1,7 +1,8 @@
 //! Rejects unsupported methods and too many header fields.
 
 use http::header::MAX_FORWARDS;
-use http::{Method, Request, Version};
+use http::{Method, Version};
+use portcullis_base::message::Request;
 use portcullis_settings::Settings;
 use portcullis_telemetry::reasons::Reason;
 

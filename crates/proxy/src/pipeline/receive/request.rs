@@ -5,9 +5,11 @@ mod facts;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, Entry, UPGRADE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
+use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, UPGRADE};
+use http::{HeaderName, HeaderValue, Method, Uri};
 use http_body::Body;
+use portcullis_base::fields::{AsValue, Fields, Value};
+use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
 use portcullis_base::work;
 use portcullis_settings::snippets::header_rules::InputRule;
@@ -59,7 +61,7 @@ impl<'a> ClientRequest<'a> {
         self.head.uri()
     }
 
-    pub fn headers(&self) -> &HeaderMap {
+    pub fn headers(&self) -> &Fields {
         self.head.headers()
     }
 
@@ -89,7 +91,7 @@ impl<'a> ClientRequest<'a> {
         RequestValues {
             https: self.visitor.is_https(),
             host,
-            http_host: self.visitor.authority.map_or(host, authority_text),
+            http_host: self.visitor.authority.map_or(host, |it| authority_text(it.as_value())),
             method: self.method(),
             target: original.or(self.uri().path_and_query().map(|target| target.as_str())).unwrap_or("/"),
             path: self.path(),
@@ -128,7 +130,7 @@ impl<'a> ClientRequest<'a> {
     /// [`Self::url`].
     pub fn origin(&self) -> (Option<Cow<'_, str>>, Option<u16>) {
         if let Some(authority) = self.visitor.forwarded_host()
-            && let Ok(host) = canonical_host(authority_text(authority))
+            && let Ok(host) = canonical_host(authority_text(authority.as_value()))
         {
             return (Some(host), port(authority));
         }
@@ -155,14 +157,14 @@ impl<'a> ClientRequest<'a> {
     }
 
     /// The ID that the subrequests and the variables of this request have.
-    pub fn subrequest_id(&self) -> Option<&HeaderValue> {
+    pub fn subrequest_id(&self) -> Option<Value<'_>> {
         let generated = self.visitor.request_id.get()?;
         request_id::sent(self.headers()).or(self
             .visitor
             .settings
             .settings
             .generate_request_id
-            .then_some(generated))
+            .then_some(generated.as_value()))
     }
 
     /// Runs `more_set_input_headers`, which nginx applies to the request of the client before its access phase.
@@ -185,7 +187,7 @@ impl<'a> ClientRequest<'a> {
                 }
                 _ => None,
             };
-            fields::remove_all(self.head.headers_mut(), |name| fields::is_changed_by(name, rule));
+            self.head.headers_mut().remove_if(|name| fields::is_changed_by(name, rule));
             if let Some((name, value)) = field {
                 self.add_field(name, value);
             }
@@ -201,7 +203,7 @@ impl<'a> ClientRequest<'a> {
     }
 
     pub fn remove_from_header(&mut self, is_removed: impl Fn(&HeaderName) -> bool) {
-        fields::remove_all(self.head.headers_mut(), is_removed);
+        self.head.headers_mut().remove_if(is_removed);
     }
 
     pub fn remove_from_trailers(&mut self, is_removed: impl Fn(&HeaderName) -> bool + 'static) {
@@ -209,29 +211,30 @@ impl<'a> ClientRequest<'a> {
     }
 
     /// The values of the client must be removed before.
-    pub fn add_field(&mut self, name: &HeaderName, value: HeaderValue) {
+    pub fn add_field(&mut self, name: &HeaderName, value: impl AsValue) {
         let headers = self.head.headers_mut();
         headers.append(name, value);
-        if !work::spend(headers.get_all(CONNECTION).iter().map(|options| 20 * options.len()).sum()) {
+        if !work::spend(headers.get_all(CONNECTION).map(|options| 20 * options.len()).sum()) {
             return;
         }
         // The client must not remove the new field by naming it there.
-        let options =
-            headers.get_all(CONNECTION).iter().flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
+        let options = headers.get_all(CONNECTION).flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
         let others = options.filter(|option| !option.trim_ascii().eq_ignore_ascii_case(name.as_ref()));
         match HeaderValue::from_bytes(&others.collect::<Vec<_>>().join(&b',')) {
-            Ok(options) if !options.is_empty() => _ = headers.insert(CONNECTION, options),
-            _ => _ = headers.remove(CONNECTION),
+            Ok(options) if !options.is_empty() => headers.insert(CONNECTION, options),
+            _ => headers.remove(CONNECTION),
         }
     }
 
     /// Leaves only the other cookies, and returns the field as it was.
     pub fn take_own_cookies(&mut self) -> Option<HeaderValue> {
-        let Entry::Occupied(mut field) = self.head.headers_mut().entry(COOKIE) else { return None };
-        own_cookies::are_in(field.get()).then(|| match own_cookies::others(field.get()) {
-            Some(others) => field.insert(others),
-            None => field.remove(),
-        })
+        let headers = self.head.headers_mut();
+        let sent = headers.get(COOKIE).filter(|field| own_cookies::are_in(*field))?.owned();
+        match own_cookies::others(sent.as_value()) {
+            Some(others) => headers.insert(COOKIE, others),
+            None => headers.remove(COOKIE),
+        }
+        Some(sent)
     }
 
     pub fn take_query(&mut self) -> String {
@@ -248,7 +251,7 @@ impl<'a> ClientRequest<'a> {
     /// `body` has arrived, so its length is known and the client expects no `100 Continue`.
     pub fn set_complete_body(&mut self, body: RequestBody) {
         self.head.headers_mut().remove(EXPECT);
-        self.head.headers_mut().insert(CONTENT_LENGTH, body.size_hint().lower().into());
+        self.head.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(body.size_hint().lower()));
         *self.head.body_mut() = body;
     }
 

@@ -4,22 +4,24 @@
 use std::borrow::Cow;
 
 use http::header::HOST;
-use http::{HeaderValue, Request, Uri, Version};
+use http::{HeaderValue, Uri, Version};
 use memchr::memrchr;
+use portcullis_base::fields::{AsValue, Value};
+use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
 use portcullis_base::names::domains::{is_address, is_for_development};
 use portcullis_snapshot::paths::{PathError, canonical_path, forwarded_path};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::client::body::RequestBody;
-use crate::exchange::headers::{self, has_repeated_names};
 use crate::exchange::original_target::OriginalTarget;
 use crate::pipeline::refusal::Refusal;
 
 /// Returns the Host header or the authority of the request target. HTTP/1.0 requests may have neither.
-pub fn authority(request: &Request<RequestBody>) -> Result<Option<HeaderValue>, Box<Refusal>> {
-    let (fields, field) = (request.headers(), headers::host(request.headers()));
-    if has_repeated_names(fields) && fields.get_all(HOST).iter().nth(1).is_some() {
+pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Box<Refusal>> {
+    let mut fields = request.headers().get_all(HOST);
+    let field = fields.next();
+    if fields.next().is_some() {
         return Err(Refusal::bad_request("the request has more than one Host"));
     }
     let Some(target) = request.uri().authority() else {
@@ -28,17 +30,18 @@ pub fn authority(request: &Request<RequestBody>) -> Result<Option<HeaderValue>, 
             None if request.version() >= Version::HTTP_2 => {
                 Err(Refusal::bad_request("the request has no Host header"))
             }
-            field => Ok(field.cloned()),
+            field => Ok(field),
         };
     };
     // The authority of the target takes precedence (RFC 9112, section 3.2.2). Contradictions are rejected.
     if let Some(field) = field
-        && canonical_host(authority_text(field)).ok() != canonical_host(target.as_str()).ok()
+        && field.to_str().ok().and_then(|field| canonical_host(field).ok())
+            != canonical_host(target.as_str()).ok()
     {
         return Err(Refusal::bad_request("the Host header and the request target contain different hosts"));
     }
-    let value = HeaderValue::from_str(target.as_str());
-    value.map(Some).map_err(|_| Refusal::bad_request("invalid host in the request target"))
+    let value = Value::new(target.as_str().as_bytes());
+    value.map(Some).ok_or_else(|| Refusal::bad_request("invalid host in the request target"))
 }
 
 /// Returns the canonical host.
@@ -51,7 +54,7 @@ pub fn host<'a>(
     if let Some(sni) = sni.filter(|sni| sni.as_bytes() == authority.as_bytes()) {
         return Ok(Some(Cow::Borrowed(sni)));
     }
-    let host = canonical_host(authority_text(authority));
+    let host = canonical_host(authority_text(authority.as_value()));
     host.map(Some).map_err(|error| Refusal::bad_request(format!("invalid Host header: {error}")))
 }
 
@@ -63,12 +66,12 @@ pub fn allows_hsts(host: &str) -> bool {
 }
 
 /// Values that are not ASCII become an invalid host.
-pub fn authority_text(value: &HeaderValue) -> &str {
+pub fn authority_text(value: Value<'_>) -> &str {
     value.to_str().unwrap_or("\u{0}")
 }
 
-pub fn port(authority: &HeaderValue) -> Option<u16> {
-    let bytes = authority.as_bytes();
+pub fn port(authority: impl AsValue) -> Option<u16> {
+    let bytes = authority.as_value().as_bytes();
     // Avoids the search for most hosts, which do not end with a digit.
     let colon = bytes.last().filter(|last| last.is_ascii_digit()).and_then(|_| memrchr(b':', bytes))?;
     let port = bytes.get(colon + 1..)?;
@@ -168,7 +171,7 @@ mod tests {
             ("[::1]:81", Some(81)),
             ("a.example:", None),
         ] {
-            assert_eq!(port(&HeaderValue::from_static(host)), expected, "{host}");
+            assert_eq!(port(HeaderValue::from_static(host)), expected, "{host}");
         }
     }
 

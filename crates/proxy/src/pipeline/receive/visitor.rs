@@ -4,16 +4,15 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 
 use http::header::{HOST, UPGRADE};
-use http::{HeaderMap, HeaderValue, Version};
+use http::{HeaderValue, Version};
+use portcullis_base::fields::{Fields, Value};
 use portcullis_snapshot::Snapshot;
 
 use super::client_address::ClientAddress;
 use super::client_cert_header;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{ForwardedInfo, is_trusted};
-use crate::exchange::headers::{
-    self, X_FORWARDED_HOST, X_REQUEST_ID, has_repeated_names, request_id, strip_request,
-};
+use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID, request_id, strip_request};
 use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::settings::RequestSettings;
 
@@ -35,7 +34,7 @@ impl<'a> Visitor<'a> {
         connection: &'a ClientConnection,
         settings: &'a RequestSettings,
         authority: Option<&'a HeaderValue>,
-        headers: &HeaderMap,
+        headers: &Fields,
     ) -> Self {
         let (address, forwarded) = match &connection.subrequest {
             Some(subrequest) => (subrequest.address.clone(), subrequest.forwarded.clone()),
@@ -59,9 +58,9 @@ impl<'a> Visitor<'a> {
     #[inline]
     pub fn introduce(
         &self,
-        fields: &mut HeaderMap,
+        fields: &mut Fields,
         version: Version,
-        identified: impl FnOnce(Option<&HeaderValue>),
+        identified: impl FnOnce(Option<Value<'_>>),
     ) -> Rc<ClientFields> {
         let (connection, settings) = (self.connection, &self.settings.settings);
         let upgrade = strip_request(fields, settings.enable_underscores_in_headers);
@@ -72,7 +71,7 @@ impl<'a> Visitor<'a> {
             && settings.generate_request_id
             && request_id::sent(fields).is_none()
         {
-            fields.insert(X_REQUEST_ID, id.clone());
+            fields.insert(X_REQUEST_ID, id);
         }
         identified(request_id::ensure(fields, settings.generate_request_id));
         // The fields of a subrequest were written by the author of a route, not by the peer.
@@ -87,12 +86,12 @@ impl<'a> Visitor<'a> {
             via.append_to(fields, version);
         }
         if let Some(host) = self.forwarded_host().or(self.authority) {
-            fields.insert(X_FORWARDED_HOST, host.clone());
+            fields.insert(&X_FORWARDED_HOST, host);
         }
         if let Some(authority) = self.authority
-            && (has_repeated_names(fields) || headers::host(fields) != Some(authority))
+            && !fields.get_all(HOST).eq([authority])
         {
-            fields.insert(HOST, authority.clone());
+            fields.insert(HOST, authority);
         }
         connection.client_fields(
             self.authority,

@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::num::NonZeroU16;
 
+use http::HeaderValue;
 use http::header::ALT_SVC;
-use http::{HeaderMap, HeaderValue};
+use portcullis_base::fields::Fields;
 use portcullis_settings::Settings;
 
 pub struct AltSvc {
@@ -30,7 +31,7 @@ impl AltSvc {
     }
 
     /// Replaces the field of the backend, which does not know the ports of the gateway.
-    pub fn insert_into(&self, headers: &mut HeaderMap, port: NonZeroU16) {
+    pub fn insert_into(&self, headers: &mut Fields, port: NonZeroU16) {
         let mut last = self.last.borrow_mut();
         last.take_if(|(known, _)| *known != port);
         let (_, value) = last.get_or_insert_with(|| {

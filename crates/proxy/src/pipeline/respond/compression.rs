@@ -8,7 +8,9 @@ use std::borrow::Cow;
 use http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, VARY,
 };
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version};
+use http::{HeaderValue, StatusCode, Version};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::{Request, Response};
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::body_rules::BodyRules;
 
@@ -114,7 +116,7 @@ impl Compression {
             return None;
         }
         let headers = response.headers_mut();
-        let is_fixed = headers.contains_key(CONTENT_ENCODING) || is_no_transform(headers);
+        let is_fixed = headers.contains(CONTENT_ENCODING) || is_no_transform(headers);
         let media_type = media_type(headers)?;
         let suits = |enabled: &&EnabledCoding| {
             length.is_none_or(|length| length >= enabled.min_length) && covers(&enabled.types, &media_type)
@@ -141,7 +143,7 @@ pub(super) fn covers(types: &[String], media_type: &str) -> bool {
 }
 
 /// In lower case and without parameters.
-pub(super) fn media_type(headers: &HeaderMap) -> Option<Cow<'static, str>> {
+pub(super) fn media_type(headers: &Fields) -> Option<Cow<'static, str>> {
     let value = headers.get(CONTENT_TYPE)?.to_str().ok()?;
     let media_type = value.split(';').next().unwrap_or_default().trim();
     if media_type.eq_ignore_ascii_case(ALWAYS) {
@@ -151,13 +153,13 @@ pub(super) fn media_type(headers: &HeaderMap) -> Option<Cow<'static, str>> {
 }
 
 /// RFC 9111, section 5.2.2.6.
-fn is_no_transform(headers: &HeaderMap) -> bool {
-    let directives = headers.get_all(CACHE_CONTROL).iter().filter_map(|value| value.to_str().ok());
+fn is_no_transform(headers: &Fields) -> bool {
+    let directives = headers.get_all(CACHE_CONTROL).filter_map(|value| value.to_str().ok());
     directives.flat_map(|value| value.split(',')).any(|it| it.trim().eq_ignore_ascii_case("no-transform"))
 }
 
-fn vary(headers: &mut HeaderMap) {
-    let values = headers.get_all(VARY).iter().filter_map(|value| value.to_str().ok());
+fn vary(headers: &mut Fields) {
+    let values = headers.get_all(VARY).filter_map(|value| value.to_str().ok());
     let names = |it: &str| matches!(it.trim(), "*") || it.trim().eq_ignore_ascii_case("accept-encoding");
     if !values.flat_map(|value| value.split(',')).any(names) {
         headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
@@ -165,7 +167,7 @@ fn vary(headers: &mut HeaderMap) {
 }
 
 /// A strong entity tag would identify the uncompressed body (RFC 9110, section 8.8.1).
-pub(super) fn weaken_tag(headers: &mut HeaderMap) {
+pub(super) fn weaken_tag(headers: &mut Fields) {
     if let Some(tag) = headers.get(ETAG).filter(|tag| tag.as_bytes().starts_with(b"\""))
         && let Ok(weak) = HeaderValue::from_bytes(&[b"W/", tag.as_bytes()].concat())
     {
@@ -177,6 +179,7 @@ pub(super) fn weaken_tag(headers: &mut HeaderMap) {
 mod tests {
     use super::*;
     use crate::exchange::budgets::shares::Shares;
+    use crate::testing::fields::name;
     use http::header::ACCEPT_ENCODING;
 
     fn compression(change: impl FnOnce(&mut Settings)) -> Compression {
@@ -186,10 +189,12 @@ mod tests {
     }
 
     /// Returns the headers after compression with gzip, and whether the response is compressed.
-    fn applied(fields: &[(&'static str, &'static str)], length: Option<u64>) -> (HeaderMap, bool) {
+    fn applied(fields: &[(&'static str, &'static str)], length: Option<u64>) -> (Fields, bool) {
         let mut response = Response::new(());
         for (name, value) in fields {
-            response.headers_mut().append(*name, HeaderValue::from_static(value));
+            response
+                .headers_mut()
+                .append(http::HeaderName::from_static(name), HeaderValue::from_static(value));
         }
         let reserve = |size| Shares::default().take(&"default".into(), size, usize::MAX);
         let encoder = compression(|_| {}).apply(&mut response, Some(Coding::Gzip), length, reserve);
@@ -212,10 +217,10 @@ mod tests {
         ];
         let (headers, compressed) = applied(&fields, Some(5000));
         assert!(compressed);
-        assert_eq!(headers["content-encoding"], "gzip");
-        assert_eq!(headers["etag"], "W/\"abc\"");
-        assert_eq!(headers.get_all("vary").iter().collect::<Vec<_>>(), ["Origin", "Accept-Encoding"]);
-        assert!(!headers.contains_key("content-length") && !headers.contains_key("accept-ranges"));
+        assert_eq!(headers.get(name("content-encoding")).unwrap(), "gzip");
+        assert_eq!(headers.get(name("etag")).unwrap(), "W/\"abc\"");
+        assert_eq!(headers.get_all(name("vary")).collect::<Vec<_>>(), ["Origin", "Accept-Encoding"]);
+        assert!(!headers.contains(name("content-length")) && !headers.contains(name("accept-ranges")));
     }
 
     #[test]
@@ -230,7 +235,7 @@ mod tests {
             (vec![html], Some(10)),
         ] {
             let (headers, compressed) = applied(&fields, length);
-            assert!(!compressed && !headers.contains_key("vary"), "{fields:?}");
+            assert!(!compressed && !headers.contains(name("vary")), "{fields:?}");
             assert_eq!(headers.len(), fields.len());
         }
     }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use http::{HeaderValue, Method, StatusCode};
+use portcullis_base::fields::{AsValue, Fields, Value};
+use portcullis_base::message::Response;
 use portcullis_snapshot::cors::Cors;
 use portcullis_snapshot::hosts::{Route, RouteAction};
 use portcullis_telemetry::reasons::Reason;
@@ -25,10 +27,10 @@ impl CrossOrigin {
         let cors = route.policy.cors.as_ref().filter(|_| !matches!(route.action, RouteAction::Refuse(_)));
         let Some(cors) = cors else { return Ok(None) };
         let headers = request.headers();
-        let origin = headers.get(ORIGIN).cloned();
+        let origin = headers.get(ORIGIN).map(Value::owned);
         let is_preflight = *request.method() == Method::OPTIONS
             && origin.is_some()
-            && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+            && headers.contains(ACCESS_CONTROL_REQUEST_METHOD);
         if is_preflight {
             let mut response = Response::new(Bytes::new());
             *response.status_mut() = StatusCode::NO_CONTENT;
@@ -38,7 +40,7 @@ impl CrossOrigin {
         Ok(Some(Self { cors: cors.clone(), origin }))
     }
 
-    pub fn mark(&self, headers: &mut HeaderMap) {
-        self.cors.mark(headers, self.origin.as_ref());
+    pub fn mark(&self, headers: &mut Fields) {
+        self.cors.mark(headers, self.origin.as_ref().map(AsValue::as_value));
     }
 }

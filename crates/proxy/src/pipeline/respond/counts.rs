@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use http::Response;
+use portcullis_base::message::Response;
 use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::reasons::Cause;
 

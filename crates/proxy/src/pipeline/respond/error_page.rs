@@ -7,7 +7,9 @@ use http::header::{
     CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
     IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
 };
-use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
+use portcullis_base::fields::Value;
+use portcullis_base::message::{Request, Response};
 use portcullis_snapshot::error_pages::ErrorPages;
 use portcullis_snapshot::hosts::{BackendProtocol, Route, RoutePolicy};
 
@@ -122,7 +124,7 @@ impl ErrorPage {
 
     /// Sets the fields of ingress-nginx about the error.
     fn describe(&mut self, status: StatusCode) {
-        let host = self.fields.headers.get(X_FORWARDED_HOST).cloned();
+        let host = self.fields.headers.get(X_FORWARDED_HOST).map(Value::owned);
         let mut writer = self.fields.writer();
         writer.remove_vouched(&OF_ORIGINAL);
         writer.describe_error(&self.route, status);

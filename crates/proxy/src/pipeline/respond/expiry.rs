@@ -2,16 +2,17 @@
 
 use std::time::{Duration, SystemTime};
 
+use http::HeaderValue;
 use http::header::{CACHE_CONTROL, EXPIRES};
-use http::{HeaderMap, HeaderValue};
 use portcullis_base::clock;
+use portcullis_base::fields::Fields;
 use portcullis_settings::snippets::header_rules::Expiry;
 
 /// The values of nginx for `max`: the end of 2037, and ten years.
 const LATEST: Duration = Duration::from_secs(2_145_916_555);
 const LONGEST: Duration = Duration::from_secs(315_360_000);
 
-pub fn apply(expiry: Expiry, headers: &mut HeaderMap) {
+pub fn apply(expiry: Expiry, headers: &mut Fields) {
     let now = clock::since_epoch();
     let (time, age) = match expiry {
         Expiry::Off => return,
@@ -24,6 +25,6 @@ pub fn apply(expiry: Expiry, headers: &mut HeaderMap) {
     for (name, value) in
         [(EXPIRES, httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + time)), (CACHE_CONTROL, control)]
     {
-        HeaderValue::try_from(value).into_iter().for_each(|value| _ = headers.insert(&name, value));
+        HeaderValue::try_from(value).into_iter().for_each(|value| headers.insert(&name, value));
     }
 }

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
-use http::HeaderMap;
+use http::HeaderValue;
 use http::header::CONTENT_LENGTH;
+use portcullis_base::fields::Fields;
 use portcullis_settings::snippets::facts::ResponseValues;
 
 use crate::pipeline::context::RequestContext;
@@ -11,15 +12,14 @@ use crate::pipeline::context::RequestContext;
 /// `sent` are the final fields for the client, and the length of the body if it is known. `None` if the request is
 /// redirected.
 #[cold]
-pub fn record(sent: Option<(&HeaderMap, Option<u64>)>, context: &mut RequestContext<'_>) {
+pub fn record(sent: Option<(&Fields, Option<u64>)>, context: &mut RequestContext<'_>) {
     let RequestContext { settings, rules, record, .. } = context;
     let sent = sent.map(|(fields, length)| {
         let mut fields = Cow::Borrowed(fields);
         // The server of the connection adds it.
-        if let Some(length) =
-            length.filter(|_| !record.is_without_body() && !fields.contains_key(CONTENT_LENGTH))
+        if let Some(length) = length.filter(|_| !record.is_without_body() && !fields.contains(CONTENT_LENGTH))
         {
-            fields.to_mut().insert(CONTENT_LENGTH, length.into());
+            fields.to_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
         }
         fields
     });

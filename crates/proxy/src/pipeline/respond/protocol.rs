@@ -1,25 +1,21 @@
 //! The last step of a response head: the rules of the client's protocol. The servers add the framing fields.
 
 use http::header::UPGRADE;
-use http::{HeaderMap, HeaderValue, StatusCode, Version};
+use http::{HeaderValue, StatusCode, Version};
+use portcullis_base::fields::Fields;
 
 use crate::exchange::headers::stays_here;
-use crate::pipeline::fields::remove_all;
 
 /// Removes connection-specific fields (RFC 9110, section 7.6.1; RFC 9113, section 8.2.2; RFC 9114, section 4.2) and
 /// whitespace around values (RFC 9113, section 8.2.1).
-pub fn make_legal(status: StatusCode, headers: &mut HeaderMap, version: Version) {
+pub fn make_legal(status: StatusCode, headers: &mut Fields, version: Version) {
     let names_protocols = version < Version::HTTP_2
         && matches!(status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED);
-    remove_all(headers, |name| stays_here(name.as_str()) && !(names_protocols && name == UPGRADE));
-    for value in headers.values_mut() {
-        let trimmed = value.as_bytes().trim_ascii();
-        if trimmed.len() < value.len()
-            && let Ok(trimmed) = HeaderValue::from_bytes(trimmed)
-        {
-            *value = trimmed;
-        }
-    }
+    headers.remove_if(|name| stays_here(name.as_str()) && !(names_protocols && name == UPGRADE));
+    headers.edit(|_, value| {
+        let trimmed = Some(value.as_bytes().trim_ascii()).filter(|trimmed| trimmed.len() < value.len())?;
+        HeaderValue::from_bytes(trimmed).ok()
+    });
 }
 
 #[cfg(test)]
@@ -41,9 +37,9 @@ mod tests {
             ];
             let lines =
                 lines.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
-            let mut headers = HeaderMap::from_iter(lines);
+            let mut headers = Fields::from_iter(lines);
             make_legal(status.try_into().unwrap(), &mut headers, version);
-            let mut values: Vec<_> = headers.values().map(|value| value.to_str().unwrap()).collect();
+            let mut values: Vec<_> = headers.iter().map(|(_, value)| value.to_str().unwrap()).collect();
             values.sort_unstable();
             values.concat()
         };

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use http::header::LOCATION;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Response;
 use portcullis_base::work;
 use portcullis_settings::snippets::cookie_flags::{self, CookieFlags};
 use portcullis_settings::snippets::facts::{ResponseValues, Upstream, Upstreams};
@@ -20,7 +22,7 @@ use super::substitutions::Substitutions;
 use crate::client::body::RequestBody;
 use crate::exchange::guards::ExchangeGuard;
 use crate::exchange::record::Record;
-use crate::pipeline::fields::{RULE_COST, afford, field_value, filled, is_configurable, remove_all};
+use crate::pipeline::fields::{RULE_COST, afford, field_value, filled, is_configurable};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::upstream::body::ResponseBody;
@@ -140,31 +142,31 @@ impl ResponseRules {
     #[inline(never)]
     pub fn keep_upstream(
         &mut self,
-        head: Result<(StatusCode, &HeaderMap), &UpstreamError>,
+        head: Result<(StatusCode, &Fields), &UpstreamError>,
         guard: &ExchangeGuard,
         sent: Instant,
     ) {
         if self.reads_response && head.map_or_else(UpstreamError::is_of_backend, |_| true) {
             let (status, fields) = head
-                .map_or_else(|error| (error.status(), HeaderMap::new()), |(status, it)| (status, it.clone()));
+                .map_or_else(|error| (error.status(), Fields::new()), |(status, it)| (status, it.clone()));
             let (address, duration) = (guard.authorization().endpoint, Some(sent.elapsed()));
             self.upstreams.push(Upstream { status, address, duration }, fields);
         }
     }
 
     /// The same for an error page.
-    pub fn keep_page(&mut self, upstream: Upstream, fields: &HeaderMap) {
+    pub fn keep_page(&mut self, upstream: Upstream, fields: &Fields) {
         if self.reads_response {
             self.upstreams.push(upstream, fields.clone());
         }
     }
 
-    pub fn apply_to_backend_response(&mut self, headers: &mut HeaderMap, record: &Record) {
+    pub fn apply_to_backend_response(&mut self, headers: &mut Fields, record: &Record) {
         if self.reads_response {
             let response = response_values(&self.upstreams, None, record);
             self.replacements.iter_mut().for_each(|it| it.set_response(&response));
         }
-        self.hidden.iter().for_each(|name| _ = headers.remove(name));
+        self.hidden.iter().for_each(|name| headers.remove(name));
         self.has_new_location =
             !self.replacements.is_empty() && replacements::apply(&self.replacements, headers);
         if let Some(flags) = &self.cookie_flags {
@@ -195,12 +197,12 @@ impl ResponseRules {
                 (ResponseRule::Add { name, always, .. }, Some(value)) if *always || is_usual(status) => {
                     headers.append(name, value);
                 }
-                (ResponseRule::Append(name, _), Some(value)) => _ = headers.append(name, value),
+                (ResponseRule::Append(name, _), Some(value)) => headers.append(name, value),
                 (ResponseRule::Expires(time), _) if is_usual(status) => expiry::apply(*time, headers),
                 (ResponseRule::Add { .. } | ResponseRule::Append(..) | ResponseRule::Expires(_), _) => {}
-                (ResponseRule::Set(name, _) | ResponseRule::Remove(name), _) => _ = headers.remove(name),
+                (ResponseRule::Set(name, _) | ResponseRule::Remove(name), _) => headers.remove(name),
                 (ResponseRule::RemovePrefix(start), _) => {
-                    remove_all(headers, |name| name.as_str().starts_with(&**start))
+                    headers.remove_if(|name| name.as_str().starts_with(&**start))
                 }
             }
         }
@@ -218,7 +220,7 @@ impl ResponseRules {
 /// `sent` is the head for the client, as far as the rules have changed it.
 fn response_values<'a>(
     upstreams: &'a Upstreams,
-    sent: Option<(StatusCode, &'a HeaderMap)>,
+    sent: Option<(StatusCode, &'a Fields)>,
     record: &Record,
 ) -> ResponseValues<'a> {
     let (status, sent) = sent.unzip();

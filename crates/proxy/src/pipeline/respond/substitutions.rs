@@ -1,7 +1,8 @@
 //! Decides whether `sub_filter` changes a response, and updates its head.
 
+use http::StatusCode;
 use http::header::{ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, LAST_MODIFIED};
-use http::{Response, StatusCode};
+use portcullis_base::message::Response;
 use portcullis_base::work;
 use portcullis_settings::snippets::body_rules::{BodyRules, MediaTypes};
 use portcullis_settings::snippets::facts::ResponseValues;

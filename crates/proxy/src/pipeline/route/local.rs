@@ -1,6 +1,7 @@
 //! Requests that the gateway answers itself: health checks of load balancers, ACME challenges, and OPTIONS requests
 //! with `Max-Forwards: 0`.
 
+use portcullis_base::message::Response;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::hosts::Host;
 use portcullis_telemetry::reasons::Reason;
@@ -33,7 +34,7 @@ pub fn answer_acme_challenge(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
         .as_ref()
         .and_then(|acme| acme.http_response(view.request.host()?, view.request.path()))
     {
-        Some(body) => Err(Refusal::ready(http::Response::new(body), Reason::AcmeChallenge)),
+        Some(body) => Err(Refusal::ready(Response::new(body), Reason::AcmeChallenge)),
         None => Ok(()),
     }
 }

@@ -22,6 +22,15 @@ use crate::pipeline::refusal::Refusal;
 /// Work units for looking up one field in one reservation.
 const LOOKUP_COST: usize = 20;
 
+/// Whether [`remove`] can have anything to do.
+#[inline]
+pub fn may_apply(request: &ClientRequest<'_>, snapshot: &Snapshot, context: &RequestContext<'_>) -> bool {
+    let is_same =
+        |(revision, host): &(u64, Box<str>)| *revision == snapshot.revision && request.host() == Some(host);
+    snapshot.reserved_fields.hosts > 0
+        && !context.connection.unreserved.borrow().as_ref().is_some_and(is_same)
+}
+
 /// Precedes routing. Returns the reservations that [`finish`] must apply.
 #[inline(never)]
 pub fn remove<'a>(
@@ -33,6 +42,11 @@ pub fn remove<'a>(
         return Ok(Vec::new());
     }
     let all = snapshot.reservations(request.host());
+    if all.is_empty() {
+        *context.connection.unreserved.borrow_mut() =
+            request.host().map(|host| (snapshot.revision, host.into()));
+        return Ok(all);
+    }
     let is_secret =
         |it: &Reservation, name: &HeaderName| it.identity.contains(name) || it.credentials.contains(name);
     let mut due: Vec<_> = all
@@ -67,11 +81,12 @@ pub fn remove<'a>(
     Ok(all)
 }
 
-/// For a request that is rejected before [`remove`]. Its host is not known, so any field could have a credential.
+/// For a request that is rejected before [`remove`]. Its host is not known, so any field and the query could have a credential.
 #[cold]
 pub fn withhold_unrouted(context: &mut RequestContext<'_>) {
     if context.connection.pipeline.worker.with_snapshot(|snapshot| snapshot.reserved_fields.hosts > 0) {
         context.record.withhold_fields(|name| ![HOST, USER_AGENT, REFERER, X_FORWARDED_FOR].contains(name));
+        context.record.withhold_query();
     }
 }
 
@@ -121,8 +136,8 @@ impl Parties {
 fn is_forged(reservation: &Reservation, request: &ClientRequest<'_>, context: &RequestContext<'_>) -> bool {
     let headers = request.headers();
     // A request that exhausts the allowance is refused.
-    work::spend(LOOKUP_COST * headers.keys_len())
-        && headers.keys().any(|name| reservation.identity.contains(name) && !context.is_vouched(name))
+    work::spend(LOOKUP_COST * headers.len())
+        && headers.names().any(|name| reservation.identity.contains(name) && !context.is_vouched(name))
 }
 
 fn refusal() -> Box<Refusal> {

@@ -1,7 +1,8 @@
 //! Starts the span of a request, with the attributes of the semantic conventions for HTTP servers.
 
+use http::Version;
 use http::header::USER_AGENT;
-use http::{HeaderMap, Version};
+use portcullis_base::fields::Fields;
 use portcullis_settings::traces::SpanName;
 use portcullis_snapshot::hosts::{Route, RouteAction};
 use portcullis_telemetry::traces::context::TraceContext;
@@ -38,13 +39,13 @@ pub fn start(view: &RouteView<'_>, route: Option<&Route>) -> Option<Box<Trace>> 
 }
 
 /// A repeated header is invalid.
-fn parent(headers: &HeaderMap) -> Option<TraceContext> {
-    let mut values = headers.get_all(TRACEPARENT).iter();
+fn parent(headers: &Fields) -> Option<TraceContext> {
+    let mut values = headers.get_all(TRACEPARENT);
     TraceContext::parse(values.next()?.as_bytes()).filter(|_| values.next().is_none())
 }
 
-fn state(headers: &HeaderMap) -> Option<String> {
-    let values: Vec<_> = headers.get_all(TRACESTATE).iter().filter_map(|value| value.to_str().ok()).collect();
+fn state(headers: &Fields) -> Option<String> {
+    let values: Vec<_> = headers.get_all(TRACESTATE).filter_map(|value| value.to_str().ok()).collect();
     Some(values.join(",")).filter(|state| state.len() <= MAX_TEXT)
 }
 

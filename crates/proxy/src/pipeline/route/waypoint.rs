@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use http::{Request, Version};
+use http::Version;
+use portcullis_base::message::Request;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::hosts::Route;

@@ -3,7 +3,9 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use http::{Response, StatusCode};
+use crate::exchange::headers::GRPC_STATUS;
+use http::StatusCode;
+use portcullis_base::message::Response;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_net::subscriber::network_of;
 use portcullis_snapshot::clusters::outcomes::Transition;
@@ -68,7 +70,7 @@ impl Choice<'_> {
 fn outcome_of<B>(response: &Response<ResponseBody<B>>, protocol: PoolProtocol) -> Outcome {
     let is_unavailable = || {
         matches!(response.body(), ResponseBody::Empty)
-            && response.headers().get("grpc-status").is_some_and(|status| status == GRPC_UNAVAILABLE)
+            && response.headers().get(GRPC_STATUS).is_some_and(|status| status == GRPC_UNAVAILABLE)
     };
     match response.status() {
         StatusCode::OK if protocol == PoolProtocol::Http2 && is_unavailable() => Outcome::Failure,
@@ -119,8 +121,8 @@ mod tests {
     #[test]
     fn statuses_of_unavailable_backends_are_failures() {
         let outcome = |status, grpc_status| {
-            let response = Response::builder().status(status).header("grpc-status", grpc_status);
-            outcome_of(&response.body(ResponseBody::<Upload>::Empty).unwrap(), PoolProtocol::Http2)
+            let response = http::Response::builder().status(status).header("grpc-status", grpc_status);
+            outcome_of(&response.body(ResponseBody::<Upload>::Empty).unwrap().into(), PoolProtocol::Http2)
         };
         for (status, grpc_status) in [(502_u16, "0"), (503, "0"), (504, "0"), (200, "14")] {
             assert_eq!(outcome(status, grpc_status), Outcome::Failure, "{status}");

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use http::HeaderValue;
 use http::header::COOKIE;
-use http::{HeaderMap, HeaderValue};
+use portcullis_base::fields::Fields;
 use portcullis_settings::choices::LoadBalance;
 use portcullis_snapshot::affinity::Affinity;
 use portcullis_snapshot::clusters::ClusterMap;
@@ -94,7 +95,7 @@ fn in_zone(local: &[usize]) -> Balancing {
 
 fn session(cookie: Option<&str>) -> Session {
     let cookie = cookie.map(|cookie| (COOKIE, HeaderValue::from_str(cookie).unwrap()));
-    Session::new(&HeaderMap::from_iter(cookie), &Affinity::default(), false, false)
+    Session::new(&Fields::from_iter(cookie), &Affinity::default(), false, false)
 }
 
 /// All endpoints work, except the first `count`.

@@ -1,8 +1,9 @@
 //! Encodes request heads. Framing headers are always generated, never copied from the request.
 
 use http::header::{self, HeaderName};
-use http::{HeaderMap, Method, Uri, Version};
+use http::{Method, Uri, Version};
 use http_body::Body;
+use portcullis_base::fields::Fields;
 use portcullis_snapshot::hosts::Persistence;
 
 use crate::exchange::field_line::write_field;
@@ -38,12 +39,12 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
     }
     let is_http10 = persistence == Persistence::Http10 && !needs_http11(&parts.headers, framing);
     out.extend_from_slice(if is_http10 { b" HTTP/1.0\r\n" } else { b" HTTP/1.1\r\n" });
-    if !parts.headers.keys().any(|name| name == header::HOST) {
+    if !parts.headers.contains(header::HOST) {
         let authority = parts.uri.authority().map_or("", |authority| authority.as_str());
         write_field(out, "host", authority.as_bytes());
     }
     let (mut upgrade, mut te, mut expect) = (false, false, false);
-    for (name, value) in &parts.headers {
+    for (name, value) in parts.headers.iter() {
         if *name == header::UPGRADE {
             // Header rules can set the field after that of the client was checked.
             upgrade = upgrade::is_offered(&parts.headers);
@@ -87,8 +88,8 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
     expect
 }
 
-fn needs_http11(headers: &HeaderMap, framing: RequestFraming) -> bool {
-    framing == RequestFraming::Chunked || upgrade::is_offered(headers) || headers.contains_key(header::EXPECT)
+fn needs_http11(headers: &Fields, framing: RequestFraming) -> bool {
+    framing == RequestFraming::Chunked || upgrade::is_offered(headers) || headers.contains(header::EXPECT)
 }
 
 /// `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).

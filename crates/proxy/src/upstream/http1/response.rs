@@ -2,14 +2,17 @@
 //!
 //! The parser is strict: it rejects responses whose end other software could determine differently.
 
+use std::collections::HashSet;
 use std::mem::MaybeUninit;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::header::{self, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
+use portcullis_base::fields::{Fields, Value};
 
 use crate::exchange::field_case::ReceivedHead;
+use crate::exchange::headers::{KEEP_ALIVE, PROXY_CONNECTION};
 use crate::upstream::error::FailureReason;
 
 /// In bytes: enough for about 60 cookies of 4 KiB.
@@ -28,7 +31,7 @@ const TRANSIT_MARGIN: Duration = Duration::from_secs(1);
 #[derive(Debug, PartialEq)]
 pub struct ResponseHead {
     pub status: StatusCode,
-    pub headers: HeaderMap,
+    pub headers: Fields,
     pub framing: ResponseFraming,
     /// How long the connection can be reused after the response. `None` if the backend closes it.
     pub keep_alive: Option<Duration>,
@@ -111,32 +114,19 @@ fn parse(
     let status = status.ok_or(FailureReason::InvalidResponse("bad status code"))?;
     let http11 = response.version == Some(1);
 
-    // Copied to a small buffer, because header values would otherwise keep the whole read buffer alive.
-    let base = input.as_ptr() as usize;
-    let head = Bytes::copy_from_slice(input.get(..length).unwrap_or_default());
-    // With room for the fields that the gateway adds.
-    let mut fields =
-        Fields { passed: HeaderMap::with_capacity(response.headers.len() + 2), ..Fields::default() };
-    for field in response.headers.iter() {
-        let name = HeaderName::from_bytes(field.name.as_bytes());
-        let start = field.value.as_ptr() as usize - base;
-        let value = HeaderValue::from_maybe_shared(head.slice(start..start + field.value.len()));
-        match (name, value) {
-            (Ok(name), Ok(value)) => fields.add(name, value, status)?,
-            _ => return Err(FailureReason::InvalidResponse("malformed header field")),
-        }
-    }
+    let head = input.get(..length).unwrap_or_default();
+    let headers = Fields::parsed(head, response.headers);
+    let mut headers = headers.ok_or(FailureReason::InvalidResponse("malformed header field"))?;
     if let Some(received) = received {
-        received.0 = head;
+        received.0 = Bytes::copy_from_slice(head);
     }
     input.advance(length);
-    fields.conclude(status, http11, method).map(Some)
+    HopByHop::take(&mut headers, status)?.conclude(headers, status, http11, method).map(Some)
 }
 
-/// Header fields, separated into those that are forwarded and those for framing.
+/// What the header says about framing and the connection.
 #[derive(Default)]
-struct Fields {
-    passed: HeaderMap,
+struct HopByHop {
     length: Option<u64>,
     chunked: bool,
     close: bool,
@@ -144,40 +134,48 @@ struct Fields {
     /// Idle timeout of the backend, from `Keep-Alive`.
     idle_timeout: Option<Duration>,
     /// Fields that `Connection` lists.
-    hop_by_hop: Vec<HeaderName>,
+    listed: HashSet<HeaderName>,
 }
 
-impl Fields {
-    fn add(&mut self, name: HeaderName, value: HeaderValue, status: StatusCode) -> Result<(), FailureReason> {
-        if name == header::CONTENT_LENGTH {
-            let length = parse_length(&value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;
-            if self.length.is_some_and(|other| other != length) {
+impl HopByHop {
+    /// Leaves only the fields that are forwarded.
+    fn take(headers: &mut Fields, status: StatusCode) -> Result<Self, FailureReason> {
+        let (mut all, mut lengths) = (Self::default(), 0);
+        for value in headers.get_all(header::CONTENT_LENGTH) {
+            let length = parse_length(value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;
+            if all.length.replace(length).is_some_and(|other| other != length) {
                 return Err(FailureReason::InvalidResponse("two different content-lengths"));
             }
-            self.length = Some(length);
-            self.passed.insert(name, value);
-        } else if name == header::TRANSFER_ENCODING {
-            if self.chunked || !value.as_bytes().eq_ignore_ascii_case(b"chunked") {
+            lengths += 1;
+        }
+        if let Some(length) = all.length.filter(|_| lengths > 1) {
+            headers.insert(header::CONTENT_LENGTH, HeaderValue::from(length));
+        }
+        for value in headers.get_all(header::TRANSFER_ENCODING) {
+            if all.chunked || !value.as_bytes().eq_ignore_ascii_case(b"chunked") {
                 return Err(FailureReason::InvalidResponse("unknown transfer-encoding"));
             }
-            self.chunked = true;
-        } else if name == header::CONNECTION {
-            self.add_connection(&value, status);
-        } else if name == header::UPGRADE && !names_protocol(status) {
-            // `Upgrade: h2c` in other responses is an offer to the gateway.
-        } else if name.as_str() == "keep-alive" {
-            self.add_keep_alive(&value);
-        } else if name.as_str() != "proxy-connection" {
-            self.passed.append(name, value);
+            all.chunked = true;
         }
-        Ok(())
+        if status != StatusCode::SWITCHING_PROTOCOLS {
+            headers.get_all(header::CONNECTION).for_each(|value| all.add_connection(value, status));
+            headers.remove(header::CONNECTION);
+        }
+        headers.get_all(&KEEP_ALIVE).for_each(|value| all.add_keep_alive(value));
+        headers.remove(header::TRANSFER_ENCODING);
+        headers.remove(&KEEP_ALIVE);
+        headers.remove(&PROXY_CONNECTION);
+        // `Upgrade: h2c` in other responses is an offer to the gateway.
+        if !names_protocol(status) {
+            headers.remove(header::UPGRADE);
+        }
+        if !all.listed.is_empty() {
+            headers.remove_if(|name| all.listed.contains(name));
+        }
+        Ok(all)
     }
 
-    fn add_connection(&mut self, value: &HeaderValue, status: StatusCode) {
-        if status == StatusCode::SWITCHING_PROTOCOLS {
-            self.passed.append(header::CONNECTION, value.clone());
-            return;
-        }
+    fn add_connection(&mut self, value: Value<'_>, status: StatusCode) {
         for token in value.as_bytes().split(|&byte| byte == b',').map(<[u8]>::trim_ascii) {
             if token.eq_ignore_ascii_case(b"close") {
                 self.close = true;
@@ -186,13 +184,13 @@ impl Fields {
             } else if token.eq_ignore_ascii_case(b"upgrade") && names_protocol(status) {
                 // The client needs `Upgrade` to see which protocol is required.
             } else if let Ok(name) = HeaderName::from_bytes(token) {
-                self.hop_by_hop.push(name);
+                self.listed.insert(name);
             }
         }
     }
 
     /// Parses `timeout` and `max` of `Keep-Alive` (RFC 2068, section 19.7.1.1). Invalid values are ignored.
-    fn add_keep_alive(&mut self, value: &HeaderValue) {
+    fn add_keep_alive(&mut self, value: Value<'_>) {
         for parameter in value.as_bytes().split(|&byte| byte == b',') {
             let Some((name, number)) =
                 std::str::from_utf8(parameter).ok().and_then(|text| text.split_once('='))
@@ -211,7 +209,8 @@ impl Fields {
     }
 
     fn conclude(
-        mut self,
+        self,
+        mut headers: Fields,
         status: StatusCode,
         http11: bool,
         method: &Method,
@@ -221,9 +220,6 @@ impl Fields {
         }
         if self.chunked && !http11 {
             return Err(FailureReason::InvalidResponse("transfer-encoding in HTTP/1.0"));
-        }
-        for name in &self.hop_by_hop {
-            self.passed.remove(name);
         }
         let never_has_body = status.is_informational() || status == StatusCode::NO_CONTENT;
         let framing = match self.length {
@@ -239,12 +235,12 @@ impl Fields {
         // response.
         let contradicts = never_has_body && (self.chunked || self.length.is_some_and(|length| length > 0));
         if never_has_body {
-            self.passed.remove(header::CONTENT_LENGTH);
+            headers.remove(header::CONTENT_LENGTH);
         }
         let stays_open = (http11 || self.keep_alive) && !self.close && !contradicts;
         let keep_alive = stays_open.then(|| self.idle_timeout.map_or(Duration::MAX, reusable_for));
         let keep_alive = keep_alive.filter(|time| !time.is_zero());
-        Ok(ResponseHead { status, headers: self.passed, framing, keep_alive })
+        Ok(ResponseHead { status, headers, framing, keep_alive })
     }
 }
 
@@ -260,7 +256,7 @@ fn names_protocol(status: StatusCode) -> bool {
 }
 
 /// Accepts digits only.
-fn parse_length(value: &HeaderValue) -> Option<u64> {
-    let text = value.to_str().ok()?;
-    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
+fn parse_length(value: Value<'_>) -> Option<u64> {
+    let add = |sum: u64, byte: &u8| sum.checked_mul(10)?.checked_add(char::from(*byte).to_digit(10)?.into());
+    value.as_bytes().iter().try_fold(0, add).filter(|_| !value.is_empty())
 }

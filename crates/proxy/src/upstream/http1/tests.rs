@@ -1,5 +1,6 @@
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
+use portcullis_base::message;
 use proptest::prelude::*;
 
 use super::super::tests::Upload;
@@ -7,12 +8,13 @@ use super::response::{HeadReader, ResponseHead};
 use super::{ResponseFraming, request};
 use crate::exchange::chunked::{ChunkDecoder, ChunkError, Decoded};
 use crate::exchange::headers::client_fields::ClientFields;
+use crate::testing::fields::name;
 use crate::upstream::error::FailureReason;
 use crate::upstream::head::OutgoingHead;
 use crate::upstream::trailers::strip_trailers;
 
 fn encoded(request: Request<Upload>) -> String {
-    let (parts, body) = request.into_parts();
+    let (parts, body) = message::Request::from(request).into_parts();
     let mut out = Vec::new();
     let head = OutgoingHead {
         parts: &parts,
@@ -88,7 +90,7 @@ fn removes_hop_by_hop_fields_of_responses() {
     assert_eq!(head.framing, ResponseFraming::Chunked);
     assert!(head.keep_alive.is_none() && input.is_empty());
     assert_eq!(head.headers.len(), 1);
-    assert_eq!(head.headers["x-public"].as_bytes(), b"\xe4");
+    assert_eq!(head.headers.get(name("x-public")).unwrap().as_bytes(), b"\xe4");
 }
 
 type Decoding = (Vec<u8>, Option<HeaderMap>, Vec<u8>);

@@ -52,7 +52,7 @@ impl<B: UploadBody> Http2Exchange<B> {
             pending.has_started = true;
             if let Some(sink) = pending.sink {
                 let (parts, ()) = interim.into_parts();
-                sink.add(parts.status, parts.headers);
+                sink.add(parts.status, (&parts.headers).into());
             }
         }
         // Before the upload, which could read too much of the body to send a refused request again.

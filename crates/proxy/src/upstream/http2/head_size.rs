@@ -1,6 +1,6 @@
 //! Finds the requests for which a backend may close its connection, instead of rejecting only the stream.
 
-use http::request::Parts;
+use portcullis_base::message::RequestParts;
 
 /// The h2 crate uses Huffman coding even if that nearly quadruples a value, and nghttp2 accepts 64 KiB for one.
 const LONG_VALUE: usize = 16 << 10;
@@ -17,7 +17,7 @@ pub struct HeadSize {
 }
 
 impl HeadSize {
-    pub fn of(request: &Parts) -> Self {
+    pub fn of(request: &RequestParts) -> Self {
         let target = request.uri.path_and_query().map_or(0, |target| target.as_str().len());
         let start = Self { total: ADDED_FIELDS + target, longest_value: target };
         request.headers.iter().fold(start, |size, (name, value)| Self {

@@ -3,6 +3,7 @@
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, Version, header};
 use http_body::Body;
+use portcullis_base::fields::Fields;
 
 use crate::upstream::head::OutgoingHead;
 
@@ -24,16 +25,18 @@ pub fn request_for(head: OutgoingHead<'_>, scheme: Scheme, body: &impl Body) -> 
     // `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
     *request.headers_mut() =
         headers_for(&parts.headers, !body.is_end_stream() && parts.version >= Version::HTTP_11);
-    client_fields.insert_into(request.headers_mut());
+    for (name, value) in client_fields.iter() {
+        request.headers_mut().insert(name, value.clone());
+    }
     if let Some(length) = content_length(&parts.method, body) {
         request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(length));
     }
     Some(request)
 }
 
-fn headers_for(headers: &HeaderMap, may_expect: bool) -> HeaderMap {
-    let mut sent = HeaderMap::try_with_capacity(headers.keys_len() + ADDED_FIELDS).unwrap_or_default();
-    for (name, value) in headers {
+fn headers_for(headers: &Fields, may_expect: bool) -> HeaderMap {
+    let mut sent = HeaderMap::try_with_capacity(headers.len() + ADDED_FIELDS).unwrap_or_default();
+    for (name, mut value) in headers.owned() {
         let is_sent = match name.as_str() {
             "host" | "content-length" | "transfer-encoding" | "connection" | "upgrade" => false,
             "keep-alive" | "proxy-connection" | "http2-settings" => false,
@@ -43,7 +46,6 @@ fn headers_for(headers: &HeaderMap, may_expect: bool) -> HeaderMap {
             _ => true,
         };
         if is_sent {
-            let mut value = value.clone();
             // Sensitive fields are not indexed. Unique values would push the repeated ones out of the HPACK table.
             value.set_sensitive(
                 value.is_sensitive() || matches!(name.as_str(), "x-request-id" | "traceparent"),

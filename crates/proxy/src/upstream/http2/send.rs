@@ -3,9 +3,9 @@
 use std::future::poll_fn;
 
 use h2::RecvStream;
-use http::Response;
 use http::header::EXPECT;
 use http::uri::Scheme;
+use portcullis_base::message::Response;
 
 use super::body::Http2ResponseBody;
 use super::exchange::{Http2Exchange, PendingHead, explain};
@@ -48,7 +48,7 @@ pub async fn send<B: UploadBody>(
 
 fn respond<B: UploadBody>(
     exchange: Http2Exchange<B>,
-    response: Response<RecvStream>,
+    response: http::Response<RecvStream>,
 ) -> Response<ResponseBody<B>> {
     let (parts, receive) = response.into_parts();
     let body = if receive.is_end_stream() {
@@ -56,5 +56,5 @@ fn respond<B: UploadBody>(
     } else {
         ResponseBody::Http2(Box::new(Http2ResponseBody::new(exchange, receive, &parts.headers)))
     };
-    Response::from_parts(parts, body)
+    http::Response::from_parts(parts, body).into()
 }

@@ -16,6 +16,7 @@ use hyper::body::Incoming;
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use portcullis_base::message;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::hosts::BackendProtocol;
 use portcullis_tls::testing::server::{Server, server, shop};
@@ -29,6 +30,7 @@ use super::super::multiplexed::connection::MAX_STREAMS;
 use super::super::tests::{
     Upload, backend, cluster, collect, gateway, policy, read_head, request, settle, upstream,
 };
+use crate::testing::fields::{name, value};
 
 /// Runs hyper's tasks on the thread of the test.
 #[derive(Clone, Copy)]
@@ -90,10 +92,10 @@ async fn grpc(
     response
 }
 
-fn post(body: &'static str) -> Request<Upload> {
+fn post(body: &'static str) -> message::Request<Upload> {
     let mut post = request(Method::POST, body);
-    post.headers_mut().insert("te", "trailers".parse().unwrap());
-    post.headers_mut().insert("connection", "keep-alive".parse().unwrap());
+    post.headers_mut().insert(name("te"), value("trailers"));
+    post.headers_mut().insert(name("connection"), value("keep-alive"));
     post
 }
 
@@ -104,8 +106,8 @@ async fn shares_connections_and_forwards_trailers() {
     let answers = join_all((0..20).map(|_| upstream.forward_plainly(&cluster, &policy, post("hello")))).await;
     for answer in answers {
         let answer = answer.unwrap();
-        assert_eq!(answer.headers()["about"], "POST http://shop.example/a?b=c HTTP/2.0");
-        assert_eq!(answer.headers()["te-seen"], "trailers");
+        assert_eq!(answer.headers().get(name("about")).unwrap(), "POST http://shop.example/a?b=c HTTP/2.0");
+        assert_eq!(answer.headers().get(name("te-seen")).unwrap(), "trailers");
         let (body, trailers) = collect(answer).await.unwrap();
         assert_eq!((&body[..], &trailers.unwrap()["grpc-status"]), (&b"hello"[..], &"0".parse().unwrap()));
     }
@@ -144,7 +146,10 @@ async fn negotiates_grpcs_by_alpn() {
         let policy = policy(BackendProtocol::Grpcs);
         match upstream().forward_plainly(&cluster(&[address]), &policy, post("x")).await {
             Ok(answer) => {
-                assert_eq!(answer.headers()["about"], "POST https://shop.example/a?b=c HTTP/2.0");
+                assert_eq!(
+                    answer.headers().get(name("about")).unwrap(),
+                    "POST https://shop.example/a?b=c HTTP/2.0"
+                );
                 assert_eq!((collect(answer).await.unwrap().0, reason), ("x".into(), None));
             }
             Err(error) => assert_eq!(Some(error.reason), reason),

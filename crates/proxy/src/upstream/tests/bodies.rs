@@ -1,4 +1,5 @@
 use super::*;
+use crate::testing::fields::{name, value};
 
 /// Data in which missing, repeated or reordered parts are detected.
 fn pattern(length: usize) -> Vec<u8> {
@@ -48,12 +49,12 @@ async fn an_upgrade_returns_the_connection_and_buffered_data() {
     });
     let upstream = upstream();
     let mut upgrade_request = request(Method::GET, "");
-    upgrade_request.headers_mut().insert("upgrade", "websocket".parse().unwrap());
+    upgrade_request.headers_mut().insert(name("upgrade"), value("websocket"));
     let policy = policy(BackendProtocol::Http1);
     let response =
         upstream.forward_plainly(&cluster(&[address.await]), &policy, upgrade_request).await.unwrap();
     assert!(heads.borrow().contains("connection: upgrade\r\n"));
-    assert_eq!(response.headers()["upgrade"], "websocket");
+    assert_eq!(response.headers().get(name("upgrade")).unwrap(), "websocket");
     let ResponseBody::Upgraded(upgraded) = response.into_body() else { panic!("no upgrade") };
     let (mut stream, mut greeting) = (upgraded.stream, BytesMut::from(upgraded.read_ahead));
     while greeting.len() < 5 {
@@ -75,7 +76,8 @@ async fn removes_forbidden_trailers() {
     .await;
     let upstream = upstream();
     let (body, trailers) = collect(get(&upstream, &cluster(&[address])).await.unwrap()).await.unwrap();
-    let expected: HeaderMap = [("grpc-status".parse().unwrap(), "0".parse().unwrap())].into_iter().collect();
+    let expected: http::HeaderMap =
+        [("grpc-status".parse().unwrap(), "0".parse().unwrap())].into_iter().collect();
     assert_eq!((&body[..], trailers, upstream.idle()), (&b"ok"[..], Some(expected), 1));
 }
 

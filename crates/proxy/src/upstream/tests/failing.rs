@@ -177,7 +177,7 @@ async fn a_session_returns_to_its_endpoint() {
         ..Affinity::default()
     };
     let token = "INGRESSCOOKIE=00000000000000070000000a";
-    let fields = HeaderMap::from_iter([(header::COOKIE, token.parse().unwrap())]);
+    let fields = Fields::from_iter([(header::COOKIE, token.parse::<http::HeaderValue>().unwrap())]);
     let home = cluster.first_for(7, |_| true).unwrap();
     let (home, other) = if home == 0 { (one, two) } else { (two, one) };
     let at_other = listen_at(other);

@@ -1,4 +1,5 @@
 use super::*;
+use crate::testing::fields::name;
 
 #[tokio::test(flavor = "local")]
 async fn parses_response_framing() {
@@ -155,7 +156,7 @@ async fn head_responses_have_no_body() {
         let head = request(Method::HEAD, "");
         let response =
             upstream.forward_plainly(&cluster, &policy(BackendProtocol::Http1), head).await.unwrap();
-        assert_eq!(response.headers()["content-length"], "1000");
+        assert_eq!(response.headers().get(name("content-length")).unwrap(), "1000");
         assert_eq!(collect(response).await.unwrap().0, "");
     }
     assert_eq!(connections.get(), 1);

@@ -2,8 +2,10 @@
 
 use h2::server::SendResponse;
 use http_body::Body as _;
+use portcullis_base::fields::AsValue;
 
 use super::*;
+use crate::testing::fields::{name, value};
 
 const BOTH: [BackendProtocol; 2] = [BackendProtocol::Http1, BackendProtocol::H2c];
 
@@ -72,13 +74,13 @@ async fn http2(stream: TcpStream, answer: Answer, log: &Rc<RefCell<Vec<String>>>
 }
 
 async fn http2_stream(
-    request: Request<h2::RecvStream>,
+    request: http::Request<h2::RecvStream>,
     mut respond: SendResponse<Bytes>,
     answer: Answer,
     log: Rc<RefCell<Vec<String>>>,
 ) {
     let response = |status: u16, fields: &[(&str, &str)]| {
-        let mut response = Response::builder().status(status);
+        let mut response = http::Response::builder().status(status);
         for (name, value) in fields {
             response = response.header(*name, *value);
         }
@@ -106,7 +108,7 @@ async fn http2_stream(
 
 fn expecting(method: Method) -> Request<Upload> {
     let mut request = request(method, "body");
-    request.headers_mut().insert("expect", "100-continue".parse().unwrap());
+    request.headers_mut().insert(name("expect"), value("100-continue"));
     request
 }
 
@@ -215,7 +217,10 @@ async fn forwards_interim_responses() {
         assert_eq!(answer.unwrap().status(), StatusCode::OK);
         let (hints, processing) = (interim.take().unwrap(), interim.take().unwrap());
         assert_eq!((hints.status().as_u16(), processing.status().as_u16()), (103, 102));
-        assert_eq!((hints.headers().len(), &hints.headers()["link"]), (1, &"</a>".parse().unwrap()));
+        assert_eq!(
+            (hints.headers().len(), hints.headers().get(name("link")).unwrap()),
+            (1, value("</a>").as_value())
+        );
         assert!(interim.take().is_none());
     }
 }

@@ -59,7 +59,7 @@ async fn a_session_retries_its_endpoint_on_a_new_connection() {
         Affinity { mode: AffinityMode::Balanced, change_on_failure: true, cookie, ..Affinity::default() };
     let policy = policy(BackendProtocol::Http1);
     let retries = Retries { tries: 3, non_idempotent: false, ..Retries::default() };
-    let fields = HeaderMap::from_iter([(
+    let fields = Fields::from_iter([(
         header::COOKIE,
         http::HeaderValue::from_static("INGRESSCOOKIE=00000000000000070000000a"),
     )]);
@@ -354,9 +354,12 @@ async fn dropping_a_response_closes_its_connection() {
 async fn does_not_forward_connect() {
     let (address, connections) = replying("").await;
     for protocol in [BackendProtocol::Http1, BackendProtocol::H2c] {
-        let tunnel =
-            Request::builder().method(Method::CONNECT).uri("inside:22").body(Upload::default()).unwrap();
-        let answer = upstream().forward_plainly(&cluster(&[address]), &policy(protocol), tunnel).await;
+        let tunnel = http::Request::builder()
+            .method(Method::CONNECT)
+            .uri("inside:22")
+            .body(Upload::default())
+            .unwrap();
+        let answer = upstream().forward_plainly(&cluster(&[address]), &policy(protocol), tunnel.into()).await;
         assert_eq!(answer.err().map(|error| error.reason.status()), Some(StatusCode::METHOD_NOT_ALLOWED));
     }
     assert_eq!(connections.get(), 0);

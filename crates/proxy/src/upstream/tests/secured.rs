@@ -2,6 +2,7 @@ use portcullis_tls::client::Roots;
 use portcullis_tls::testing::server::{Server, server, shop};
 
 use super::*;
+use crate::testing::fields::{name, value};
 
 /// Sends a request to a TLS server.
 async fn forward(
@@ -27,7 +28,7 @@ async fn forward(
     };
     let upstream = Upstream::new(PoolLimits::default(), tls, Deadlines::new());
     let mut request = request(Method::GET, "");
-    request.headers_mut().insert("host", host.parse().unwrap());
+    request.headers_mut().insert(name("host"), value(host));
     let response =
         upstream.forward_plainly(&cluster(&[address]), &policy(BackendProtocol::Https), request).await;
     upstream.sweep();

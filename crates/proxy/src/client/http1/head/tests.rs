@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::testing::fields::name;
 
 const LIMITS: HeadLimits = HeadLimits { bytes: 64 * 1024, fields: 100, keeps_case: false };
 
@@ -17,7 +18,7 @@ fn parses_a_request() {
     let mut input = BytesMut::from("\r\nGET /a?b=c HTTP/1.1\r\nHost: example.com\r\nX-A:  b \r\n\r\nrest");
     let head = take_head(&mut input, &mut 0, LIMITS).unwrap().unwrap();
     assert_eq!((head.method, head.target.to_string()), (Method::GET, "/a?b=c".into()));
-    assert_eq!(head.headers["x-a"], "b");
+    assert_eq!(head.headers.get(name("x-a")).unwrap(), "b");
     assert_eq!(head.framing, Framing::Length(0));
     assert!(head.keep_alive && !head.upgrade && !head.expect_continue);
     assert_eq!(input, "rest");

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
 use http::header::{CONTENT_TYPE, HOST, TE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri, Version};
+use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
 use http_body::Body;
 use http_body_util::{BodyExt, Limited};
 use portcullis_base::clock;
+use portcullis_base::fields::{AsValue, Fields};
+use portcullis_base::message::Response;
 use portcullis_snapshot::auth_filter::{AuthService, is_control_field};
 use portcullis_snapshot::hosts::RoutePolicy;
 use portcullis_telemetry::reasons::Reason;
@@ -20,7 +22,7 @@ use super::messages::{
 };
 use super::verdict::{Consent, Denial, Failure, MAX_PAGE, Verdict};
 use crate::client::body::RequestBody;
-use crate::exchange::headers::{X_REQUEST_ID, joined};
+use crate::exchange::headers::{GRPC_STATUS, X_REQUEST_ID, joined};
 use crate::pipeline::fields::OutgoingFields;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::subrequest::Outgoing;
@@ -40,10 +42,10 @@ pub(super) fn request(
     service: &AuthService<RoutePolicy>,
     OutgoingFields { mut headers, about_client }: OutgoingFields,
     body: ForwardedBody,
-) -> Result<(Outgoing, HeaderMap), Failure> {
+) -> Result<(Outgoing, Fields), Failure> {
     about_client.insert_into(&mut headers);
     // Envoy sets it for a body that it has cut. The gateway cuts none.
-    headers.remove("x-envoy-auth-partial-body");
+    headers.remove(HeaderName::from_static("x-envoy-auth-partial-body"));
     let mut check = describe(request, &headers, &service.filter.request_fields);
     let body = body.encoded(|bytes| {
         let http = &mut check.attributes.request.http;
@@ -53,7 +55,7 @@ pub(super) fn request(
     })?;
     let name = &service.cluster.service;
     let authority = HeaderValue::try_from(format!("{}.{}.svc", name.name, name.namespace));
-    let of_call = HeaderMap::from_iter([
+    let of_call = Fields::from_iter([
         (HOST, authority.map_err(|_| Failure::Invalid("the name of the Service is invalid"))?),
         (CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
         (TE, HeaderValue::from_static("trailers")),
@@ -63,7 +65,7 @@ pub(super) fn request(
 }
 
 /// Without `allowed`, the Service gets all fields.
-fn describe(request: &ClientRequest<'_>, headers: &HeaderMap, allowed: &[HeaderName]) -> CheckRequest {
+fn describe(request: &ClientRequest<'_>, headers: &Fields, allowed: &[HeaderName]) -> CheckRequest {
     let (visitor, now) = (request.visitor(), clock::since_epoch());
     let (connection, client) = (visitor.connection, visitor.address.client);
     let text = |name: &HeaderName| {
@@ -83,8 +85,9 @@ fn describe(request: &ClientRequest<'_>, headers: &HeaderMap, allowed: &[HeaderN
         body: Bytes::new(),
         raw_body: Bytes::new(),
     };
-    let names =
-        headers.keys().filter(|name| if allowed.is_empty() { *name != HOST } else { allowed.contains(name) });
+    let names = headers
+        .names()
+        .filter(|name| if allowed.is_empty() { *name != HOST } else { allowed.contains(name) });
     http.headers.extend(names.map(|name| (name.as_str().into(), text(name))));
     if allowed.is_empty() {
         let pseudo = [
@@ -132,7 +135,10 @@ pub(super) async fn message(response: Response<ResponseBody<RequestBody>>) -> Re
     }
     let body = Limited::new(body, FRAME_HEAD + MAX_MESSAGE).collect().await;
     let body = body.map_err(|_| Failure::Invalid("its response is incomplete or too large"))?;
-    let status = body.trailers().unwrap_or(&head.headers).get("grpc-status");
+    let status = match body.trailers() {
+        Some(trailers) => trailers.get(GRPC_STATUS).map(AsValue::as_value),
+        None => head.headers.get(GRPC_STATUS),
+    };
     match status.and_then(|status| status.to_str().ok()?.parse().ok()) {
         Some(0) => Ok(body.to_bytes()),
         Some(code) => Err(Failure::GrpcStatus(code)),
@@ -141,7 +147,7 @@ pub(super) async fn message(response: Response<ResponseBody<RequestBody>>) -> Re
 }
 
 /// `body` must be exactly one message. `headers` are those of the request, to which a Service can append.
-pub(super) fn verdict(mut body: &[u8], headers: &HeaderMap) -> Result<Verdict, Failure> {
+pub(super) fn verdict(mut body: &[u8], headers: &Fields) -> Result<Verdict, Failure> {
     let is_framed = body.try_get_u8().is_ok_and(|is_compressed| is_compressed == 0)
         && body.try_get_u32().is_ok_and(|length| usize::try_from(length) == Ok(body.len()));
     let response = CheckResponse::decode(body).ok().filter(|_| is_framed);
@@ -156,7 +162,7 @@ pub(super) fn verdict(mut body: &[u8], headers: &HeaderMap) -> Result<Verdict, F
 }
 
 /// Fails if the backend would not get the request that the Service has allowed.
-fn consent(ok: OkResponse, headers: &HeaderMap) -> Result<Consent, Failure> {
+fn consent(ok: OkResponse, headers: &Fields) -> Result<Consent, Failure> {
     if !ok.parameters_to_set.is_empty() || !ok.parameters_to_remove.is_empty() {
         return Err(Failure::Invalid("it changes query parameters, which is not supported"));
     }
@@ -164,8 +170,8 @@ fn consent(ok: OkResponse, headers: &HeaderMap) -> Result<Consent, Failure> {
     for (name, value, appends) in fields(&ok.headers)? {
         if !appends {
             consent.fields.remove(&name);
-        } else if !consent.fields.contains_key(&name) {
-            headers.get_all(&name).iter().for_each(|line| _ = consent.fields.append(&name, line.clone()));
+        } else if !consent.fields.contains(&name) {
+            headers.get_all(&name).for_each(|line| consent.fields.append(&name, line));
         }
         consent.fields.append(name, value);
     }
@@ -174,7 +180,11 @@ fn consent(ok: OkResponse, headers: &HeaderMap) -> Result<Consent, Failure> {
         consent.fields.remove(&name);
         consent.replaced.push(name);
     }
-    consent.replaced.extend(consent.fields.keys().cloned());
+    for name in consent.fields.names() {
+        if !consent.replaced.contains(name) {
+            consent.replaced.push(name.clone());
+        }
+    }
     consent.for_client = fields(&ok.response_headers)?;
     Ok(consent)
 }
@@ -215,10 +225,10 @@ fn bounded<T>(list: &[T]) -> Result<&[T], Failure> {
 pub fn check_invariants(message: &[u8]) {
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
     for body in [&[&[0], &length[..], message].concat(), message] {
-        match verdict(body, &HeaderMap::new()) {
+        match verdict(body, &Fields::new()) {
             Ok(Verdict::Deny(denial)) => assert!(denial.into_refusal(None).status().as_u16() >= 300),
             Ok(Verdict::Allow(Consent { replaced, fields, .. })) => {
-                assert!(fields.keys().all(|name| replaced.contains(name)));
+                assert!(fields.names().all(|name| replaced.contains(name)));
                 assert!(!replaced.iter().any(is_control_field));
             }
             Err(_) => {}

@@ -7,8 +7,10 @@ use http::header::{
     CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, LOCATION, RETRY_AFTER, SET_COOKIE, VARY, WWW_AUTHENTICATE,
     X_FRAME_OPTIONS,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use http_body_util::{BodyExt, Limited};
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Response;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_telemetry::reasons::Reason;
 
@@ -16,7 +18,7 @@ use super::body::ForwardedBody;
 use super::verdict::{Consent, Denial, Failure, MAX_PAGE, Verdict, resembles_success};
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID};
-use crate::pipeline::fields::{OutgoingFields, remove_all};
+use crate::pipeline::fields::OutgoingFields;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::subrequest::{self, Outgoing};
 use crate::upstream::body::ResponseBody;
@@ -51,9 +53,9 @@ pub fn request(
     body: ForwardedBody,
 ) -> Result<Outgoing, Failure> {
     let target = request.canonical_target();
-    remove_all(&mut fields.headers, |name| {
-        name == CONTENT_LENGTH || !(ALWAYS_SENT.contains(name) || allowed.contains(name))
-    });
+    fields
+        .headers
+        .remove_if(|name| name == CONTENT_LENGTH || !(ALWAYS_SENT.contains(name) || allowed.contains(name)));
     // A login service returns the browser to this URL.
     let mut writer = fields.writer();
     for (name, value) in [("x-forwarded-method", request.method().as_str()), ("x-forwarded-uri", &target)] {
@@ -73,7 +75,7 @@ pub async fn verdict(
     let (head, body) = response.into_parts();
     let only = |names: &[HeaderName]| -> Vec<_> {
         let lines = head.headers.iter().filter(|(name, value)| names.contains(name) && !value.is_empty());
-        lines.map(|(name, value)| (name.clone(), value.clone())).collect()
+        lines.map(|(name, value)| (name.clone(), value.owned())).collect()
     };
     let status = head.status;
     if !resembles_success(status) && !status.is_server_error() {
@@ -92,7 +94,7 @@ pub async fn verdict(
         })),
         _ if status.is_server_error() => Err(Failure::Status(status)),
         _ => {
-            let (fields, page) = (HeaderMap::new(), Default::default());
+            let (fields, page) = (Fields::new(), Default::default());
             Ok(Verdict::Deny(Denial { reason: Reason::AuthFilterNot200, status, fields, page }))
         }
     }

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_base::fields::Fields;
 use portcullis_telemetry::reasons::Reason;
 
 use crate::pipeline::refusal::Refusal;
@@ -22,7 +23,7 @@ pub struct Consent {
     /// Request fields whose earlier values are removed. Includes the names in `fields`.
     pub replaced: Vec<HeaderName>,
     /// For the backend.
-    pub fields: HeaderMap,
+    pub fields: Fields,
     /// For the response, each with whether it is appended.
     pub for_client: Vec<(HeaderName, HeaderValue, bool)>,
 }
@@ -30,7 +31,7 @@ pub struct Consent {
 pub struct Denial {
     pub reason: Reason,
     pub status: StatusCode,
-    pub fields: HeaderMap,
+    pub fields: Fields,
     pub page: Bytes,
 }
 
@@ -77,7 +78,7 @@ impl Denial {
         } else {
             *response.body_mut() = page;
         }
-        response.headers_mut().extend(fields);
+        response.headers_mut().insert_all(&fields);
         Refusal::ready(response, reason)
     }
 }

@@ -8,6 +8,7 @@ use aws_lc_rs::digest::{Digest, SHA256, digest};
 use aws_lc_rs::rand;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use http::{HeaderValue, Uri};
+use portcullis_base::fields::AsValue;
 use portcullis_snapshot::oidc::OidcClient;
 
 use crate::exchange::own_cookies::{self, SetCookies};
@@ -103,7 +104,7 @@ impl Flow {
 fn browser_cookies(cookies: Option<&HeaderValue>) -> impl Iterator<Item = (&str, &str)> {
     let is_hex =
         |text: &str, length| text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    cookies.into_iter().flat_map(own_cookies::of).filter_map(move |(name, value)| {
+    cookies.into_iter().flat_map(|it| own_cookies::of(it.as_value())).filter_map(move |(name, value)| {
         let (name, value) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
         (is_hex(name.strip_prefix(COOKIE)?, 8) && is_hex(value, 32)).then_some((name, value))
     })

@@ -1,6 +1,7 @@
 //! The fuzz target for what a browser sends to a login (feature `testing`).
 
 use http::{HeaderValue, Uri};
+use portcullis_base::fields::AsValue;
 
 use super::cache::SessionCache;
 use super::flow::Flow;
@@ -18,7 +19,10 @@ pub fn login_request(bytes: &[u8]) {
     );
     let Ok(cookies) = HeaderValue::try_from(text) else { return };
     assert!(SessionCache::default().open(&cookies, &client, HOST).is_none());
-    assert!(own_cookies::others(&cookies).is_none_or(|others| own_cookies::of(&others).next().is_none()));
+    assert!(
+        own_cookies::others(cookies.as_value())
+            .is_none_or(|others| own_cookies::of(others.as_value()).next().is_none())
+    );
     session::deletion(Some(&cookies));
     let mut new_cookies = SetCookies::default();
     let flow = Flow::start(&Uri::default(), Some(&cookies), &mut new_cookies, 0).expect("a flow");

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::{HeaderName, HeaderValue};
+use portcullis_base::fields::AsValue;
 use portcullis_snapshot::oidc::{Condition, OidcClient, OidcLogin, USER_FIELDS};
 use serde::{Deserialize, Serialize};
 
@@ -93,7 +94,7 @@ impl Session {
 /// The sealed session of `client` in a `Cookie` field.
 pub fn sealed<'a>(cookies: &'a HeaderValue, client: &OidcClient) -> Option<Cow<'a, [u8]>> {
     let part = |suffix: &[u8]| {
-        own_cookies::of(cookies).find_map(|(name, value)| {
+        own_cookies::of(cookies.as_value()).find_map(|(name, value)| {
             (name.strip_prefix(COOKIE.as_bytes())?.strip_prefix(client.id.as_bytes())? == suffix)
                 .then_some(value)
         })
@@ -108,8 +109,10 @@ pub fn sealed<'a>(cookies: &'a HeaderValue, client: &OidcClient) -> Option<Cow<'
 
 /// Deletes the sessions of all clients.
 pub fn deletion(cookies: Option<&HeaderValue>) -> SetCookies {
-    let names =
-        cookies.into_iter().flat_map(own_cookies::of).filter_map(|(name, _)| str::from_utf8(name).ok());
+    let names = cookies
+        .into_iter()
+        .flat_map(|it| own_cookies::of(it.as_value()))
+        .filter_map(|(name, _)| str::from_utf8(name).ok());
     let mut deletion = SetCookies::default();
     // Browsers keep at most 180 cookies for a host.
     names.filter(|name| name.starts_with(COOKIE)).take(180).for_each(|name| deletion.add(name, "", 0));

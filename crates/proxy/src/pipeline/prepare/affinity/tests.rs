@@ -22,9 +22,9 @@ fn affinity(mode: AffinityMode, change_on_failure: bool) -> Affinity {
 }
 
 /// Request headers with the given affinity cookie.
-fn with(value: &str) -> HeaderMap {
+fn with(value: &str) -> Fields {
     let field = format!("INGRESSCOOKIE={value}");
-    HeaderMap::from_iter([(COOKIE, HeaderValue::from_str(&field).unwrap())])
+    Fields::from_iter([(COOKIE, HeaderValue::from_str(&field).unwrap())])
 }
 
 /// Sends a request with `cookie` while the endpoints in `down` are unreachable. Returns the endpoint that responds
@@ -138,7 +138,7 @@ fn the_cookie_is_for_the_endpoint_that_responded() {
 #[test]
 fn retries_if_all_endpoints_have_failed() {
     let cluster = cluster(1..=2);
-    let session = Session::new(&HeaderMap::new(), &affinity(AffinityMode::Balanced, true), false, false);
+    let session = Session::new(&Fields::new(), &affinity(AffinityMode::Balanced, true), false, false);
     assert!(session.choose(&cluster, |_| true).is_some());
     assert_eq!(session.choose(&self::cluster([]), |_| false), None);
 }
@@ -189,7 +189,7 @@ fn writes_cookie_attributes() {
     };
     let line = |cookie: &SessionCookie, https, agent: &str| {
         let affinity = Affinity { cookie: cookie.clone(), ..affinity(AffinityMode::Balanced, false) };
-        let fields = HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_str(agent).unwrap())]);
+        let fields = Fields::from_iter([(USER_AGENT, HeaderValue::from_str(agent).unwrap())]);
         let session = Session::new(&fields, &affinity, https, false);
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777);
         let line = session.write(Token { key: 1, tag: 2 }, cookie, "/x", now);
@@ -239,7 +239,7 @@ proptest! {
     #[test]
     fn never_panics(fields in proptest::collection::vec("[ -~]{0,80}", 0..4), agent in "[ -~]{0,80}") {
         let cluster = cluster(1..=3);
-        let mut headers: HeaderMap =
+        let mut headers: Fields =
             fields.iter().map(|field| (COOKIE, HeaderValue::from_str(field).unwrap())).collect();
         headers.insert(USER_AGENT, HeaderValue::from_str(&agent).unwrap());
         for mode in MODES {

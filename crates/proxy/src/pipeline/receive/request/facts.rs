@@ -25,9 +25,10 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
         let of_client =
             |part: fn(&ClientCertificate) -> Option<&HeaderValue>| certificate.and_then(|it| part(it));
         _ = match fact {
-            ConnectionFact::ForwardedId => field(
-                request_id::sent(self.headers()).or_else(|| settings.generate_request_id.then(generated)),
-            ),
+            ConnectionFact::ForwardedId => match request_id::sent(self.headers()) {
+                Some(sent) => out.write_all(sent.as_bytes()),
+                None => field(settings.generate_request_id.then(generated)),
+            },
             ConnectionFact::GeneratedId => field(Some(generated())),
             ConnectionFact::ClientSubject => field(of_client(ClientCertificate::subject)),
             ConnectionFact::ClientIssuer => field(of_client(ClientCertificate::issuer)),

@@ -1,12 +1,12 @@
 //! `Accept-Encoding` (RFC 9110, section 12.5.3).
 
-use http::HeaderMap;
 use http::header::ACCEPT_ENCODING;
+use portcullis_base::fields::Fields;
 
 use super::Coding;
 
 /// Returns the coding with the highest weight, or the first of several.
-pub fn best(headers: &HeaderMap, offered: impl Iterator<Item = Coding>) -> Option<Coding> {
+pub fn best(headers: &Fields, offered: impl Iterator<Item = Coding>) -> Option<Coding> {
     headers.get(ACCEPT_ENCODING)?;
     let weighted = offered.map(|coding| (weight(headers, coding), coding)).filter(|(weight, _)| *weight > 0);
     // `max_by_key` returns the last of several.
@@ -14,8 +14,8 @@ pub fn best(headers: &HeaderMap, offered: impl Iterator<Item = Coding>) -> Optio
 }
 
 /// Weight in thousandths. 0 means not acceptable.
-fn weight(headers: &HeaderMap, coding: Coding) -> u32 {
-    let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+fn weight(headers: &Fields, coding: Coding) -> u32 {
+    let values = headers.get_all(ACCEPT_ENCODING).filter_map(|value| value.to_str().ok());
     let mut any = 0;
     for element in values.flat_map(|value| value.split(',')) {
         let mut parts = element.split(';');
@@ -61,7 +61,7 @@ mod tests {
             ("gzip;q=nonsense", None),
             ("", None),
         ] {
-            let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static(accepted))]);
+            let headers = Fields::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static(accepted))]);
             assert_eq!(best(&headers, offered()), expected, "{accepted:?}");
         }
     }

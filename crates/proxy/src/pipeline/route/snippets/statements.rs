@@ -1,7 +1,8 @@
 //! Runs the statements of a block, and turns a `return` into a response.
 
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderValue, StatusCode};
+use portcullis_base::message::Response;
 use portcullis_base::work;
 use portcullis_settings::snippets::Snippet;
 use portcullis_settings::snippets::request_text::RequestValues;
@@ -98,7 +99,7 @@ fn reply(
             let length = text.len();
             let mut response = Response::new(text.into());
             // For `$sent_http_content_length`.
-            response.headers_mut().insert(CONTENT_LENGTH, length.into());
+            response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
             response.headers_mut().extend(media_type.ok().map(|media_type| (CONTENT_TYPE, media_type)));
             response
         }

@@ -21,7 +21,7 @@ fn denying(code: i32) -> DeniedResponse {
 
 /// 200 if the request is allowed, 500 without a decision.
 fn status(body: &[u8]) -> u16 {
-    match verdict(body, &HeaderMap::new()) {
+    match verdict(body, &Fields::new()) {
         Ok(Verdict::Allow(_)) => 200,
         Ok(Verdict::Deny(denial)) => denial.into_refusal(None).status().as_u16(),
         Err(_) => 500,
@@ -74,8 +74,9 @@ fn fields_replace_append_and_remove() {
     let headers_to_remove = ["Authorization", ":path", "host"].map(String::from).into();
     let response = allowing(OkResponse { headers, headers_to_remove, ..OkResponse::default() });
     let of_request = [("x-tags", "a"), ("x-user", "root")];
-    let of_request = of_request.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
-    let Ok(Verdict::Allow(consent)) = verdict(&frame(&response), &HeaderMap::from_iter(of_request)) else {
+    let of_request = of_request
+        .map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap()));
+    let Ok(Verdict::Allow(consent)) = verdict(&frame(&response), &Fields::from_iter(of_request)) else {
         panic!("not allowed")
     };
     assert_eq!(format!("{:?}", consent.fields), r#"{"x-user": "ann", "x-tags": "a", "x-tags": "b"}"#);
