@@ -17,6 +17,7 @@ pub mod limited;
 pub mod listen;
 pub mod mapped;
 pub mod memory;
+pub mod pace;
 pub mod proxy_protocol;
 pub mod quic;
 pub mod relay;

@@ -23,6 +23,7 @@ use portcullis_net::deadlines::{Deadlines, TICK};
 use portcullis_net::drain::Drain;
 use portcullis_net::files::WorkerFiles;
 use portcullis_net::handshakes::Handshakes;
+use portcullis_net::pace::Pace;
 use portcullis_snapshot::shared::Shared;
 use portcullis_telemetry::access_log::AccessLog;
 use portcullis_telemetry::untrusted_peers::UntrustedPeers;
@@ -116,6 +117,7 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
         ),
         state,
         handshakes: Handshakes::default(),
+        pace: Pace::default(),
         drain: Drain::default(),
     });
     drop(snapshot);

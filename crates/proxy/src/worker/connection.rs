@@ -226,7 +226,10 @@ async fn serve_tunnels(
     let Some(tls) = worker.state.with_snapshot(|snapshot| snapshot.hbone.clone()) else {
         return worker.stats().handshakes_failed.count(HandshakeError::NoTrust.reason());
     };
-    match worker.limit_handshake(pin!(tls.accept(stream)), settings, &drain.connection).await {
+    match worker
+        .limit_handshake(pin!(worker.pace.run(pin!(tls.accept(stream)))), settings, &drain.connection)
+        .await
+    {
         Ok((stream, client)) => {
             worker.stats().handshakes_full.add_one();
             let stream = ClientStream::Tls(stream);
@@ -320,7 +323,7 @@ impl Worker {
             let _ = Box::pin(plain_http::reject(*plaintext, &self.state.deadlines)).await;
             Err(HandshakeError::NotTls)
         });
-        let outcome = self.limit_handshake(handshake, settings, connection).await;
+        let outcome = self.limit_handshake(pin!(self.pace.run(handshake)), settings, connection).await;
         if let Some(host) = host.take() {
             self.state.journal.host_events().add_handshake(host, outcome.is_ok());
         }

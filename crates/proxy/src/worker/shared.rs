@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use portcullis_net::drain::Drain;
 use portcullis_net::handshakes::Handshakes;
+use portcullis_net::pace::Pace;
 use portcullis_telemetry::worker_stats::WorkerStats;
 
 use crate::exchange::worker_state::WorkerState;
@@ -13,6 +14,8 @@ pub struct Worker {
     pub state: Rc<WorkerState>,
     pub pipeline: Rc<Pipeline>,
     pub handshakes: Handshakes,
+    /// Of handshakes over TCP. Those over QUIC run in the task of their endpoint.
+    pub pace: Pace,
     pub drain: Drain,
 }
 
