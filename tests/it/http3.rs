@@ -1,6 +1,7 @@
 //! Requests over HTTP/3, and how clients learn about it.
 
 pub mod client;
+mod compression;
 mod conformance;
 mod limits;
 mod packets;

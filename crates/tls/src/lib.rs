@@ -6,6 +6,7 @@ pub mod acme;
 pub mod client;
 pub mod client_auth;
 mod client_element;
+mod compression;
 mod distinguished_name;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;

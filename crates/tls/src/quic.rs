@@ -22,6 +22,7 @@ use rustls_pki_types::CertificateDer;
 
 use super::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
 use super::client_auth::{ClientCertificate, Verification, continue_verification};
+use super::compression;
 use super::policy::TlsPolicy;
 
 /// Maximum size of a ClientHello: one TLS record.
@@ -132,7 +133,9 @@ impl Session {
             (self.tls.decide)(&Hello(hello.client_hello()))
                 .map_err(|_| alert(AlertDescription::UnrecognisedName, "no HTTP/3 for this server name"))?;
         let mut config = identity.policy.for_certificate(certified);
-        Arc::make_mut(&mut config).alpn_protocols = vec![b"h3".to_vec()];
+        let own = Arc::make_mut(&mut config);
+        own.alpn_protocols = vec![b"h3".to_vec()];
+        compression::enable(own);
         let connection = ServerConnection::new(config, Version::V1, parameters)
             .map_err(|error| alert(AlertDescription::ProtocolVersion, error))?;
         let ServedIdentity { sni, certificate, default, known, policy, listener, .. } = identity;
