@@ -9,6 +9,7 @@ from pathlib import Path
 from statistics import median, quantiles
 
 from harness.results import Results, Sample
+from harness.targets import BUILDS
 
 NOISY_CORES = 0.2
 DASH = "–"
@@ -40,7 +41,7 @@ def cell(samples: list[Sample], series: Series) -> str:
 
 def table(results: Results) -> Iterator[list[str]]:
     targets = list(results.versions)
-    peers = [target for target in targets if target not in ("portcullis", "baseline")]
+    peers = [target for target in targets if target not in BUILDS]
     rivals = peers or [target for target in targets if target == "baseline"]
     yield ["", *targets, "÷ baseline" if rivals == ["baseline"] else "÷ best peer"]
     yield ["---", *["--:"] * len(targets), "---"]

@@ -19,7 +19,18 @@ ENDPOINTS = ["127.0.0.1", *(str(IPv4Address("127.1.0.1") + index) for index in r
 class Load:
     """See `Options` in loadgen/src/load.rs."""
 
-    operation: Literal["handshake", "http1", "download", "upload", "websocket", "http2", "grpc", "http3"]
+    operation: Literal[
+        "handshake",
+        "http1",
+        "download",
+        "upload",
+        "websocket",
+        "http2",
+        "grpc",
+        "http3",
+        "browser-http1",
+        "browser-http2",
+    ]
     connections: int = 32
     streams: int = 1
     key_exchange: Literal["x25519", "mlkem", "resumed"] = "x25519"

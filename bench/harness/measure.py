@@ -4,7 +4,7 @@ import statistics
 import time
 from collections import Counter
 from collections.abc import Callable, Generator, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from itertools import cycle, islice
 
@@ -17,6 +17,7 @@ from .system import BenchError
 IDLE_CONNECTIONS = min(50_000, system.OPEN_FILES * 6 // 10)
 CHANGES_PER_SECOND = 100
 ROTATIONS = 20
+STORM_CLIENTS = 500
 # A window needs this many for its p99.9.
 LATENCY_REQUESTS = 2000
 WARM_UP_SECONDS = 0.2
@@ -88,6 +89,32 @@ def cpu_beside(load: Load, reference: Load) -> Measurement:
                 yield [micros, 100 * micros / base]
 
     return measure
+
+
+def cpu_of_each(*loads: Load) -> Measurement:
+    def measure(trial: Trial) -> Rounds:
+        with ExitStack() as stack:
+            connected = [stack.enter_context(trial.clients(load)) for load in loads]
+            while True:
+                yield [micros_per_operation(trial.window(clients)) for clients in connected]
+
+    return measure
+
+
+def storm(trial: Trial) -> Rounds:
+    """The latency of one connection while others do nothing but full handshakes."""
+    with (
+        trial.clients(Load("http1", connections=1)) as established,
+        trial.clients(Load("handshake", STORM_CLIENTS)) as crowd,
+    ):
+
+        def probe() -> None:
+            trial.window(established, lambda: time.sleep(3 * trial.seconds))
+
+        while True:
+            trial.window(crowd, probe)
+            inner, outer = trial.windows[-2:]
+            yield [inner.latency["p99"] / 1000, outer.operations / outer.seconds / 1000]
 
 
 def latency(trial: Trial) -> Rounds:

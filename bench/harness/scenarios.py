@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from . import measure
 from .loadgen import Load
-from .measure import Measurement, cpu, cpu_beside, cpu_per_gib
+from .measure import Measurement, cpu, cpu_beside, cpu_of_each, cpu_per_gib
 from .target import Feature, Site
 
 
@@ -20,6 +20,7 @@ class Scenario:
 
 HTTP2 = Load("http2", 10, streams=10)
 HTTP3 = Load("http3", 10, streams=10)
+BROWSERS = cpu_of_each(Load("browser-http1", hosts=1000), Load("browser-http2", 10, streams=10, hosts=1000))
 GRPC = Site(backend="grpc")
 PASSTHROUGH = Site(backend="tls")
 
@@ -31,6 +32,8 @@ SCENARIOS = [
     Scenario("http1", ["HTTP/1.1, µs"], cpu(Load("http1"))),
     Scenario("http2", ["HTTP/2, µs"], cpu(HTTP2)),
     Scenario("http3", ["HTTP/3, µs", "of own HTTP/2, %"], cpu_beside(HTTP3, HTTP2), Site(http3=True), "http3"),
+    Scenario("browser", ["Browser: HTTP/1.1, µs", "HTTP/2, µs"], BROWSERS, Site(hosts=1000, access_log=True)),
+    Scenario("browser-no-log", ["without log: HTTP/1.1, µs", "HTTP/2, µs"], BROWSERS, Site(hosts=1000)),
     Scenario("grpc-unary", ["gRPC call, µs"], cpu(Load("grpc", 10, streams=10)), GRPC),
     Scenario("grpc-stream", ["gRPC message, µs"], cpu(Load("grpc", 10, streams=10, messages=100)), GRPC),
     Scenario("websocket", ["WebSocket message, µs"], cpu(Load("websocket"))),
@@ -44,6 +47,7 @@ SCENARIOS = [
     Scenario(
         "latency", ["Half of peak, 1,000/s", "latency p50, µs", "latency p99, µs", "latency p99.9, µs"], measure.latency
     ),
+    Scenario("storm", ["Storm: p99 of another client, ms", "handshakes, 1,000/s"], measure.storm, slow=True),
     Scenario("idle", [f"{measure.IDLE_CONNECTIONS:,} idle, KiB each", "busy one p99, µs"], measure.idle, slow=True),
     Scenario(
         "hosts",

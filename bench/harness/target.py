@@ -27,6 +27,7 @@ class Site:
     backend: Literal["http", "grpc", "tls"] = "http"  # "tls" is pass-through
     endpoints: int = 1
     http3: bool = False
+    access_log: bool = False  # in the default format, to standard output, which is a file
 
 
 class Target(ABC):

@@ -18,4 +18,5 @@ PEERS: dict[str, type[Target]] = {
     "caddy": Caddy,
     "pingora": Pingora,
 }
-TARGETS: dict[str, type[Target]] = {"portcullis": Portcullis, "baseline": Portcullis, **PEERS}
+BUILDS = ("portcullis", "release", "pgo", "baseline")
+TARGETS: dict[str, type[Target]] = {**dict.fromkeys(BUILDS, Portcullis), **PEERS}

@@ -37,11 +37,12 @@ class Caddy(Target):
             "automatic_https": {"disable": True},
             "tls_connection_policies": [{}],
             "routes": [{"handle": [proxy]}],
+            "logs": {} if self.site.access_log else None,
         }
         files = [{"certificate": str(c.chain), "key": str(c.key)} for c in self.certificates]
         config = {
             "admin": {"listen": f"127.0.0.1:{self.admin_port}", "config": {"persist": False}},
-            "logging": {"logs": {"default": {"level": "ERROR"}}},
+            "logging": {"logs": {"default": {"level": "INFO" if self.site.access_log else "ERROR"}}},
             "apps": {
                 "http": {"servers": {"gateway": server}, "grace_period": "1s"},
                 "tls": {"cache": {"capacity": 50_000}, "certificates": {"load_files": files}},

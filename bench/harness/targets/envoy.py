@@ -26,13 +26,14 @@ def key_pair(certificate: Certificate) -> Message:
     }
 
 
-def connection_manager(codec: str) -> Message:
+def connection_manager(codec: str, access_log: bool = False) -> Message:
     route = {"match": {"prefix": "/"}, "route": {"cluster": "service", "timeout": "0s"}}
     return extension(
         "filters.network.http_connection_manager.v3.HttpConnectionManager",
         stat_prefix="gateway",
         codec_type=codec,
         generate_request_id=False,
+        access_log=[extension("access_loggers.stream.v3.StdoutAccessLog")] if access_log else [],
         upgrade_configs=[{"upgrade_type": "websocket"}],
         http_filters=[extension("filters.http.router.v3.Router", dynamic_stats=False)],
         route_config={"virtual_hosts": [{"name": "all", "domains": ["*"], "routes": [route]}]},
@@ -76,7 +77,7 @@ class Envoy(Target):
         else:
             tls["tls_certificates"] = [key_pair(certificate)]
         return {
-            "filters": [connection_manager("AUTO")],
+            "filters": [connection_manager("AUTO", self.site.access_log)],
             "transport_socket": extension("transport_sockets.tls.v3.DownstreamTlsContext", common_tls_context=tls),
         }
 

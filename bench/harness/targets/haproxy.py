@@ -23,6 +23,7 @@ global
   ulimit-n {OPEN_FILES}
   no strict-limits  # Idle connections need one file descriptor instead of two.
   stats socket {self.folder}/api mode 600 level admin
+  {"log stdout format raw local0" if self.site.access_log else ""}
 defaults
   mode {"tcp" if passthrough else "http"}
   timeout connect 5s
@@ -42,6 +43,8 @@ backend service
         return f"""
   bind {self.address} ssl crt-list {crt_list} alpn h2,http/1.1
   {f"bind quic4@{self.address} ssl crt-list {crt_list} alpn h3" if self.site.http3 else ""}
+  {"log global" if self.site.access_log else ""}
+  {"option httplog" if self.site.access_log else ""}
   default_backend service"""
 
     def passthrough(self) -> str:

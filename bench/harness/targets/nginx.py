@@ -41,7 +41,7 @@ stream {{
         modules = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
         return f"""
 http {{
-  access_log off;
+  access_log {"/dev/stdout combined buffer=64k flush=1s" if self.site.access_log else "off"};
   {" ".join(f"{module}_temp_path {self.folder}/{module};" for module in modules)}
   http2 on;
   keepalive_timeout 5m;

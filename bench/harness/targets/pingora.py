@@ -15,6 +15,7 @@ class Pingora(Target):
             "pool_size": POOL_SIZE,
             "certificates": {c.host: str(c.chain_and_key) for c in self.certificates},
             "endpoints": self.endpoints,
+            "access_log": self.site.access_log,
             "grpc": self.site.backend == "grpc",
         }
         return [self.write("pingora.json", json.dumps(config))]

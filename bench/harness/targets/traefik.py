@@ -18,6 +18,7 @@ class Traefik(Target):
             f"--entryPoints.gateway.address={self.address}",
             "--entryPoints.gateway.transport.lifeCycle.graceTimeOut=10ms",
             *(["--entryPoints.gateway.http3"] if self.site.http3 else []),
+            *(["--accessLog.bufferingSize=100"] if self.site.access_log else []),
             f"--serversTransport.maxIdleConnsPerHost={POOL_SIZE}",
             f"--providers.file.directory={self.folder / 'dynamic'}",
             "--providers.providersThrottleDuration=1ms",

@@ -37,7 +37,7 @@ pub struct Options {
     streams: usize,
     /// Messages of each gRPC call.
     messages: usize,
-    /// Number of hosts that handshakes choose from.
+    /// Number of hosts that handshakes and browsers choose from.
     hosts: usize,
     /// Operations per second. Default: each client continues as soon as it has a response.
     rate: Option<f64>,
@@ -48,6 +48,10 @@ pub struct Options {
 #[derive(serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Operation {
+    #[serde(rename = "browser-http1")]
+    BrowserHttp1,
+    #[serde(rename = "browser-http2")]
+    BrowserHttp2,
     Handshake,
     Http1,
     Download,
@@ -63,7 +67,15 @@ pub async fn run(options: Options) -> Result<()> {
     let connector = |alpn| Connector::new(options.port, alpn, options.key_exchange);
     let buffered = |alpn| connector(alpn).map(|connector| Connector { read_buffer: 64 << 10, ..connector });
     let http1 = |request| Ok(vec![KeepAlive::new(buffered("http/1.1")?, request)]);
+    let any_host = || hostname(fastrand::usize(..options.hosts));
     match options.operation {
+        Operation::BrowserHttp1 => drive(&options, async || http1(Request::of_browser(&any_host()))).await,
+        Operation::BrowserHttp2 => {
+            drive(&options, async || {
+                Ok(vec![Http2::of_browser(&buffered("h2")?, &any_host()).await?; options.streams])
+            })
+            .await
+        }
         Operation::Handshake => {
             let resume = options.key_exchange == KeyExchange::Resumed;
             drive(&options, async || Ok(vec![Handshakes::new(connector("http/1.1")?, options.hosts, resume)]))

@@ -1,6 +1,7 @@
 //! Load generator, backend and certificate generator. The harness passes the command as one JSON argument.
 
 mod backend;
+mod browser;
 mod certificates;
 mod client;
 mod head;

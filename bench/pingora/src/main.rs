@@ -1,11 +1,13 @@
-//! A reverse proxy on Pingora with the TLS stack of Portcullis: certificates by SNI, round robin, nothing else.
+//! A reverse proxy on Pingora with the TLS stack of Portcullis: certificates by SNI, round robin, an optional log.
 
 use std::collections::HashMap;
 use std::error::Error;
+use std::io::{BufWriter, Stdout, Write, stdout};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::UNIX_EPOCH;
 
 use async_trait::async_trait;
 use pingora_core::listeners::tls::TlsSettings;
@@ -29,12 +31,14 @@ struct Config {
     certificates: HashMap<String, PathBuf>,
     endpoints: Vec<SocketAddr>,
     grpc: bool,
+    access_log: bool,
 }
 
 struct RoundRobin {
     endpoints: Vec<SocketAddr>,
     grpc: bool,
     next: AtomicUsize,
+    access_log: Option<Mutex<BufWriter<Stdout>>>,
 }
 
 #[async_trait]
@@ -54,6 +58,25 @@ impl ProxyHttp for RoundRobin {
             peer.options.max_h2_streams = 100;
         }
         Ok(peer)
+    }
+
+    /// Pingora has no access log. This one has the fields of the combined format of nginx.
+    async fn logging(&self, session: &mut Session, _: Option<&pingora_core::Error>, _: &mut ()) {
+        let Some(Ok(mut log)) = self.access_log.as_ref().map(Mutex::lock) else { return };
+        let (request, Some(client)) = (session.req_header(), session.client_addr()) else { return };
+        let field = |name| request.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("-");
+        let _ = writeln!(
+            log,
+            r#"{client} [{}] "{} {} {:?}" {} {} "{}" "{}""#,
+            UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
+            request.method,
+            request.uri,
+            request.version,
+            session.response_written().map_or(0, |response| response.status.as_u16()),
+            session.body_bytes_sent(),
+            field("referer"),
+            field("user-agent")
+        );
     }
 }
 
@@ -92,7 +115,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let mut server = Server::new_with_opt_and_conf(None, settings);
     server.bootstrap();
-    let proxy = RoundRobin { endpoints: config.endpoints, grpc: config.grpc, next: AtomicUsize::new(0) };
+    let access_log = config.access_log.then(|| Mutex::new(BufWriter::with_capacity(64 << 10, stdout())));
+    let proxy =
+        RoundRobin { endpoints: config.endpoints, grpc: config.grpc, next: AtomicUsize::new(0), access_log };
     let mut service = http_proxy_service(&server.configuration, proxy);
     service.add_tls_with_settings(&config.listen, None, tls);
     server.add_service(service);

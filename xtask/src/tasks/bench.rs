@@ -30,6 +30,11 @@ pub fn menu() -> Menu {
 
     let menu = Menu::new("bench NAME [ARGUMENT…]")
         .open_choice("compare", "CPU time per operation, beside other servers", harness("bench/run.py"))
+        .open_choice(
+            "table",
+            "the same for the image, release and PGO builds",
+            python.clone().line("bench/table.sh"),
+        )
         .choice("install-peers", "install those servers", peers)
         .open_choice("report", "the table of an earlier comparison", python.clone().line("bench/report.py"))
         .open_choice("growth", "costs with up to 100,000 hosts", harness("bench/growth.py"))

@@ -5,17 +5,17 @@ use std::sync::LazyLock;
 use anyhow::{Result, bail};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 
-use crate::head;
 use crate::payload::{CLIENT_FRAME, Expected, LARGE, SERVER_FRAME, SMALL, WEBSOCKET_ACCEPT};
+use crate::{browser, head};
 
-static SMALL_RESPONSE: LazyLock<Vec<u8>> = LazyLock::new(|| response(&SMALL));
-static LARGE_RESPONSE: LazyLock<Vec<u8>> = LazyLock::new(|| response(&LARGE));
+const BINARY: &str = "Content-Type: application/octet-stream\r\n";
 
-fn response(body: &[u8]) -> Vec<u8> {
-    let head = format!(
-        "HTTP/1.1 200 OK\r\nServer: b\r\nContent-Type: application/octet-stream\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
+static SMALL_RESPONSE: LazyLock<Vec<u8>> = LazyLock::new(|| response(BINARY, &SMALL));
+static LARGE_RESPONSE: LazyLock<Vec<u8>> = LazyLock::new(|| response(BINARY, &LARGE));
+static PAGE: LazyLock<Vec<u8>> = LazyLock::new(|| response(browser::RESPONSE_FIELDS, &SMALL));
+
+fn response(fields: &str, body: &[u8]) -> Vec<u8> {
+    let head = format!("HTTP/1.1 200 OK\r\nServer: b\r\n{fields}Content-Length: {}\r\n\r\n", body.len());
     [head.as_bytes(), body].concat()
 }
 
@@ -29,6 +29,7 @@ pub async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<()> {
         request.parse(&buffer)?;
         let response = match request.path {
             Some("/small") => &SMALL_RESPONSE,
+            Some(browser::TARGET) => &PAGE,
             Some("/large") => &LARGE_RESPONSE,
             Some("/upload") => {
                 Expected(&LARGE).read(&mut stream).await?;

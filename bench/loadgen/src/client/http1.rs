@@ -10,8 +10,10 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt};
 use super::Client;
 use super::tls::{Connector, Stream};
 use crate::certificates::hostname;
-use crate::head;
 use crate::payload::{Expected, LARGE, SMALL};
+use crate::{browser, head};
+
+const AGENT: &str = "User-Agent: loadgen\r\n";
 
 pub struct Request {
     host: String,
@@ -22,22 +24,28 @@ pub struct Request {
 
 impl Request {
     pub fn small(host: &str) -> Self {
-        Self::new("GET /small", host, "", &SMALL)
+        Self::new("GET /small", host, AGENT, &SMALL)
+    }
+
+    pub fn of_browser(host: &str) -> Self {
+        let fields = browser::FIELDS.into_iter().chain([("Cookie", browser::COOKIES.as_str())]);
+        let fields: String = fields.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        Self::new(&format!("GET {}", browser::TARGET), host, &fields, &SMALL)
     }
 
     pub fn download(host: &str) -> Self {
-        Self::new("GET /large", host, "", &LARGE)
+        Self::new("GET /large", host, AGENT, &LARGE)
     }
 
     pub fn upload(host: &str) -> Self {
         let mut request =
-            Self::new("POST /upload", host, &format!("Content-Length: {}\r\n", LARGE.len()), &SMALL);
+            Self::new("POST /upload", host, &format!("{AGENT}Content-Length: {}\r\n", LARGE.len()), &SMALL);
         request.bytes.extend_from_slice(&LARGE);
         request
     }
 
     fn new(line: &str, host: &str, fields: &str, response_body: &'static [u8]) -> Self {
-        let bytes = format!("{line} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: loadgen\r\n{fields}\r\n").into();
+        let bytes = format!("{line} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n").into();
         Self { host: host.to_owned(), bytes, response_body, response_head: Vec::new() }
     }
 
@@ -103,7 +111,9 @@ impl Client for Handshakes {
     async fn exchange(&mut self) -> Result<()> {
         let host = hostname(fastrand::usize(..self.hosts));
         let mut stream = self.connector.connect(&host).await?;
-        Request::new("GET /small", &host, "Connection: close\r\n", &SMALL).send(&mut stream).await?;
+        Request::new("GET /small", &host, &format!("{AGENT}Connection: close\r\n"), &SMALL)
+            .send(&mut stream)
+            .await?;
         // The server closes first, so that no client port stays in TIME_WAIT. Some omit close_notify.
         ensure!(stream.fill_buf().await.unwrap_or_default().is_empty(), "data after the response");
         ensure!(

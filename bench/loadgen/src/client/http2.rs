@@ -6,16 +6,19 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
-use http::{Request, Uri, request};
+use http::header::{COOKIE, USER_AGENT};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, request};
 
 use super::Client;
 use super::tls::Connector;
+use crate::browser;
 use crate::payload::{Expected, SMALL};
 
 #[derive(Clone)]
 pub struct Http2 {
     sender: SendRequest<Bytes>,
     uri: Uri,
+    fields: HeaderMap,
 }
 
 impl Http2 {
@@ -26,7 +29,20 @@ impl Http2 {
             .handshake(connector.connect(host).await?)
             .await?;
         tokio::spawn(connection);
-        Ok(Self { sender, uri: format!("https://{host}{path}").parse()? })
+        let fields = HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_static("loadgen"))]);
+        Ok(Self { sender, uri: format!("https://{host}{path}").parse()?, fields })
+    }
+
+    /// Like Chrome, sends each cookie in its own field.
+    pub async fn of_browser(connector: &Connector, host: &str) -> Result<Self> {
+        let mut fields = HeaderMap::new();
+        for (name, value) in browser::FIELDS {
+            fields.append(HeaderName::try_from(name)?, value.parse()?);
+        }
+        for cookie in browser::COOKIES.split("; ") {
+            fields.append(COOKIE, cookie.parse()?);
+        }
+        Ok(Self { fields, ..Self::connect(connector, host, browser::TARGET).await? })
     }
 
     pub async fn send(
@@ -35,7 +51,8 @@ impl Http2 {
         end: bool,
     ) -> Result<(ResponseFuture, SendStream<Bytes>)> {
         poll_fn(|context| self.sender.poll_ready(context)).await?;
-        let request = request.uri(self.uri.clone()).header("user-agent", "loadgen").body(())?;
+        let mut request = request.uri(self.uri.clone()).body(())?;
+        request.headers_mut().extend(self.fields.clone());
         Ok(self.sender.send_request(request, end)?)
     }
 }
