@@ -77,6 +77,14 @@ fn table(answer: &Value) -> Text {
     text
 }
 
+fn destination(route: &Value) -> String {
+    match (route["backend"].as_str(), route["status"].as_u64()) {
+        (Some(backend), _) => backend.into(),
+        (None, Some(status)) => format!("responds with {status}"),
+        (None, None) => string(route, "unavailable").into(),
+    }
+}
+
 fn route_table(answer: &Value) -> Text {
     let mut table = Table::new(["HOST", "PATH", "BACKEND", "SHARE", "ACCESS", "DEFINED BY"]);
     for host in list(answer, "hosts") {
@@ -88,7 +96,7 @@ fn route_table(answer: &Value) -> Text {
             table.add([
                 string(host, "host").into(),
                 string(route, "path").into(),
-                string(route, "backend").into(),
+                destination(route).into(),
                 notes.join(", ").into(),
                 string(route, "access").into(),
                 format!("{} {}", route["kind"].as_str().unwrap_or("Ingress"), string(route, "ingress"))

@@ -151,7 +151,7 @@ impl ProxyArgs {
             // Not in /tmp, from which systems delete old files.
             let registry = Registry::lock(state_dir).with_context(unwritable)?;
             let mut taken = Vec::new();
-            let Some(client) = self.find_gateway(state_dir, &options, &mut taken)? else {
+            let Some(client) = self.find_gateway(state_dir, &options, previous, &mut taken)? else {
                 break (registry, taken);
             };
             let ports = client.offer.ports;
@@ -188,6 +188,7 @@ impl ProxyArgs {
         &self,
         state_dir: &Path,
         options: &Options,
+        previous: Option<Ports>,
         taken: &mut Vec<u16>,
     ) -> anyhow::Result<Option<Client>> {
         let mut difference = None;
@@ -203,7 +204,8 @@ impl ProxyArgs {
                 Err(_) => continue,
             };
             let ports = client.offer.ports.all();
-            let mut wanted = [self.http_port, self.https_port, self.admin_port].into_iter().zip(ports);
+            let admin = self.admin_port.filter(|_| previous.is_none());
+            let mut wanted = [self.http_port, self.https_port, admin].into_iter().zip(ports);
             let has_other_ports = wanted.any(|(wanted, running)| wanted.is_some_and(|port| port != running));
             match options
                 .difference(&client.offer.options)
@@ -273,7 +275,11 @@ impl ProxyArgs {
         Ports {
             http: http.unwrap_or_else(|| select(first.http)),
             https: https.unwrap_or_else(|| select(first.https)),
-            admin: self.admin_port.unwrap_or_else(|| select(first.admin)),
+            // A gateway that drains keeps its admin port.
+            admin: self
+                .admin_port
+                .filter(|port| previous.is_none() || is_free(*port))
+                .unwrap_or_else(|| select(first.admin)),
         }
     }
 

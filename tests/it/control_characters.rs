@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::{eventually, ports};
+use portcullis::testing::eventually;
 use portcullis::text::is_unprintable;
 use serde_json::{Value, json};
 
@@ -43,9 +43,6 @@ fn arguments_and_file_names_are_escaped() {
     fs::write(folder.path().join("settings"), format!("{}: 1\nother: 2\n", quoted())).unwrap();
     let mut init = Command::new(env!("CARGO_BIN_EXE_portcullis"));
     assert!(init.env_clear().args(["ca", "init"]).current_dir(&folder).output().unwrap().status.success());
-    let [http, https, admin] = ports::free();
-    let ports =
-        format!("--bind-address=127.0.0.1 --http-port={http} --https-port={https} --admin-port={admin}");
     for line in [
         "@",
         "check . --@",
@@ -69,7 +66,7 @@ fn arguments_and_file_names_are_escaped() {
         "trust --store @",
         "serve --http-port @",
         "serve --settings settings",
-        &format!("serve @ {ports}"),
+        "serve --settings @",
     ] {
         run(folder.path(), line);
     }

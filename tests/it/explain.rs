@@ -106,3 +106,16 @@ fn opens_no_connection_and_uses_up_no_limit() {
         assert!(output.contains("/sent") && !output.contains("/explained"), "{output}");
     }
 }
+
+#[test]
+fn names_the_right_url_for_the_port_of_the_other_scheme() {
+    let gateway = Gateway::before(&Backend::echo());
+    let (http, https) = (gateway.http.port(), gateway.https.port());
+    for (url, status) in
+        [(format!("https://a.example:{http}"), None), (format!("http://a.example:{https}"), Some(400))]
+    {
+        let explained = api(&gateway, &format!("explain?url={url}"));
+        assert_eq!((explained["state"].as_str(), explained["status"].as_u64()), (Some("fails"), status));
+        assert!(explained.to_string().contains(&format!("Use https://a.example:{https}/.")), "{explained}");
+    }
+}

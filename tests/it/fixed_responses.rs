@@ -160,6 +160,13 @@ fn invalid_values_keep_the_backend_hidden() {
 }
 
 #[test]
+fn head_gets_the_length_of_the_body() {
+    let gateway = setup(&Backend::echo(), &[vec![SUCCESS]]).start();
+    let response = gateway.client().ask("HEAD / HTTP/1.1\r\nHost: ingress-0.example\r\n\r\n");
+    assert_eq!((response.field("content-length"), response.body.len()), (Some("7"), 0));
+}
+
+#[test]
 fn a_path_without_a_backend_needs_an_annotation() {
     let output = check(&[("a.yaml", &Form::Ingress.manifest(0, &[]))], &["."]);
     assert!(output.contains("The path has no backend") && output.contains("1 error"), "{output}");

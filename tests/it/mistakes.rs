@@ -238,3 +238,22 @@ fn a_running_gateway_reports_files_until_they_are_corrected() {
     gateway.write("app.yml", &SITE.replace("kind: Ingress", "kind: Ingres"));
     eventually("the misspelled kind", || has("UnknownKind"));
 }
+
+#[test]
+fn restrictions_that_only_a_canary_has() {
+    let (main, _) = SITE.split_once("---").unwrap();
+    let metadata =
+        "name: canary\n  annotations: {portcullis.dev/canary: 'true', portcullis.dev/canary-weight: '5'}";
+    let both = format!("{SITE}---\n{}", main.replacen("name: app", metadata, 1));
+    let message = "of a canary are not read";
+    assert_named(
+        &both,
+        &[
+            ("'5'", "'5', portcullis.dev/allowlist-source-range: 10.0.0.0/8", message),
+            ("'5'", "'5', portcullis.dev/denylist-source-range: 10.0.0.0/8", message),
+            ("'5'", "'5', portcullis.dev/auth-type: basic, portcullis.dev/auth-secret: users", message),
+            ("'5'", "'5', portcullis.dev/auth-url: 'http://localhost:4180/'", message),
+            ("'5'", "'5', portcullis.dev/fixed-response-status: '503'", message),
+        ],
+    );
+}

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use portcullis::testing::backend::{Backend, refusing_address};
+use portcullis::testing::backend::{After, Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::tcp::TcpBackend;
 use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
@@ -250,11 +250,13 @@ fn access_rules_are_shown_without_their_secrets() {
         .ingress(
             &site("external", "web").annotation("auth-url", &format!("http://{server}/check?key={query}")),
         )
+        .ingress(&office("moved").annotation("temporal-redirect", "https://new.example/"))
         .ingress(&password("mixed"))
         .ingress(&Ingress::new("public", "mixed.test.example").path("Prefix", "/public", "web"))
         .start();
     for (name, summary, words) in [
         ("open", None, r#""access_rules":[]"#),
+        ("moved", None, r#""status":302"#),
         ("both", Some("address and password"), "The address must be in 10.0.0.0/8."),
         ("either", Some("client certificate and (address or password)"), r#""required":false"#),
         ("denied", Some("password"), "user name and password"),
@@ -269,6 +271,7 @@ fn access_rules_are_shown_without_their_secrets() {
         assert!(text.contains(words) && SECRETS.iter().all(|secret| !text.contains(secret)), "{host:#}");
     }
     assert!(portcullis(&gateway, &["hosts", "--all", "both"]).1.contains("address and password"));
+    assert!(portcullis(&gateway, &["hosts", "--routes", "moved"]).1.contains("responds with 302"));
 }
 
 #[test]
@@ -321,4 +324,15 @@ fn an_exceeded_limit_names_its_setting() {
     };
     assert_eq!(json!([explained(10)["status"], explained(11)["status"]]), json!([null, 413]));
     assert!(explained(10).to_string().contains("A body above 10 bytes gets 413 (proxy-body-size)."));
+}
+
+#[test]
+fn one_response_in_another_protocol_is_reported() {
+    let backend = Backend::answering("SSH-2.0-server\r\n\r\n", After::Close);
+    let gateway = Gateway::before(&backend);
+    assert_eq!(gateway.client().ask("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n").status, 502);
+    eventually("the warning", || {
+        let (_, problems, _) = portcullis(&gateway, &["problems"]);
+        problems.contains("a.example got 502") && problems.contains("BackendProtocol")
+    });
 }

@@ -134,3 +134,16 @@ fn tls_is_refused_instead_of_being_omitted() {
     assert!(gateway.admin("/api/v1/diagnostics").contains(&format!("TLS to {}", socket.name())));
     assert_eq!(backend.connections(), 0);
 }
+
+#[test]
+fn a_socket_needs_no_port_as_the_default_backend() {
+    let backend = Backend::echo();
+    let socket = Socket::before(backend.address());
+    let gateway = socket.gateway("HTTP", "");
+    let ingress =
+        Ingress::new("b", "b.example").path("Prefix", "/", "missing").annotation("default-backend", "web");
+    gateway.write("b.yaml", &ingress.yaml());
+    eventually("the default backend", || {
+        gateway.client().ask("GET / HTTP/1.1\r\nHost: b.example\r\n\r\n").status == 200
+    });
+}

@@ -8,7 +8,7 @@ use portcullis_snapshot::access::{Networks, SourceRanges};
 use portcullis_snapshot::api_keys::ApiKeyAuth;
 use portcullis_snapshot::client_auth::{ClientAuth, VerifyClient};
 use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::hosts::{RouteAction, RoutePolicy};
 use portcullis_snapshot::oidc::OidcLogin;
 use portcullis_snapshot::subrequests::server::Server;
 use portcullis_snapshot::tokens::TokenAuth;
@@ -66,6 +66,10 @@ impl<'a> Access<'a> {
         own.extend(policy.auth.as_ref().map(|_| Rule::Password));
         own.extend(policy.external_auth.as_ref().map(|auth| Rule::External(&auth.server)));
         own.extend(policy.oidc.as_deref().map(Rule::Login));
+        // A redirect precedes them.
+        if matches!(served.route.action, RouteAction::Redirect(_)) {
+            own.clear();
+        }
         let is_choice = policy.either_suffices && policy.authenticates();
         // Credentials override a denylist, and no client gets in by being missing from it.
         own.retain(|rule| {

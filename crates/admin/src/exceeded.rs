@@ -1,5 +1,5 @@
-//! Requests that recently exceeded a size limit or a timeout, as rows of `problems`. Any client can cause them, so they
-//! are only warnings.
+//! Requests that recently exceeded a size limit or a timeout, or got no valid response, as rows of `problems`. Any
+//! client can cause them, so they are only warnings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,6 +49,14 @@ fn advice(status: StatusCode, cause: Cause) -> Option<(&'static str, &'static st
         (StatusCode::GATEWAY_TIMEOUT, "upstream_timeout" | "upstream_send_timeout") => {
             Some(("BackendTimeout", "Find out why the backend is slow, or raise the timeout."))
         }
+        (
+            StatusCode::BAD_GATEWAY,
+            "upstream_closed" | "upstream_invalid_response" | "upstream_tls_failed",
+        ) => Some((
+            "BackendProtocol",
+            "Read the log of the backend. If it expects another protocol, set the annotation backend-protocol to HTTP, \
+             HTTPS or GRPC; for portcullis proxy, start the target with http:// or https://.",
+        )),
         _ => None,
     }
 }

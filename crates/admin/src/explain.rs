@@ -46,6 +46,7 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
     let (host, listener) = (snapshot.host_pattern(site, Some(name)), snapshot.listener(site, Some(name)));
     let mut steps = Steps::new(&question, &observed.survey, host, listener.map(|listener| &**listener));
     let status = match run {
+        _ if question.has_wrong_scheme(snapshot) => steps.wrong_scheme(),
         DryRun::HandshakeRejected(error) => {
             steps.rejected_handshake(&error);
             None

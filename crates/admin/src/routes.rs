@@ -10,7 +10,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
 use portcullis_snapshot::conditions::Conditions;
 use portcullis_snapshot::endpoint_health::{Failure, FailureKind};
-use portcullis_snapshot::hosts::{BackendProtocol, REFUSED_OBJECT, RouteAction};
+use portcullis_snapshot::hosts::{BackendProtocol, REFUSED_OBJECT, REFUSED_PATH, RouteAction};
 use serde::Serialize;
 
 use super::access::{Access, RuleJson};
@@ -74,6 +74,9 @@ struct RouteJson<'a> {
     kind: Option<Kind>,
     /// Service and port; null if the route forwards to no backend.
     backend: Option<String>,
+    /// Of a redirect or a fixed response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<u16>,
     protocol: &'static str,
     /// This route gets a share of the requests of the one before it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -123,6 +126,7 @@ impl<'a> RouteJson<'a> {
         let unavailable = match &route.action {
             RouteAction::Forward(_) => cluster.and_then(|cluster| cluster.unavailable).map(Cow::Borrowed),
             RouteAction::Refuse(REFUSED_OBJECT) => Some("closed: the object is refused".into()),
+            RouteAction::Refuse(REFUSED_PATH) => Some("closed: the path is invalid or has no backend".into()),
             RouteAction::Refuse(annotation) => {
                 Some(format!("closed: the annotation {annotation} is invalid or not supported").into())
             }
@@ -136,6 +140,11 @@ impl<'a> RouteJson<'a> {
             ingress: route.ingress.to_string(),
             kind: Some(served.route.kind).filter(|kind| *kind != Kind::Ingress),
             backend: served.backend().map(ToString::to_string),
+            status: match &route.action {
+                RouteAction::Redirect(redirect) => Some(redirect.status.as_u16()),
+                RouteAction::Respond(response) => Some(response.status.as_u16()),
+                _ => None,
+            },
             protocol: protocol_name(route.policy.protocol),
             canary: served.share == Share::Canary,
             canary_by: served.canary_selectors(),

@@ -21,7 +21,9 @@ pub(super) enum AuthError {
     NotFound(ObjectName),
     #[error("Secret {0} has no key \"auth\" with lines of the form user:hash")]
     NoFile(ObjectName),
-    #[error("Secret {0} has no user with a supported password hash (bcrypt, SHA-2, MD5 or SHA-1)")]
+    #[error(
+        "Secret {0} has no user with a supported password hash (bcrypt, SHA-2, MD5 or SHA-1): write lines of USER:HASH, with hashes from `openssl passwd -6`"
+    )]
     NoUsers(ObjectName),
     #[error(
         "Secret {0} has no line of the form user:realm:hash, as htdigest writes it, for the value of auth-realm"

@@ -345,6 +345,10 @@ fn find_port<'a>(service: &'a Service, wanted: &ServicePortRef, protocol: PortPr
     match (listed, wanted) {
         (Some(port), _) => Some(Port::Listed(port)),
         (None, ServicePortRef::Number(number @ 1..)) if service.ports.is_empty() => Some(Port::Bare(*number)),
+        // A socket has no ports, so any number does.
+        (None, ServicePortRef::First) if matches!(&service.kind, ServiceKind::ExternalName(name) if name.starts_with("unix:")) => {
+            Some(Port::Bare(80))
+        }
         (None, _) => None,
     }
 }

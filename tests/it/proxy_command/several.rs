@@ -1,10 +1,13 @@
 //! Several `proxy` commands of one user.
 
 use std::fs;
+use std::io::Write;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use portcullis::testing::backend::{Backend, refusing_address};
-use portcullis::testing::eventually;
-use rustix::process::Signal;
+use portcullis::testing::client::Client;
+use portcullis::testing::{eventually, ports};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Home, Running, curl};
 
@@ -49,6 +52,31 @@ fn further_sites_keep_their_ports_when_the_first_command_ends() {
         });
         drop(added);
     }
+}
+
+#[test]
+fn a_further_site_outlasts_a_first_command_that_drains() {
+    let (home, backend, [http, https, admin]) = (Home::new(), Backend::echo(), ports::free());
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let start = |host: &str, target: SocketAddr| {
+        let line =
+            format!("proxy {host} {target} --http-port={http} --https-port={https} --admin-port={admin}");
+        Running { process: home.spawn(&line, host), https }
+    };
+    let first = start("app.test", silent.local_addr().unwrap());
+    eventually("the HTTPS port", || TcpStream::connect(("127.0.0.1", https)).is_ok());
+    let second = start("other.test", backend.address());
+    eventually("the second site", || home.serves(&second, "other.test"));
+    let mut client = Client::tls(([127, 0, 0, 1], https).into(), Some("app.test"));
+    client.send("GET / HTTP/1.1\r\nHost: app.test\r\n\r\n");
+    let (mut open, _) = silent.accept().unwrap();
+    kill_process(Pid::from_child(&first.process), Signal::TERM).unwrap();
+    eventually("the successor", || {
+        fs::read_to_string(home.path("other.test")).unwrap().contains(" serving ")
+            && home.serves(&second, "other.test")
+    });
+    open.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+    assert_eq!(client.response().status, 204);
 }
 
 #[test]

@@ -60,6 +60,12 @@ impl Question {
         })
     }
 
+    /// Whether the port is the shared one of the other scheme, and no Gateway has it for this one.
+    pub fn has_wrong_scheme(&self, snapshot: &Snapshot) -> bool {
+        let other = if self.is_tls { snapshot.settings.http_port } else { snapshot.settings.https_port };
+        self.port == other && !matches!(self.site(snapshot), SiteKey::Own(_))
+    }
+
     /// DNS decides which address a client connects to. Without it, the best guess is the site with the most specific
     /// host. The shared ports always count, because load balancers map other ports to them.
     pub fn site(&self, snapshot: &Snapshot) -> SiteKey {

@@ -11,7 +11,7 @@ pub enum KeyPairError {
     TooLarge(Part),
     #[error("{part}, line {line}: {problem}")]
     PemInvalid { part: Part, line: usize, problem: PemProblem },
-    #[error("no PEM block of type CERTIFICATE found")]
+    #[error("no PEM block of type CERTIFICATE found: store the issued certificate, not its signing request")]
     CertificateMissing,
     #[error("more than {MAX_CERTIFICATES} certificates")]
     TooManyCertificates,
@@ -39,7 +39,9 @@ pub enum KeyPairError {
     WeakKey { bits: usize },
     #[error("the RSA key has {bits} bits: at most 4096 are supported")]
     KeyTooLarge { bits: usize },
-    #[error("the private key does not match any of the certificates")]
+    #[error(
+        "the private key does not match any of the certificates: store the key that was made for the certificate"
+    )]
     KeyMismatch,
 }
 

@@ -321,7 +321,12 @@ impl<'a> Resolver<'a> {
             (Claimant::PemPair, Some(_)) => Severity::Info,
             (Claimant::PemPair, None) => return kept,
         };
-        self.report(claim, severity, refusal.reason, format!("{}; {rest}", refusal.message));
+        let advice = if refusal.cause == Cause::OtherHost {
+            ": correct the host, or get a certificate for it"
+        } else {
+            ""
+        };
+        self.report(claim, severity, refusal.reason, format!("{}; {rest}{advice}", refusal.message));
         kept
     }
 

@@ -235,7 +235,7 @@ fn invalid_secrets_are_reported_and_the_default_certificate_is_used() {
     assert_eq!(
         diagnostic.to_string(),
         "Ingress a/i: spec.tls[0].secretName: the certificate of Secret a/s does not cover www.foo.test: it \
-         covers foo.test; it is not used (HostMismatch)"
+         covers foo.test; it is not used: correct the host, or get a certificate for it (HostMismatch)"
     );
     world.ingress("i", 1, &[(&["other.test"], "s")]).expect(&[], &["HostMismatch"]);
 }

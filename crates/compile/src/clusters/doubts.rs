@@ -10,7 +10,7 @@ use portcullis_store::routes::RouteSet;
 
 use super::BackendProblem;
 
-pub const DEFINE_SERVICE: &str = " Correct the name, or add the Service; for a local server, with type: ExternalName and externalName: localhost.";
+pub const DEFINE_SERVICE: &str = " Correct the name or the errors of the Service, or add it; for a local server, with type: ExternalName and externalName: localhost.";
 
 pub const DEFINE_ENDPOINTS: &str = " In a folder, a selector finds no pods: add an EndpointSlice, or set \
                                     type: ExternalName with the host in externalName.";

@@ -62,13 +62,18 @@ impl<'a> Hosts<'a> {
     }
 }
 
-/// Reports a rule for credentials that only the canary has.
+/// Reports an access rule or a response that only the canary has.
 fn unprotected(canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
     let (own, of_main) = (&canary.effects, &main.effects);
     let rules = [
         ("jwt-*", own.token.is_some() && of_main.token.is_none()),
         ("oidc-*", own.oidc.is_some() && of_main.oidc.is_none()),
         ("api-key-*", own.api_key.is_some() && of_main.api_key.is_none()),
+        ("auth-*", own.password.is_some() && of_main.password.is_none()),
+        ("auth-*", own.login.is_some() && of_main.login.is_none()),
+        ("*-source-range", own.sources.allowed.is_some() && of_main.sources.allowed.is_none()),
+        ("*-source-range", own.sources.denied.is_some() && of_main.sources.denied.is_none()),
+        ("fixed-response-*", own.response.is_some() && of_main.response.is_none()),
     ];
     let (family, _) = rules.into_iter().find(|(_, is_lost)| *is_lost)?;
     let message = format!(

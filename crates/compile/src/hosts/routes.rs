@@ -9,7 +9,9 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 
 use portcullis_snapshot::clusters::{ClusterKey, ClusterMap};
-use portcullis_snapshot::hosts::{BackendProtocol, Canary, Host, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::hosts::{
+    BackendProtocol, Canary, Host, REFUSED_PATH, Route, RouteAction, RoutePolicy,
+};
 use portcullis_snapshot::paths::patterns::PathPattern;
 use portcullis_snapshot::paths::{PathMap, PathMatch};
 use portcullis_snapshot::rewrites::Rewrite;
@@ -204,7 +206,7 @@ impl<'a> Hosts<'a> {
                 forward(backend, by_service, clusters)
             }
             RuleAction::NotFound => RouteAction::NotFound,
-            RuleAction::Refuse => RouteAction::Refuse("path"),
+            RuleAction::Refuse => RouteAction::Refuse(REFUSED_PATH),
         }
     }
 

@@ -147,7 +147,7 @@ fn a_missing_service_is_an_empty_backend_with_a_reason() {
     assert_eq!(
         world.diagnostics(),
         ["Ingress a/one: spec.rules[0].http.paths[0].backend.service: Service \"web\" does not exist in \
-          namespace \"a\". Correct the name, or add the Service; for a local server, with type: ExternalName and \
+          namespace \"a\". Correct the name or the errors of the Service, or add it; for a local server, with type: ExternalName and \
           externalName: localhost. (ServiceNotFound)"]
     );
 

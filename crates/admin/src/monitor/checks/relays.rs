@@ -65,7 +65,9 @@ impl Checks<'_> {
         let Some(cluster) = backend.cluster.as_ref().filter(|cluster| !cluster.endpoints.is_empty()) else {
             let diagnostic = match transport {
                 Transport::Tcp => self.about_cluster(key),
-                Transport::Udp => self.about_entry(relay).find(|it| it.reason.starts_with("Service")),
+                Transport::Udp => self
+                    .about_entry(relay)
+                    .find(|it| it.reason.starts_with("Service") || it.reason == "ExternalNameRefused"),
             };
             return Some(self.without_endpoints(owner, key, diagnostic));
         };

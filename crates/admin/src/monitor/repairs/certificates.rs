@@ -83,13 +83,13 @@ impl Repairs<'_> {
             (Some(flag), Mode::Folder) => {
                 let listed = if has_tls { "" } else { ", and list the host in spec.tls of its Ingress" };
                 Repair {
-                    text: format!("Copy a certificate and its key into the folder. Or add {flag} to the command{listed}"),
-                    code: format!("portcullis serve {} {flag}", self.folders()),
+                    text: format!("Copy a certificate and its key into the folder. Or add {flag} to your command{listed}"),
+                    code: format!("portcullis serve {} {flag} OTHER_FLAGS", self.folders()),
                 }
             }
             (Some(flag), Mode::Proxy) => Repair {
                 text: format!("Add {flag} to the command"),
-                code: format!("portcullis proxy {} TARGET {flag}", quote(&host.to_string())),
+                code: format!("portcullis proxy {} TARGET {flag} OTHER_FLAGS", quote(&host.to_string())),
             },
             (Some(_), Mode::Cluster | Mode::Demo) => {
                 secret_entry("Name a Secret with a certificate for this host in its Ingress", host)

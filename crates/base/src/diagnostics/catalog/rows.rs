@@ -124,6 +124,8 @@ topics! {
             "Provide it.";
         BackendIsGateway: "A backend has the address and port of the gateway itself.",
             "Correct its port, or move the gateway to another.";
+        BackendProtocol: "Requests got 502, because the backend sent no valid response.",
+            "Read its log, and compare its protocol with `backend-protocol`.";
         BackendTimeout: "Requests got 504, because the backend exceeded a timeout.",
             "Find out why it is slow, or raise the timeout.";
         BodyTooLarge: "Requests got 413, because their body exceeded a limit.", "Raise the limit in the message.";
@@ -351,6 +353,8 @@ topics! {
         ConditionsForbidden: "The status of policies cannot be written.", "Check the RBAC rules.";
         DoubtfulSetting: "A setting is valid, but probably not what is meant.", "Check it against the message.";
         EventsForbidden: "Events cannot be written.", "Check the RBAC rules.";
+        GenerationCrashed: "The gateway crashed recently, and was restarted.",
+            "Read the log of that time, and check the memory limit.";
         Http3Unavailable: "HTTP/3 is not served, or is impaired.",
             "Remove the cause in the message; see [HTTP/3](http3.md).";
         InvalidSetting: "The value of a setting is invalid.", "Correct it; see [settings](settings.md).";
