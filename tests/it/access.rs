@@ -207,3 +207,35 @@ fn a_restriction_that_is_written_as_a_list_closes_its_routes() {
         Setup::new().manifest(format!("{}\n---\n{ingress}", service("web", &[backend.address()]))).start();
     assert_eq!(gateway.client().get("a.example", "/").status, 503);
 }
+
+#[test]
+fn a_mistake_in_the_yaml_of_annotations_opens_no_route() {
+    const KEY: &str = "portcullis.dev/whitelist-source-range";
+    let backend = Backend::echo();
+    let ingress = |host: usize, annotations: &str| {
+        format!(
+            "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata:\n  name: web{host}\n  annotations: {annotations}\n\
+             spec: {{rules: [{{host: h{host}.example, http: {{paths: [{{path: /, pathType: Prefix, \
+             backend: {{service: {{name: web, port: {{number: 80}}}}}}}}]}}}}]}}\n"
+        )
+    };
+    let cases = [
+        (format!("[{KEY}: 192.0.2.1]"), 404),
+        (format!("{KEY}:192.0.2.1"), 404),
+        (format!("{{{KEY}:192.0.2.1}}"), 404),
+        (format!("{{{KEY}: 10}}"), 503),
+        ("{portcullis.dev/api-key-secret: null}".into(), 200),
+    ];
+    let mut setup = Setup::new().service("web", &[backend.address()]);
+    for (host, (annotations, _)) in cases.iter().enumerate() {
+        setup = setup.manifest(ingress(host, annotations));
+    }
+    let gateway = setup.named("edited.yaml", &ingress(9, &format!("{{{KEY}: 192.0.2.1}}"))).start();
+    for (host, (annotations, status)) in cases.iter().enumerate() {
+        assert_eq!(gateway.client().get(&format!("h{host}.example"), "/").status, *status, "{annotations}");
+    }
+    assert!(gateway.admin("/api/v1/diagnostics").contains("EmptyAnnotation"));
+    gateway.write("edited.yaml", &ingress(9, &cases[0].0));
+    eventually("the error", || gateway.admin("/api/v1/diagnostics").contains("edited.yaml"));
+    assert_eq!(gateway.client().get("h9.example", "/").status, 403);
+}

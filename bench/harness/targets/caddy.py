@@ -31,7 +31,7 @@ class Caddy(Target):
                 "keep_alive": {"max_idle_conns_per_host": POOL_SIZE},
             },
         }
-        server = {
+        server: dict[str, object] = {
             "listen": [self.address],
             "protocols": ["h1", "h2", "h3"] if self.site.http3 else ["h1", "h2"],
             "automatic_https": {"disable": True},

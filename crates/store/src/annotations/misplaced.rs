@@ -103,7 +103,7 @@ pub fn wrong_object(object: &ObjectRef, annotations: &BTreeMap<String, String>) 
         .collect()
 }
 
-pub(super) fn is_restriction(name: &str) -> bool {
+pub(crate) fn is_restriction(name: &str) -> bool {
     RESTRICTIONS.contains(&name)
 }
 

@@ -66,6 +66,11 @@ impl Object {
             return unusable(kind, None, diagnostics);
         };
         let name = metadata.name.clone();
+        if (kind == Kind::Ingress || kind.is_route())
+            && super::metadata::has_unreadable_annotations(&root, diagnostics)
+        {
+            return unusable(kind, Some(name), diagnostics);
+        }
         if let Some(message) = entries::excess(kind, element) {
             diagnostics.error(&root.member("spec"), "OverBudget", message);
             return unusable(kind, Some(name), diagnostics);

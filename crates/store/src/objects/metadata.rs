@@ -6,6 +6,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::field::quoted;
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
+use crate::annotations::misplaced::is_restriction;
 
 /// A copy of the whole object, which only `kubectl apply` reads.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -91,18 +92,44 @@ fn decode_name(
     }
 }
 
-/// Lists and mappings become JSON text, which is an invalid value: a restriction then closes what it covers. A status
-/// without quotes is kept too, because ignoring it would expose the backend that it hides.
+/// Whether the annotations cannot be told apart, so that any restriction could be lost. Reports that.
+pub(super) fn has_unreadable_annotations(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
+    let metadata = object.member("metadata");
+    let annotations = metadata.member("annotations");
+    let entries = match annotations.element() {
+        Element::Map(entries) => entries,
+        // `decode_map` has reported the type.
+        other => return *other != Element::Null,
+    };
+    let joined = entries.iter().find(|(key, value)| *value == Element::Null && key.contains(':'));
+    joined
+        .inspect(|(key, _)| {
+            let message = format!("{} is a name without a value: put a space after its colon", quoted(key));
+            diagnostics.error(&annotations, "InvalidName", message);
+        })
+        .is_some()
+}
+
+/// Values that are no strings. Lists and mappings become JSON text, which is an invalid value: a restriction then closes
+/// what it covers. A restriction or status without quotes is kept, because ignoring it would expose the backend. Null is
+/// empty, as for the API server.
 fn structured_annotations<'a>(metadata: &Field<'a>) -> impl Iterator<Item = (String, String)> + use<'a> {
     let entries = match metadata.element().get("annotations") {
         Some(Element::Map(entries)) => &entries[..],
         _ => &[],
     };
-    let structured = entries.iter().filter(|(key, value)| match value {
-        Element::Integer(_) => key.ends_with("/fixed-response-status"),
-        other => matches!(other, Element::List(_) | Element::Map(_)),
-    });
-    structured.filter_map(|(key, value)| Some((key.to_string(), serde_json::to_string(value).ok()?)))
+    let protects = |name: &str| name == "fixed-response-status" || is_restriction(name);
+    entries.iter().filter_map(move |(key, value)| {
+        let text = match value {
+            Element::String(_) => return None,
+            Element::Null => String::new(),
+            Element::List(_) | Element::Map(_) => serde_json::to_string(value).ok()?,
+            _ => serde_json::to_string(value)
+                .ok()
+                .filter(|_| key.split_once('/').is_some_and(|(_, name)| protects(name)))?,
+        };
+        Some((key.to_string(), text))
+    })
 }
 
 fn decode_time(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<i64> {
