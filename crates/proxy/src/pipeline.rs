@@ -20,6 +20,7 @@ mod cookies;
 pub mod dry_run;
 mod fields;
 mod forward;
+mod last_reservations;
 pub mod prepare;
 mod providers;
 mod receive;

@@ -10,7 +10,7 @@ use super::Snapshot;
 use super::host_tree::HostTree;
 
 /// What the annotations of one namespace reserve on a host, also if their routes are closed.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Reservation {
     pub namespace: Arc<str>,
     /// No client may send these.

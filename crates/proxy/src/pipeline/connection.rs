@@ -17,6 +17,7 @@ use portcullis_tls::accept::{ServedIdentity, TlsPort};
 use portcullis_tls::client_auth::ClientCertificate;
 use portcullis_tls::mesh::MeshClient;
 
+use super::last_reservations::LastReservations;
 use super::receive::client_address::ClientAddress;
 use super::receive::target::port;
 use super::respond::alt_svc::AltSvc;
@@ -46,8 +47,7 @@ pub struct ClientConnection {
     fields: RefCell<Option<(u16, Rc<ClientFields>)>>,
     /// Of the last request.
     authority: RefCell<Option<HeaderValue>>,
-    /// The last host that had no reserved fields, with the revision of the snapshot.
-    pub(super) unreserved: RefCell<Option<(u64, Box<str>)>>,
+    pub(super) reservations: LastReservations,
 }
 
 /// The route of a subrequest, and what it inherits from its visitor.
@@ -93,7 +93,7 @@ impl ClientConnection {
             bound: BoundConnections::default(),
             fields: RefCell::default(),
             authority: RefCell::default(),
-            unreserved: RefCell::default(),
+            reservations: LastReservations::default(),
         }
     }
 

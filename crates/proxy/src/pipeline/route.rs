@@ -44,18 +44,16 @@ pub fn select(
 ) -> Result<Matched, Box<Refusal>> {
     let worker = &context.connection.pipeline.worker;
     let matched = worker.with_snapshot(|snapshot| {
-        let reservations = if reserved::may_apply(request, snapshot, context) {
-            reserved::remove(request, snapshot, context)
-        } else {
-            Ok(Vec::new())
-        };
+        let reservations = reserved::of_host(request, snapshot, context.connection);
+        let removal =
+            reservations.as_ref().map_or(Ok(()), |all| reserved::remove(request, snapshot, all, context));
         if snapshot.has_logins {
             logins::intercept(request, snapshot, context)?;
         }
-        let reservations = reservations?;
+        removal?;
         let matched = find(request, snapshot, context)?;
-        if !reservations.is_empty() {
-            reserved::finish(request, snapshot, &reservations, &matched.route, context)?;
+        if let Some(all) = &reservations {
+            reserved::finish(request, snapshot, all, &matched.route, context)?;
         }
         Ok::<_, Box<Refusal>>(matched)
     })?;

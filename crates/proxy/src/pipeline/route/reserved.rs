@@ -3,6 +3,7 @@
 //!
 //! The fields of a host's owner are reserved on all its paths, and those of a guest on its own.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use http::HeaderName;
@@ -15,6 +16,7 @@ use portcullis_snapshot::reserved_fields::Reservation;
 
 use super::matching;
 use crate::exchange::headers::X_FORWARDED_FOR;
+use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
@@ -22,36 +24,31 @@ use crate::pipeline::refusal::Refusal;
 /// Work units for looking up one field in one reservation.
 const LOOKUP_COST: usize = 20;
 
-/// Whether [`remove`] can have anything to do.
+/// `None` if the host of the request has none.
 #[inline]
-pub fn may_apply(request: &ClientRequest<'_>, snapshot: &Snapshot, context: &RequestContext<'_>) -> bool {
-    let is_same =
-        |(revision, host): &(u64, Box<str>)| *revision == snapshot.revision && request.host() == Some(host);
-    snapshot.reserved_fields.hosts > 0
-        && !context.connection.unreserved.borrow().as_ref().is_some_and(is_same)
+pub fn of_host(
+    request: &ClientRequest<'_>,
+    snapshot: &Snapshot,
+    connection: &ClientConnection,
+) -> Option<Rc<[Reservation]>> {
+    if snapshot.reserved_fields.hosts == 0 || connection.tunnel.is_some() {
+        return None;
+    }
+    connection.reservations.of(request.host(), snapshot)
 }
 
-/// Precedes routing. Returns the reservations that [`finish`] must apply.
+/// Precedes routing, which [`finish`] follows.
 #[inline(never)]
-pub fn remove<'a>(
+pub fn remove(
     request: &mut ClientRequest<'_>,
-    snapshot: &'a Snapshot,
+    snapshot: &Snapshot,
+    all: &[Reservation],
     context: &mut RequestContext<'_>,
-) -> Result<Vec<&'a Reservation>, Box<Refusal>> {
-    if context.connection.tunnel.is_some() {
-        return Ok(Vec::new());
-    }
-    let all = snapshot.reservations(request.host());
-    if all.is_empty() {
-        *context.connection.unreserved.borrow_mut() =
-            request.host().map(|host| (snapshot.revision, host.into()));
-        return Ok(all);
-    }
+) -> Result<(), Box<Refusal>> {
     let is_secret =
         |it: &Reservation, name: &HeaderName| it.identity.contains(name) || it.credentials.contains(name);
     let mut due: Vec<_> = all
         .iter()
-        .copied()
         .filter(|it| is_forged(it, request, context) || context.record.logs_field(|name| is_secret(it, name)))
         .collect();
     let mut applied: Vec<&Arc<str>> = Vec::new();
@@ -78,7 +75,7 @@ pub fn remove<'a>(
             applied.push(&reservation.namespace);
         }
     }
-    Ok(all)
+    Ok(())
 }
 
 /// For a request that is rejected before [`remove`]. Its host is not known, so any field and the query could have a credential.
@@ -95,7 +92,7 @@ pub fn withhold_unrouted(context: &mut RequestContext<'_>) {
 pub fn finish(
     request: &mut ClientRequest<'_>,
     snapshot: &Snapshot,
-    reservations: &[&Reservation],
+    reservations: &[Reservation],
     route: &Route,
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {

@@ -1,0 +1,35 @@
+//! The reserved fields of the last host of a connection, which saves most requests their lookup.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::reserved_fields::Reservation;
+
+#[derive(Default)]
+pub struct LastReservations(RefCell<Option<Box<Entry>>>);
+
+struct Entry {
+    revision: u64,
+    host: Option<Box<str>>,
+    all: Rc<[Reservation]>,
+}
+
+impl LastReservations {
+    /// `None` if the host has none.
+    #[inline]
+    pub fn of(&self, host: Option<&str>, snapshot: &Snapshot) -> Option<Rc<[Reservation]>> {
+        let mut last = self.0.borrow_mut();
+        let entry = match &mut *last {
+            Some(entry) if entry.revision == snapshot.revision && entry.host.as_deref() == host => entry,
+            other => other.insert(look_up(host, snapshot)),
+        };
+        (!entry.all.is_empty()).then(|| entry.all.clone())
+    }
+}
+
+#[cold]
+fn look_up(host: Option<&str>, snapshot: &Snapshot) -> Box<Entry> {
+    let all = snapshot.reservations(host).into_iter().cloned().collect();
+    Box::new(Entry { revision: snapshot.revision, host: host.map(Box::from), all })
+}
