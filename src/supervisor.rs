@@ -180,7 +180,17 @@ impl Supervisor {
                     self.kill_at = self.shutdown.interrupt_timeout.map(|timeout| Instant::now() + timeout);
                     self.stop("SIGINT")
                 }
-                _ = hang_up.recv() => self.upgrade(),
+                _ = hang_up.recv() => {
+                    // The next generation must inherit the state that was sent before the signal.
+                    tokio::task::yield_now().await;
+                    while let Ok((number, event)) = events.try_recv() {
+                        let actions = self.handle(number, event);
+                        if let Some(exit) = self.act(actions) {
+                            return Ok(exit);
+                        }
+                    }
+                    self.upgrade()
+                }
                 _ = child.recv() => self.reap(),
                 Some((number, event)) = events.recv() => self.handle(number, event),
                 () = sleep_until(next) => self.time_out(),
