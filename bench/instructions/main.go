@@ -16,22 +16,22 @@ import (
 
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
-	limitHTTP1     = 41_700
-	limitHTTP2     = 37_100
+	limitHTTP1     = 37_600
+	limitHTTP2     = 33_000
 	limitHandshake = 1_128_000
 	// A browser's request, without and with the default access log. The thread that writes the log is not counted.
-	limitBrowserHTTP1       = 90_000
-	limitBrowserHTTP1Logged = 90_000
-	limitBrowserHTTP2       = 90_000
-	limitBrowserHTTP2Logged = 90_000
-	// These two are 15 % above the count of the same request to an open route, which is the row before.
-	limitToken   = 51_700
-	limitSession = 49_700
+	limitBrowserHTTP1       = 54_400
+	limitBrowserHTTP1Logged = 57_100
+	limitBrowserHTTP2       = 47_700
+	limitBrowserHTTP2Logged = 50_600
+	// The goal for these two is at most 15 % above the same request to an open route, which is the row before.
+	limitToken   = 46_500
+	limitSession = 44_700
 	// Has more room, because the number of acknowledgments depends on timing.
-	limitHTTP3 = 67_500
+	limitHTTP3 = 63_500
 	// Guards the goal of 1.2 times the CPU time of HTTP/2, which the benchmark measures. The ratio of the counts is
 	// higher, because the transport of HTTP/2 is in the kernel.
-	limitHTTP3Streams = 49_700
+	limitHTTP3Streams = 46_200
 )
 
 // Other work of the worker, such as its timers, falls into some measurements: the lowest count is the one that is
