@@ -2,11 +2,13 @@
 //! from them (`docs/adr/0001-process-model.md`).
 //!
 //! It reads no objects or settings and does no TLS: each generation reports the sockets it needs and the settings it
-//! runs with. `lifecycle` decides what happens, this module executes it, and `sockets` keeps sockets in use open. A
+//! runs with. `lifecycle` decides what happens, `actions` executes it, and `sockets` keeps sockets in use open. A
 //! restart loses no connections: the new generation accepts from the same sockets before the old one stops.
 
+mod actions;
 pub mod channel;
 mod deadlines;
+mod events;
 mod generation;
 pub mod handover_state;
 mod image;
@@ -26,42 +28,30 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
-use std::time::{Duration, Instant as Clock};
+use std::time::Duration;
 
 use anyhow::Context;
-use portcullis_base::clock;
-use portcullis_base::crash_marks::{self, Refusal};
+use portcullis_base::crash_marks::Refusal;
 use portcullis_net::socket_activation;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::RestartMode;
 use portcullis_telemetry::logging::Logging;
-use rustix::process::{WaitOptions, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use self::channel::{Channel, ChannelError};
 use self::generation::{Generation, GenerationEvent};
 use self::handover_state::HandoverState;
 use self::image::{Image, NextImage};
-use self::lifecycle::{Action, Exit, Lifecycle, Role};
-use self::marks_file::MarksFile;
+use self::lifecycle::{Action, Exit, Lifecycle};
 use self::messages::{
-    Closing, Crash, FromGeneration, GenerationState, GenerationStatus, SocketRequest, Start, Status,
-    TicketKeys, ToGeneration,
+    Crash, GenerationState, GenerationStatus, SocketRequest, Status, TicketKeys, ToGeneration,
 };
-use self::progress::{Progress, SharedProgress};
+use self::progress::Progress;
 use self::quic_sockets::QuicSockets;
 use self::retry::RestartRetry;
 use self::sockets::Sockets;
 use self::systemd::SystemdNotifier;
-
-/// Time after `worker-shutdown-timeout` until a draining generation is killed.
-const KILL_GRACE: Duration = Duration::from_secs(10);
-
-/// How long a generation that is ready waits for the traffic state. The serving one may hang, or be of a version that
-/// sends none.
-const TRAFFIC_STATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a command adds to the shutdown.
 #[derive(Default)]
@@ -239,342 +229,6 @@ impl Supervisor {
         tracing::info!(program = %path, "SIGHUP: starting a new generation");
         self.next_image = NextImage::Waiting(image);
         Ok(())
-    }
-
-    /// Reaps all exited children, including orphans that this process adopted as process 1.
-    fn reap(&mut self) -> Vec<Action> {
-        let mut ended = Vec::new();
-        while let Ok(Some((pid, exit))) = wait(WaitOptions::NOHANG) {
-            let pid = u32::try_from(pid.as_raw_nonzero().get()).unwrap_or_default();
-            let ours = self.generations.iter_mut().find(|(_, generation)| generation.pid == pid);
-            if let Some((number, generation)) = ours {
-                generation.exit = Some(exit);
-                ended.push(*number);
-            }
-        }
-        ended.into_iter().flat_map(|number| self.remove_exited(number)).collect()
-    }
-
-    fn handle(&mut self, number: u64, event: GenerationEvent) -> Vec<Action> {
-        let Some(generation) = self.generations.get_mut(&number) else { return Vec::new() };
-        let (message, descriptors) = match event {
-            GenerationEvent::Message(message, descriptors) => (message, descriptors),
-            GenerationEvent::Closed => {
-                generation.channel_closed = true;
-                return self.remove_exited(number);
-            }
-        };
-        match message {
-            FromGeneration::Listen { listeners } => self.provide_sockets(number, listeners),
-            FromGeneration::ListenQuic { address, sockets } => {
-                generation.send_quic_sockets(self.quic_sockets.lease(number, address, sockets));
-            }
-            FromGeneration::Settings { settings } => {
-                generation.settings = Some(settings);
-                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
-                    self.remember_state(number);
-                }
-            }
-            FromGeneration::Waiting { reason } => generation.waiting_for = Some(reason),
-            FromGeneration::Ready => return self.ready(number),
-            FromGeneration::Serving => {
-                tracing::info!(generation = number, pid = generation.pid, "serving");
-                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
-                    self.quic_sockets.steer_to(number);
-                }
-                self.systemd.ready();
-                return self.lifecycle.accepts(number);
-            }
-            FromGeneration::RestartRequired { keys } => return self.restart_required(number, &keys),
-            FromGeneration::Tickets { keys } => {
-                // A draining generation has older keys than its successor.
-                if self.lifecycle.state(number) != Some(GenerationState::Draining) {
-                    self.last_good.tickets = Some(keys);
-                }
-            }
-            FromGeneration::Certificates => {
-                // Only the serving generation has the current certificates.
-                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
-                    self.last_good.certificates = descriptors.into_iter().next().map(HandoverState::from);
-                }
-            }
-            FromGeneration::TrafficState => {
-                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
-                    self.last_good.traffic_state = descriptors.into_iter().next().map(HandoverState::from);
-                    return self.promote_successor();
-                }
-            }
-            FromGeneration::CrashMarks => {
-                generation.marks = descriptors.into_iter().next().map(MarksFile::from);
-                self.last_good.refusals.get_or_insert_default();
-            }
-            FromGeneration::Draining { connections } => generation.connections = Some(connections),
-            FromGeneration::Failed { reason } => generation.failure = Some(reason),
-            FromGeneration::Unknown => {}
-        }
-        Vec::new()
-    }
-
-    /// The generation can serve: its ports start to listen.
-    fn ready(&mut self, number: u64) -> Vec<Action> {
-        let is_starting = self.lifecycle.state(number) == Some(GenerationState::Starting);
-        let Some(generation) = self.generations.get_mut(&number).filter(|_| is_starting) else {
-            return Vec::new();
-        };
-        if let Err(error) = self.sockets.listen(&generation.listeners) {
-            // The generation exits with this reason.
-            generation.send(&ToGeneration::Refused { reason: error.to_string() });
-            return Vec::new();
-        }
-        (generation.deadline, generation.waiting_for) = (None, None);
-        if !self.lifecycle.is_serving() {
-            return self.lifecycle.ready(number, Clock::now());
-        }
-        self.successor = Some((number, Instant::now() + TRAFFIC_STATE_TIMEOUT));
-        // Makes `send_status` send it again. While a generation starts, the reply is the current traffic state.
-        self.status = Status::default();
-        Vec::new()
-    }
-
-    fn promote_successor(&mut self) -> Vec<Action> {
-        self.successor.take().map_or_else(Vec::new, |(number, _)| self.lifecycle.ready(number, Clock::now()))
-    }
-
-    fn restart_required(&mut self, number: u64, keys: &[String]) -> Vec<Action> {
-        let serves = self.lifecycle.state(number) == Some(GenerationState::Serving);
-        if !serves {
-            return Vec::new();
-        }
-        self.retry = RestartRetry::default();
-        if self.last_good.settings.restart != RestartMode::Automatic {
-            return Vec::new();
-        }
-        if keys.is_empty() {
-            return match self.next_image {
-                NextImage::None => self.lifecycle.cancel_restart(),
-                // The upgrade continues, but must read the settings again.
-                NextImage::Waiting(_) | NextImage::Trying(..) => self.lifecycle.restart(),
-            };
-        }
-        self.retry = RestartRetry::wanted();
-        tracing::info!(
-            settings = keys.join(", "),
-            "changed settings require a restart: starting a new generation"
-        );
-        self.lifecycle.restart()
-    }
-
-    fn provide_sockets(&mut self, number: u64, listeners: Vec<SocketRequest>) {
-        let opened = if self.lifecycle.is_stopping() { return } else { self.sockets.open(&listeners) };
-        let Some(generation) = self.generations.get_mut(&number) else { return };
-        let refusal = match opened {
-            Ok(()) => {
-                let sockets = listeners.iter().map(|listener| (listener, self.sockets.of(listener)));
-                generation.send_sockets(sockets).err().map(|error| error.to_string())
-            }
-            Err(error) => Some(error.to_string()),
-        };
-        match refusal {
-            Some(reason) => generation.send(&ToGeneration::Refused { reason }),
-            None => {
-                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
-                    self.last_good.listeners.clone_from(&listeners);
-                }
-                generation.listeners = listeners;
-            }
-        }
-        self.close_unused();
-    }
-
-    /// Removes the generation if it has exited and all its messages are read.
-    fn remove_exited(&mut self, number: u64) -> Vec<Action> {
-        let Some(ended) = self.generations.get(&number).and_then(|generation| generation.ended(number))
-        else {
-            return Vec::new();
-        };
-        let state = self.lifecycle.state(number);
-        self.last_good.published = self.published();
-        if let Some(mut generation) = self.generations.remove(&number)
-            && let Some(marks) = generation.marks.take()
-        {
-            let is_active = matches!(state, Some(GenerationState::Starting | GenerationState::Serving));
-            let refusals =
-                marks.settle(if is_active { generation.exit_kind() } else { crash_marks::Exit::Intended });
-            if state != Some(GenerationState::Draining) {
-                crash_marks::merge(self.last_good.refusals.get_or_insert_default(), refusals);
-            }
-        }
-        self.quic_sockets.release(number);
-        self.next_image.take(number);
-        let actions = self.lifecycle.ended(number, &ended, Clock::now());
-        match state {
-            Some(GenerationState::Serving) => {
-                tracing::error!(reason = ended.reason, "a generation crashed");
-                self.last_crash = Some(Crash { reason: ended.reason, at: clock::now() });
-            }
-            Some(GenerationState::Starting) => {
-                // One log line for each problem.
-                ended.reason.lines().for_each(|line| tracing::error!("not started: {line}"));
-            }
-            Some(GenerationState::Draining) => tracing::info!(generation = number, "drained"),
-            None => {}
-        }
-        if state == Some(GenerationState::Starting) && self.lifecycle.is_serving() {
-            // The restart failed: systemd still waits for `READY=1`.
-            self.systemd.ready();
-            self.retry.failed(Instant::now());
-        }
-        self.close_unused();
-        actions
-    }
-
-    fn act(&mut self, actions: Vec<Action>) -> Option<Exit> {
-        let mut todo = std::collections::VecDeque::from(actions);
-        while let Some(action) = todo.pop_front() {
-            match action {
-                Action::Start(number, role) => todo.extend(self.start(number, role)),
-                Action::ReplaceIn(delay) => self.replace_at = Some(Instant::now() + delay),
-                Action::Serve(number) => self.serve(number),
-                Action::Drain(number) => self.drain(number),
-                Action::Kill(number) => {
-                    if let Some(generation) = self.generations.get(&number) {
-                        generation.kill();
-                    }
-                }
-                Action::Exit(exit) => return Some(exit),
-            }
-        }
-        None
-    }
-
-    fn start(&mut self, number: u64, role: Role) -> Vec<Action> {
-        match self.spawn(number, role) {
-            Ok(generation) => {
-                tracing::debug!(generation = number, pid = generation.pid, ?role, "started");
-                self.generations.insert(number, generation);
-                Vec::new()
-            }
-            Err(error) => {
-                let reason = format!("generation {number}: cannot start: {error}");
-                tracing::error!("{reason}");
-                self.next_image.take(number);
-                self.retry.failed(Instant::now());
-                let ended = lifecycle::Ended { reason, code: Some(1) };
-                self.lifecycle.ended(number, &ended, Clock::now())
-            }
-        }
-    }
-
-    fn spawn(&mut self, number: u64, role: Role) -> std::io::Result<Generation> {
-        let (ours, theirs) = Channel::pair()?;
-        let (published, progress) = (self.published(), SharedProgress::new()?);
-        let mut image = &self.image;
-        if role == Role::Candidate {
-            self.systemd.reloading();
-            image = self.next_image.try_with(number).unwrap_or(image);
-        }
-        let pid = image.start(&self.arguments, theirs)?;
-        let mut generation = Generation::new(number, pid, ours, progress, self.sender.clone())?;
-        if role == Role::Candidate {
-            generation.deadline = Some(Instant::now() + self.last_good.settings.restart_timeout);
-        }
-        let start = Start {
-            generation: number,
-            takes_over: role == Role::Candidate,
-            settings: (role == Role::Replacement && self.last_good.is_reported)
-                .then(|| self.last_good.settings.clone()),
-            in_force: (role == Role::Candidate && self.last_good.is_reported)
-                .then(|| self.last_good.settings.clone()),
-            tickets: self.last_good.tickets.clone(),
-            revision: published.revision,
-            changes: published.changes,
-            has_quic: true,
-            refusals: self.refusals(),
-        };
-        match generation.start(start, self.last_good.certificates.as_ref()) {
-            // If it has exited already, its exit code says why.
-            Ok(()) | Err(ChannelError::Closed) => Ok(generation),
-            Err(error) => {
-                // Without the start message it would wait forever.
-                generation.kill();
-                Err(std::io::Error::other(error))
-            }
-        }
-    }
-
-    /// Progress of all generations, including those that have exited.
-    fn published(&self) -> Progress {
-        let all = self.generations.values().map(|generation| &generation.progress);
-        all.filter_map(|progress| progress.read().ok()).fold(self.last_good.published, Progress::max)
-    }
-
-    /// Versions of objects that the next generation must refuse.
-    fn refusals(&self) -> Option<Vec<Refusal>> {
-        let mut refusals = self.last_good.refusals.clone()?;
-        for (number, generation) in &self.generations {
-            let marks = generation
-                .marks
-                .iter()
-                .filter(|_| self.lifecycle.state(*number) != Some(GenerationState::Draining));
-            crash_marks::merge(
-                &mut refusals,
-                marks.flat_map(|marks| marks.refusals(crash_marks::Exit::Intended)),
-            );
-        }
-        Some(refusals)
-    }
-
-    fn serve(&mut self, number: u64) {
-        // The generation has them now, and ends those of changed objects.
-        self.last_good.refusals.iter_mut().for_each(Vec::clear);
-        if let Some(image) = self.next_image.take(number) {
-            self.image = image;
-        }
-        if let Some(generation) = self.generations.get(&number) {
-            generation.send_with(&ToGeneration::Serve, self.last_good.traffic_state.as_ref());
-        }
-        self.retry = RestartRetry::default();
-        self.remember_state(number);
-        // Makes `send_status` send the status to this generation as well.
-        self.status = Status::default();
-    }
-
-    /// Records the state of this generation for the next one.
-    fn remember_state(&mut self, number: u64) {
-        let Some(generation) = self.generations.get(&number) else { return };
-        self.last_good.listeners.clone_from(&generation.listeners);
-        if let Some(settings) = &generation.settings {
-            self.logging.set(settings);
-            self.last_good.settings.clone_from(settings);
-            self.last_good.is_reported = true;
-        }
-    }
-
-    fn drain(&mut self, number: u64) {
-        // First, so that the draining generation is the last process to close these sockets.
-        self.close_unused();
-        let closing = self.closing();
-        let Some(generation) = self.generations.get_mut(&number) else { return };
-        let settings = generation.settings.as_ref().unwrap_or(&self.last_good.settings);
-        generation.deadline = Some(Instant::now() + settings.worker_shutdown_timeout + KILL_GRACE);
-        tracing::info!(generation = number, pid = generation.pid, "draining");
-        generation.send(&ToGeneration::Drain { closing });
-    }
-
-    /// The addresses that no process accepts from once a generation has stopped.
-    fn closing(&self) -> Closing {
-        if self.lifecycle.is_stopping() {
-            return Closing::All;
-        }
-        let serving = self
-            .generations
-            .iter()
-            .filter(|(n, _)| self.lifecycle.state(**n) == Some(GenerationState::Serving));
-        let addresses = serving
-            .flat_map(|(_, generation)| &generation.listeners)
-            .flat_map(|listener| self.sockets.of(listener))
-            .filter_map(|socket| socket.local_addr().ok());
-        Closing::AllExcept(addresses.collect())
     }
 
     /// Closes the sockets that neither an existing generation nor the next one needs.

@@ -1,0 +1,168 @@
+//! Executes the actions that `lifecycle` decides on.
+
+use std::time::{Duration, Instant as Clock};
+
+use portcullis_base::crash_marks::{self, Refusal};
+use tokio::time::Instant;
+
+use super::Supervisor;
+use super::channel::{Channel, ChannelError};
+use super::generation::Generation;
+use super::lifecycle::{self, Action, Exit, Role};
+use super::messages::{Closing, GenerationState, Start, Status, ToGeneration};
+use super::progress::{Progress, SharedProgress};
+use super::retry::RestartRetry;
+
+/// Time after `worker-shutdown-timeout` until a draining generation is killed.
+const KILL_GRACE: Duration = Duration::from_secs(10);
+
+impl Supervisor {
+    pub(super) fn act(&mut self, actions: Vec<Action>) -> Option<Exit> {
+        let mut todo = std::collections::VecDeque::from(actions);
+        while let Some(action) = todo.pop_front() {
+            match action {
+                Action::Start(number, role) => todo.extend(self.start(number, role)),
+                Action::ReplaceIn(delay) => self.replace_at = Some(Instant::now() + delay),
+                Action::Serve(number) => self.serve(number),
+                Action::Drain(number) => self.drain(number),
+                Action::Kill(number) => {
+                    if let Some(generation) = self.generations.get(&number) {
+                        generation.kill();
+                    }
+                }
+                Action::Exit(exit) => return Some(exit),
+            }
+        }
+        None
+    }
+
+    fn start(&mut self, number: u64, role: Role) -> Vec<Action> {
+        match self.spawn(number, role) {
+            Ok(generation) => {
+                tracing::debug!(generation = number, pid = generation.pid, ?role, "started");
+                self.generations.insert(number, generation);
+                Vec::new()
+            }
+            Err(error) => {
+                let reason = format!("generation {number}: cannot start: {error}");
+                tracing::error!("{reason}");
+                self.next_image.take(number);
+                self.retry.failed(Instant::now());
+                let ended = lifecycle::Ended { reason, code: Some(1) };
+                self.lifecycle.ended(number, &ended, Clock::now())
+            }
+        }
+    }
+
+    fn spawn(&mut self, number: u64, role: Role) -> std::io::Result<Generation> {
+        let (ours, theirs) = Channel::pair()?;
+        let (published, progress) = (self.published(), SharedProgress::new()?);
+        let mut image = &self.image;
+        if role == Role::Candidate {
+            self.systemd.reloading();
+            image = self.next_image.try_with(number).unwrap_or(image);
+        }
+        let pid = image.start(&self.arguments, theirs)?;
+        let mut generation = Generation::new(number, pid, ours, progress, self.sender.clone())?;
+        if role == Role::Candidate {
+            generation.deadline = Some(Instant::now() + self.last_good.settings.restart_timeout);
+        }
+        let start = Start {
+            generation: number,
+            takes_over: role == Role::Candidate,
+            settings: (role == Role::Replacement && self.last_good.is_reported)
+                .then(|| self.last_good.settings.clone()),
+            in_force: (role == Role::Candidate && self.last_good.is_reported)
+                .then(|| self.last_good.settings.clone()),
+            tickets: self.last_good.tickets.clone(),
+            revision: published.revision,
+            changes: published.changes,
+            has_quic: true,
+            refusals: self.refusals(),
+        };
+        match generation.start(start, self.last_good.certificates.as_ref()) {
+            // If it has exited already, its exit code says why.
+            Ok(()) | Err(ChannelError::Closed) => Ok(generation),
+            Err(error) => {
+                // Without the start message it would wait forever.
+                generation.kill();
+                Err(std::io::Error::other(error))
+            }
+        }
+    }
+
+    /// Progress of all generations, including those that have exited.
+    pub(super) fn published(&self) -> Progress {
+        let all = self.generations.values().map(|generation| &generation.progress);
+        all.filter_map(|progress| progress.read().ok()).fold(self.last_good.published, Progress::max)
+    }
+
+    /// Versions of objects that the next generation must refuse.
+    fn refusals(&self) -> Option<Vec<Refusal>> {
+        let mut refusals = self.last_good.refusals.clone()?;
+        for (number, generation) in &self.generations {
+            let marks = generation
+                .marks
+                .iter()
+                .filter(|_| self.lifecycle.state(*number) != Some(GenerationState::Draining));
+            crash_marks::merge(
+                &mut refusals,
+                marks.flat_map(|marks| marks.refusals(crash_marks::Exit::Intended)),
+            );
+        }
+        Some(refusals)
+    }
+
+    fn serve(&mut self, number: u64) {
+        // The generation has them now, and ends those of changed objects.
+        self.last_good.refusals.iter_mut().for_each(Vec::clear);
+        if let Some(image) = self.next_image.take(number) {
+            self.image = image;
+        }
+        if let Some(generation) = self.generations.get(&number) {
+            generation.send_with(&ToGeneration::Serve, self.last_good.traffic_state.as_ref());
+        }
+        self.retry = RestartRetry::default();
+        self.remember_state(number);
+        // Makes `send_status` send the status to this generation as well.
+        self.status = Status::default();
+    }
+
+    /// Records the state of this generation for the next one.
+    pub(super) fn remember_state(&mut self, number: u64) {
+        let Some(generation) = self.generations.get(&number) else { return };
+        self.last_good.listeners.clone_from(&generation.listeners);
+        if let Some(settings) = &generation.settings {
+            self.logging.set(settings);
+            self.last_good.settings.clone_from(settings);
+            self.last_good.is_reported = true;
+        }
+    }
+
+    fn drain(&mut self, number: u64) {
+        // First, so that the draining generation is the last process to close these sockets.
+        self.close_unused();
+        let closing = self.closing();
+        let Some(generation) = self.generations.get_mut(&number) else { return };
+        let settings = generation.settings.as_ref().unwrap_or(&self.last_good.settings);
+        generation.deadline = Some(Instant::now() + settings.worker_shutdown_timeout + KILL_GRACE);
+        tracing::info!(generation = number, pid = generation.pid, "draining");
+        generation.send(&ToGeneration::Drain { closing });
+    }
+
+    /// The addresses that no process accepts from once a generation has stopped.
+    fn closing(&self) -> Closing {
+        if self.lifecycle.is_stopping() {
+            return Closing::All;
+        }
+        let serving = self
+            .generations
+            .iter()
+            .filter(|(n, _)| self.lifecycle.state(**n) == Some(GenerationState::Serving));
+        let addresses = serving
+            .flat_map(|(_, generation)| &generation.listeners)
+            .flat_map(|listener| self.sockets.of(listener))
+            .filter_map(|socket| socket.local_addr().ok());
+        Closing::AllExcept(addresses.collect())
+    }
+}

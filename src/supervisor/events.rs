@@ -1,0 +1,210 @@
+//! What the supervisor does when a generation sends a message or exits.
+
+use std::time::{Duration, Instant as Clock};
+
+use portcullis_base::{clock, crash_marks};
+use portcullis_settings::choices::RestartMode;
+use rustix::process::{WaitOptions, wait};
+use tokio::time::Instant;
+
+use super::Supervisor;
+use super::generation::GenerationEvent;
+use super::handover_state::HandoverState;
+use super::image::NextImage;
+use super::lifecycle::Action;
+use super::marks_file::MarksFile;
+use super::messages::{Crash, FromGeneration, GenerationState, SocketRequest, Status, ToGeneration};
+use super::retry::RestartRetry;
+
+/// How long a generation that is ready waits for the traffic state. The serving one may hang, or be of a version that
+/// sends none.
+const TRAFFIC_STATE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Supervisor {
+    /// Reaps all exited children, including orphans that this process adopted as process 1.
+    pub(super) fn reap(&mut self) -> Vec<Action> {
+        let mut ended = Vec::new();
+        while let Ok(Some((pid, exit))) = wait(WaitOptions::NOHANG) {
+            let pid = u32::try_from(pid.as_raw_nonzero().get()).unwrap_or_default();
+            let ours = self.generations.iter_mut().find(|(_, generation)| generation.pid == pid);
+            if let Some((number, generation)) = ours {
+                generation.exit = Some(exit);
+                ended.push(*number);
+            }
+        }
+        ended.into_iter().flat_map(|number| self.remove_exited(number)).collect()
+    }
+
+    pub(super) fn handle(&mut self, number: u64, event: GenerationEvent) -> Vec<Action> {
+        let Some(generation) = self.generations.get_mut(&number) else { return Vec::new() };
+        let (message, descriptors) = match event {
+            GenerationEvent::Message(message, descriptors) => (message, descriptors),
+            GenerationEvent::Closed => {
+                generation.channel_closed = true;
+                return self.remove_exited(number);
+            }
+        };
+        match message {
+            FromGeneration::Listen { listeners } => self.provide_sockets(number, listeners),
+            FromGeneration::ListenQuic { address, sockets } => {
+                generation.send_quic_sockets(self.quic_sockets.lease(number, address, sockets));
+            }
+            FromGeneration::Settings { settings } => {
+                generation.settings = Some(settings);
+                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
+                    self.remember_state(number);
+                }
+            }
+            FromGeneration::Waiting { reason } => generation.waiting_for = Some(reason),
+            FromGeneration::Ready => return self.ready(number),
+            FromGeneration::Serving => {
+                tracing::info!(generation = number, pid = generation.pid, "serving");
+                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
+                    self.quic_sockets.steer_to(number);
+                }
+                self.systemd.ready();
+                return self.lifecycle.accepts(number);
+            }
+            FromGeneration::RestartRequired { keys } => return self.restart_required(number, &keys),
+            FromGeneration::Tickets { keys } => {
+                // A draining generation has older keys than its successor.
+                if self.lifecycle.state(number) != Some(GenerationState::Draining) {
+                    self.last_good.tickets = Some(keys);
+                }
+            }
+            FromGeneration::Certificates => {
+                // Only the serving generation has the current certificates.
+                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
+                    self.last_good.certificates = descriptors.into_iter().next().map(HandoverState::from);
+                }
+            }
+            FromGeneration::TrafficState => {
+                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
+                    self.last_good.traffic_state = descriptors.into_iter().next().map(HandoverState::from);
+                    return self.promote_successor();
+                }
+            }
+            FromGeneration::CrashMarks => {
+                generation.marks = descriptors.into_iter().next().map(MarksFile::from);
+                self.last_good.refusals.get_or_insert_default();
+            }
+            FromGeneration::Draining { connections } => generation.connections = Some(connections),
+            FromGeneration::Failed { reason } => generation.failure = Some(reason),
+            FromGeneration::Unknown => {}
+        }
+        Vec::new()
+    }
+
+    /// The generation can serve: its ports start to listen.
+    fn ready(&mut self, number: u64) -> Vec<Action> {
+        let is_starting = self.lifecycle.state(number) == Some(GenerationState::Starting);
+        let Some(generation) = self.generations.get_mut(&number).filter(|_| is_starting) else {
+            return Vec::new();
+        };
+        if let Err(error) = self.sockets.listen(&generation.listeners) {
+            // The generation exits with this reason.
+            generation.send(&ToGeneration::Refused { reason: error.to_string() });
+            return Vec::new();
+        }
+        (generation.deadline, generation.waiting_for) = (None, None);
+        if !self.lifecycle.is_serving() {
+            return self.lifecycle.ready(number, Clock::now());
+        }
+        self.successor = Some((number, Instant::now() + TRAFFIC_STATE_TIMEOUT));
+        // Makes `send_status` send it again. While a generation starts, the reply is the current traffic state.
+        self.status = Status::default();
+        Vec::new()
+    }
+
+    pub(super) fn promote_successor(&mut self) -> Vec<Action> {
+        self.successor.take().map_or_else(Vec::new, |(number, _)| self.lifecycle.ready(number, Clock::now()))
+    }
+
+    fn restart_required(&mut self, number: u64, keys: &[String]) -> Vec<Action> {
+        let serves = self.lifecycle.state(number) == Some(GenerationState::Serving);
+        if !serves {
+            return Vec::new();
+        }
+        self.retry = RestartRetry::default();
+        if self.last_good.settings.restart != RestartMode::Automatic {
+            return Vec::new();
+        }
+        if keys.is_empty() {
+            return match self.next_image {
+                NextImage::None => self.lifecycle.cancel_restart(),
+                // The upgrade continues, but must read the settings again.
+                NextImage::Waiting(_) | NextImage::Trying(..) => self.lifecycle.restart(),
+            };
+        }
+        self.retry = RestartRetry::wanted();
+        tracing::info!(
+            settings = keys.join(", "),
+            "changed settings require a restart: starting a new generation"
+        );
+        self.lifecycle.restart()
+    }
+
+    fn provide_sockets(&mut self, number: u64, listeners: Vec<SocketRequest>) {
+        let opened = if self.lifecycle.is_stopping() { return } else { self.sockets.open(&listeners) };
+        let Some(generation) = self.generations.get_mut(&number) else { return };
+        let refusal = match opened {
+            Ok(()) => {
+                let sockets = listeners.iter().map(|listener| (listener, self.sockets.of(listener)));
+                generation.send_sockets(sockets).err().map(|error| error.to_string())
+            }
+            Err(error) => Some(error.to_string()),
+        };
+        match refusal {
+            Some(reason) => generation.send(&ToGeneration::Refused { reason }),
+            None => {
+                if self.lifecycle.state(number) == Some(GenerationState::Serving) {
+                    self.last_good.listeners.clone_from(&listeners);
+                }
+                generation.listeners = listeners;
+            }
+        }
+        self.close_unused();
+    }
+
+    /// Removes the generation if it has exited and all its messages are read.
+    fn remove_exited(&mut self, number: u64) -> Vec<Action> {
+        let Some(ended) = self.generations.get(&number).and_then(|generation| generation.ended(number))
+        else {
+            return Vec::new();
+        };
+        let state = self.lifecycle.state(number);
+        self.last_good.published = self.published();
+        if let Some(mut generation) = self.generations.remove(&number)
+            && let Some(marks) = generation.marks.take()
+        {
+            let is_active = matches!(state, Some(GenerationState::Starting | GenerationState::Serving));
+            let refusals =
+                marks.settle(if is_active { generation.exit_kind() } else { crash_marks::Exit::Intended });
+            if state != Some(GenerationState::Draining) {
+                crash_marks::merge(self.last_good.refusals.get_or_insert_default(), refusals);
+            }
+        }
+        self.quic_sockets.release(number);
+        self.next_image.take(number);
+        let actions = self.lifecycle.ended(number, &ended, Clock::now());
+        match state {
+            Some(GenerationState::Serving) => {
+                tracing::error!(reason = ended.reason, "a generation crashed");
+                self.last_crash = Some(Crash { reason: ended.reason, at: clock::now() });
+            }
+            Some(GenerationState::Starting) => {
+                // One log line for each problem.
+                ended.reason.lines().for_each(|line| tracing::error!("not started: {line}"));
+            }
+            Some(GenerationState::Draining) => tracing::info!(generation = number, "drained"),
+            None => {}
+        }
+        if state == Some(GenerationState::Starting) && self.lifecycle.is_serving() {
+            // The restart failed: systemd still waits for `READY=1`.
+            self.systemd.ready();
+            self.retry.failed(Instant::now());
+        }
+        self.close_unused();
+        actions
+    }
+}
