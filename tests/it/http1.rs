@@ -115,6 +115,18 @@ fn forwards_safe_trailers() {
 }
 
 #[test]
+fn removes_trailers_that_connection_names() {
+    let rest = "Connection: x-hop, te\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nX-Hop: 1\r\nX-Sum: 2\r\n\r\n";
+    let backend = answering(&format!("HTTP/1.1 200 OK\r\n{rest}"));
+    let gateway = Gateway::before(&backend);
+    let response =
+        gateway.client().ask(format!("POST / HTTP/1.1\r\nHost: a.example\r\nTE: trailers\r\n{rest}"));
+    for trailers in [&backend.only_request().trailers, &response.trailers] {
+        assert_eq!((trailers.get("x-hop"), trailers.get("x-sum")), (None, Some("2")));
+    }
+}
+
+#[test]
 fn responds_with_100_continue() {
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);

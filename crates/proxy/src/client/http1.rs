@@ -163,7 +163,7 @@ async fn exchange<S: Service>(
     deadlines: &Deadlines,
     drain: &DrainWatch,
 ) -> Next<<S::Body as DownloadBody>::Tunnel> {
-    connection.expect_body(head.framing, head.expect_continue, limits.body_timeout);
+    connection.expect_body(&head, limits.body_timeout);
     // Data after a CONNECT is meant for a tunnel (RFC 9110, section 9.3.6).
     let keep_alive = head.keep_alive && !limits.keep_alive.is_zero() && head.method != http::Method::CONNECT;
     // The client may have sent the next request already.

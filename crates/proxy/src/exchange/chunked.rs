@@ -25,6 +25,8 @@ pub struct ChunkDecoder {
     extensions: usize,
     /// Bytes of the trailer section that were already searched for its end.
     searched: usize,
+    /// Fields that `Connection` names. They are removed from the trailers (RFC 9110, section 7.6.1).
+    hop_by_hop: Box<[HeaderName]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,11 +53,15 @@ pub struct ChunkError(pub &'static str);
 impl ChunkDecoder {
     /// Allows no whitespace after a chunk size, because a backend could interpret it differently.
     pub fn of_request() -> Self {
-        Self { state: State::Size, padded: false, extensions: 0, searched: 0 }
+        Self { state: State::Size, padded: false, extensions: 0, searched: 0, hop_by_hop: Box::default() }
     }
 
     pub fn of_response() -> Self {
         Self { padded: true, ..Self::of_request() }
+    }
+
+    pub fn without(self, hop_by_hop: Box<[HeaderName]>) -> Self {
+        Self { hop_by_hop, ..self }
     }
 
     /// Returns `None` if more input is needed.
@@ -94,7 +100,10 @@ impl ChunkDecoder {
                     _ => return Err(ChunkError("chunk longer than its size")),
                 },
                 State::Trailers => {
-                    let Some(trailers) = self.take_trailers(input)? else { return Ok(None) };
+                    let Some(mut trailers) = self.take_trailers(input)? else { return Ok(None) };
+                    for name in std::mem::take(&mut self.hop_by_hop) {
+                        trailers.remove(name);
+                    }
                     self.state = State::End;
                     return Ok(Some((!trailers.is_empty()).then_some(trailers)));
                 }

@@ -223,12 +223,15 @@ pub fn strip_named_by_connection(headers: &mut Fields) {
     }
 }
 
-fn strip_listed(headers: &mut Fields) {
+pub fn named_by_connection(headers: &Fields) -> impl Iterator<Item = HeaderName> {
     let names = headers.get_all(CONNECTION).flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-    let named: HashSet<HeaderName> = names
+    names
         .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
         .filter(|name| *name != HOST && name != "close" && !stays_here(name.as_str()))
-        .collect();
+}
+
+fn strip_listed(headers: &mut Fields) {
+    let named: HashSet<HeaderName> = named_by_connection(headers).collect();
     if !named.is_empty() {
         headers.remove_if(|name| named.contains(name));
     }

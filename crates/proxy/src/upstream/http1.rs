@@ -110,8 +110,8 @@ fn respond<B: UploadBody>(mut exchange: Http1Exchange<B>, head: ResponseHead) ->
                 ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Length(length), keep_alive))
             }
         },
-        ResponseFraming::Chunked => {
-            let decoder = BodyDecoder::Chunked(ChunkDecoder::of_response());
+        ResponseFraming::Chunked(hop_by_hop) => {
+            let decoder = BodyDecoder::Chunked(ChunkDecoder::of_response().without(hop_by_hop));
             ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, keep_alive))
         }
         ResponseFraming::Close => {

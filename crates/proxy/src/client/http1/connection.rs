@@ -21,10 +21,11 @@ use rustix::net::sockopt::set_tcp_cork;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
-use super::head::Framing;
+use super::head::{Framing, Head};
 use crate::client::stream::ClientStream;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::chunked::{ChunkDecoder, Decoded};
+use crate::exchange::headers::named_by_connection;
 
 /// An idle connection keeps a buffer that has received at most this many bytes at once.
 const MAX_KEPT: usize = 8 * 1024;
@@ -209,16 +210,18 @@ impl Http1Connection {
     }
 
     /// Prepares for the body of the next request.
-    pub fn expect_body(self: &Rc<Self>, framing: Framing, expect_continue: bool, pause_limit: Duration) {
+    pub fn expect_body(self: &Rc<Self>, head: &Head, pause_limit: Duration) {
         let mut body = self.body.borrow_mut();
-        body.decoder = match framing {
+        body.decoder = match head.framing {
             Framing::Length(length) => Decoder::Length(length),
-            Framing::Chunked => Decoder::Chunked(ChunkDecoder::of_request()),
+            Framing::Chunked => Decoder::Chunked(
+                ChunkDecoder::of_request().without(named_by_connection(&head.headers).collect()),
+            ),
         };
         body.pause_limit = pause_limit;
         body.pause_limit_after_response = pause_limit;
         body.is_waiting = false;
-        self.continue_pending.set(expect_continue && !body.decoder.is_end());
+        self.continue_pending.set(head.expect_continue && !body.decoder.is_end());
     }
 
     pub fn request_body(self: &Rc<Self>) -> Http1RequestBody {

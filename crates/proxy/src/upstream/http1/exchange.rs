@@ -98,7 +98,7 @@ impl<B: UploadBody> Http1Exchange<B> {
         let is_complete = match head.framing {
             ResponseFraming::Empty => true,
             ResponseFraming::Length(length) => length <= self.connection.input.len() as u64,
-            ResponseFraming::Chunked | ResponseFraming::Close => false,
+            ResponseFraming::Chunked(_) | ResponseFraming::Close => false,
         };
         if is_complete || (self.upload.is_paused() && !head.status.is_success()) {
             self.upload.stop();

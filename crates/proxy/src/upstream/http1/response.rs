@@ -38,11 +38,12 @@ pub struct ResponseHead {
 }
 
 /// Length of the response body.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub enum ResponseFraming {
     Empty,
     Length(u64),
-    Chunked,
+    /// With the fields that `Connection` lists.
+    Chunked(Box<[HeaderName]>),
     /// The body ends when the backend closes the connection.
     Close,
 }
@@ -228,7 +229,7 @@ impl HopByHop {
             }
             Some(0) => ResponseFraming::Empty,
             Some(length) => ResponseFraming::Length(length),
-            None if self.chunked => ResponseFraming::Chunked,
+            None if self.chunked => ResponseFraming::Chunked(self.listed.into_iter().collect()),
             None => ResponseFraming::Close,
         };
         // A body was announced although none is allowed. If it is sent anyway, it would be taken for the next

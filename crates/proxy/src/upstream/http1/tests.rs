@@ -87,7 +87,7 @@ fn removes_hop_by_hop_fields_of_responses() {
     let bytes: Vec<u8> = text.chars().map(|c| c as u8).collect();
     let mut input = BytesMut::from(&bytes[..]);
     let head = HeadReader::default().read(&mut input, &Method::GET).unwrap().unwrap();
-    assert_eq!(head.framing, ResponseFraming::Chunked);
+    assert_eq!(head.framing, ResponseFraming::Chunked([name("x-private")].into()));
     assert!(head.keep_alive.is_none() && input.is_empty());
     assert_eq!(head.headers.len(), 1);
     assert_eq!(head.headers.get(name("x-public")).unwrap().as_bytes(), b"\xe4");
