@@ -214,3 +214,20 @@ fn a_guest_responds_only_where_the_owner_allows_it() {
     assert_ne!(gateway.client().get("open.example", "/").text(), "private");
     assert_eq!(gateway.client().get("closed.example", "/guest").status, 403);
 }
+
+#[test]
+fn a_success_follows_the_whole_upload() {
+    let web = Backend::echo();
+    let gateway = setup(&web, &[vec![SUCCESS]]).start();
+    let head =
+        |length: usize| format!("POST / HTTP/1.1\r\nHost: ingress-0.example\r\nContent-Length: {length}\r\n");
+    // More than the gateway discards after a response.
+    let upload = format!("{}\r\n{}", head(900_000), "x".repeat(900_000));
+    let mut client = gateway.client();
+    for _ in 0..2 {
+        let response = client.ask(&upload);
+        assert_eq!((response.status, response.field("connection")), (200, None));
+    }
+    assert_eq!(gateway.client().ask(head(900_000) + "Expect: 100-continue\r\n\r\n").status, 200);
+    assert_eq!(gateway.client().ask(head(9_000_000) + "\r\n").status, 413);
+}

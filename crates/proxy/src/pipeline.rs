@@ -101,6 +101,10 @@ impl ClientConnection {
                     refusal
                 }
             };
+            if refusal.accepts_upload() {
+                // Boxed, to keep the future of the common case small.
+                Box::pin(buffering::discard(&mut head)).await;
+            }
             respond::refuse(*refusal, head.headers(), &mut context)
         };
         if let Some(page) = context.error_page.take()

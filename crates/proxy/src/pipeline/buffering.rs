@@ -5,9 +5,10 @@ use std::mem::take;
 use std::sync::Arc;
 
 use http::StatusCode;
-use http::header::UPGRADE;
+use http::header::{EXPECT, UPGRADE};
 use http_body::Body;
 use http_body_util::BodyExt;
+use portcullis_base::message::Request;
 use portcullis_base::names::object::ServicePortRef;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterKey;
@@ -64,6 +65,14 @@ pub async fn buffer(
     let body = BufferedBody::new(overflow.file, kept.into(), memory);
     request.set_complete_body(RequestBody::Buffered(Box::new(body)));
     Ok(())
+}
+
+/// Reads and drops a body that is on its way. A client that gets a 2xx status earlier must still finish its upload, and
+/// some then hang. A known length was checked against `proxy-body-size`; other bodies may never end.
+pub async fn discard(request: &mut Request<RequestBody>) {
+    if request.body().size_hint().exact().is_some() && !request.headers().contains(EXPECT) {
+        while let Some(Ok(_)) = request.body_mut().frame().await {}
+    }
 }
 
 /// The part of a body that is not in memory.

@@ -87,6 +87,11 @@ impl Refusal {
         }
     }
 
+    /// Whether the client takes it for the success of its request.
+    pub fn accepts_upload(&self) -> bool {
+        self.reason == Reason::FixedResponse && self.status().is_success()
+    }
+
     /// Uses the error format of the client, see [`responses::failure`]. A 421 is sent to gRPC clients unchanged,
     /// because it makes them open a new connection (RFC 9110, section 15.5.20).
     pub fn into_response(self, grpc: Option<&HeaderValue>) -> Response<Bytes> {
