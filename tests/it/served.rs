@@ -55,6 +55,24 @@ fn port(gateway: &Gateway, search: &str) -> Value {
 }
 
 #[test]
+fn the_ports_of_hosts_list_the_default_backend() {
+    let web = Backend::echo();
+    let gateway = Setup::new()
+        .setting("default-backend-service: default/sorry")
+        .service("sorry", &[web.address()])
+        .start();
+    let found = api(&gateway, "ports?q=default/sorry");
+    assert_eq!(found["rows"], 2, "{found:#}");
+    for setting in ["http-port", "https-port"] {
+        assert_eq!(
+            port(&gateway, setting)["backends"][0]["addresses"][0]["address"],
+            web.address().to_string()
+        );
+    }
+    assert_eq!(port(&gateway, "admin-port")["backends"], json!([]));
+}
+
+#[test]
 fn a_tcp_service_is_listed_and_fails_with_its_endpoint() {
     let [database, typo] = ports::free_addresses();
     let gateway = Setup::new()

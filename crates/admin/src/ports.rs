@@ -2,9 +2,11 @@
 
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey};
 use portcullis_snapshot::gateways::{Listener, ListenerMode};
 use serde::Serialize;
 
@@ -46,6 +48,22 @@ struct BackendJson {
     weight: Option<Weight>,
     endpoints: EndpointCounts,
     addresses: Rc<[Address]>,
+}
+
+impl BackendJson {
+    fn new(
+        key: Option<&ClusterKey>,
+        cluster: Option<&Arc<Cluster>>,
+        configuration: &Configuration,
+        lists: &mut PerBackend<Address>,
+    ) -> Self {
+        Self {
+            backend: key.map(ToString::to_string),
+            weight: None,
+            endpoints: EndpointCounts::of_clusters(cluster.into_iter(), configuration),
+            addresses: lists.of(cluster, |cluster| addresses(cluster, configuration)),
+        }
+    }
 }
 
 /// Only the rows of the requested page become JSON.
@@ -122,12 +140,18 @@ fn of_settings<'a>(settings: &Settings) -> impl Iterator<Item = Row<'a>> + use<'
         ("ca-port", "gRPC", settings.ca.then(|| tcp(ca, settings.ca_port))),
         (
             "ca-bundle-port",
-            "HTTP",
+            "HTTPS",
             settings.ca_bundle_port.filter(|_| settings.ca).map(|number| tcp(ca, number)),
         ),
         ("validating-webhook", "HTTPS", webhook.map(|address| tcp(Some(address.ip()), address.port()))),
     ];
     all.into_iter().filter_map(|(key, protocol, port)| Some(Row::Setting { port: port?, protocol, key }))
+}
+
+/// The backend for requests without a route on the port of `setting`.
+fn default_backend(setting: &str, settings: &Settings) -> Option<ClusterKey> {
+    let serves_hosts = matches!(setting, "http-port" | "https-port" | "use-http3" | "mesh-port");
+    settings.default_backend_service.as_ref().filter(|_| serves_hosts).map(ClusterKey::default_of)
 }
 
 impl<'a> Row<'a> {
@@ -171,7 +195,11 @@ impl<'a> Row<'a> {
 
     fn matches(self, search: &Search, configuration: &Configuration) -> bool {
         let is_own = match self {
-            Self::Setting { key, .. } => search.finds(key),
+            Self::Setting { key, .. } => {
+                search.finds(key)
+                    || default_backend(key, &configuration.snapshot.settings)
+                        .is_some_and(|it| search.finds(it))
+            }
             Self::Listener { listener, .. } => {
                 configuration.inventory.listener(&listener.id).is_some_and(|it| search.finds(&it.host))
             }
@@ -205,7 +233,13 @@ impl<'a> Row<'a> {
             backends: Vec::new(),
         };
         match self {
-            Self::Setting { key, .. } => json.setting = Some(key),
+            Self::Setting { key, .. } => {
+                json.setting = Some(key);
+                let snapshot = &configuration.snapshot;
+                json.backends.extend(default_backend(key, &snapshot.settings).map(|key| {
+                    BackendJson::new(Some(&key), snapshot.clusters.get(&key), configuration, tcp)
+                }));
+            }
             Self::Listener { listener, .. } => {
                 json.hostname = configuration.inventory.listener(&listener.id).map(|source| &source.host);
                 json.hosts = Some(listener.hosts.values().count() + listener.backends.values().count());
@@ -222,11 +256,8 @@ impl<'a> Row<'a> {
                 let access = relay.route.as_ref().map(|it| Access::of_relayed(&it.route.policy));
                 json.access_rules = access.unwrap_or_default().rules(&configuration.snapshot.settings);
                 let backends = relay.backends.iter().map(|backend| BackendJson {
-                    backend: backend.key.as_ref().map(ToString::to_string),
                     weight: backend.weight,
-                    endpoints: EndpointCounts::of_clusters(backend.cluster.iter(), configuration),
-                    addresses: lists
-                        .of(backend.cluster.as_ref(), |cluster| addresses(cluster, configuration)),
+                    ..BackendJson::new(backend.key.as_deref(), backend.cluster.as_ref(), configuration, lists)
                 });
                 json.backends = backends.collect();
             }

@@ -55,7 +55,12 @@ function row(port) {
 
 /** @param {Port} port */
 function served({ setting, hosts, hostname, backends }) {
-  if (setting) return PURPOSES[setting];
+  if (setting) {
+    const others = backends.map(({ backend, addresses }) =>
+      h("div", { class: "backend" }, `Without a route: ${backend}`, endpoints(addresses)),
+    );
+    return [PURPOSES[setting], others];
+  }
   if (hosts !== null) return [plural(hosts, "host"), hostname !== "*" && small(hostname)];
   if (backends.length === 0) return "No route";
   return backends.map((backend) =>
