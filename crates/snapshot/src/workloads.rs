@@ -117,6 +117,45 @@ impl Workloads {
     }
 }
 
+/// The identity behind a Service of `namespace`, among the workloads of an address. `None` if it is ambiguous.
+pub fn principal_in<'a>(workloads: &'a [Workload], namespace: &str) -> Option<&'a SpiffeId> {
+    if let [only] = workloads {
+        return only.principal.as_ref();
+    }
+    let is_inside =
+        |workload: &&Workload| workload.pod.as_ref().is_some_and(|pod| &*pod.namespace == namespace);
+    let mut principals = workloads.iter().filter(is_inside).map(|workload| workload.principal.as_ref());
+    let first = principals.next()?;
+    first.filter(|_| principals.all(|other| other == first))
+}
+
 fn has_policies(workloads: &[Workload]) -> bool {
     workloads.iter().any(|workload| workload.policies.any())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shared_address_has_an_identity_only_if_the_pods_of_the_namespace_agree() {
+        let workload = |(namespace, account): &(&str, &str)| Workload {
+            pod: Some(ObjectName::new(*namespace, *account)),
+            principal: Some(SpiffeId::parse(&format!("spiffe://mesh/ns/{namespace}/sa/{account}")).unwrap()),
+            host_network: true,
+            hbone: false,
+            policies: Arc::default(),
+        };
+        let (web, other, foreign) = (("shop", "web"), ("shop", "other"), ("agents", "logs"));
+        for (pods, expected) in [
+            (&[foreign][..], Some(foreign)),
+            (&[foreign, web, web], Some(web)),
+            (&[foreign, web, other], None),
+            (&[foreign, foreign], None),
+        ] {
+            let workloads: Vec<_> = pods.iter().map(workload).collect();
+            let expected = expected.and_then(|pod| workload(&pod).principal);
+            assert_eq!(principal_in(&workloads, "shop"), expected.as_ref(), "{pods:?}");
+        }
+    }
 }

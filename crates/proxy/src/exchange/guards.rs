@@ -22,6 +22,7 @@ use portcullis_snapshot::clusters::Endpoint;
 use portcullis_snapshot::policies::{
     Authorization, ConnectionAttributes, Decision, Reason, RequestAttributes,
 };
+use portcullis_snapshot::workloads::principal_in;
 use portcullis_telemetry::policy_stats::{DryRunResult, PolicyStats};
 use portcullis_tls::mesh::{ChainStatus, MeshClient};
 use portcullis_tls::spiffe::SpiffeId;
@@ -330,7 +331,7 @@ impl ExchangeGuard {
             endpoint,
             named: None,
             source: exchange.peer.principal().cloned(),
-            destination: workloads.first().and_then(|workload| workload.principal.clone()),
+            destination: principal_in(workloads, service_namespace).cloned(),
             policy: match &result {
                 Ok(decision) => decision.policy.clone(),
                 Err(denial) => denial.policy.clone(),
