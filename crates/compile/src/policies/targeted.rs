@@ -9,8 +9,8 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use portcullis_snapshot::paths::normalise_escapes;
 use portcullis_snapshot::policies::{
-    Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, RequestMatch, Rule, Scope,
-    Values, canonical_network,
+    Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, Readings, RequestMatch, Rule,
+    Scope, Values, canonical_network, unescape_reserved,
 };
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
@@ -144,10 +144,12 @@ impl Compiler<'_> {
             HttpValues::Unsupported => return None,
             _ if !self.is_http => return None,
             HttpValues::Hosts(texts) => {
-                each(texts, |text| RequestMatch::Host(string_match(&text.to_ascii_lowercase())))
+                each(texts, |text| RequestMatch::Host(string_match(&text.to_ascii_lowercase()), effect))
             }
             HttpValues::Methods(texts) => each(texts, |text| RequestMatch::Method(string_match(text))),
-            HttpValues::Paths(texts) => each(texts, |text| path_match(text, effect)),
+            HttpValues::Paths(texts) => {
+                Values::Request(texts.iter().flat_map(|text| path_matches(text, effect)).collect())
+            }
             HttpValues::Header(name, texts) => each(texts, |text| RequestMatch::Header {
                 name: name.clone(),
                 value: string_match(text),
@@ -171,11 +173,19 @@ fn each(texts: &[String], compile: impl Fn(&str) -> RequestMatch) -> Values {
 
 /// Requests are compared with normalized escapes, so a pattern such as `/caf%c3%a9*` must have them too. Its segments
 /// stay: without its empty one, `//*` would match every path.
-fn path_match(text: &str, effect: MatchEffect) -> RequestMatch {
-    match PathTemplate::parse(text) {
-        Some(template) => RequestMatch::PathTemplate(template, effect),
-        None => RequestMatch::Path(string_match(normalise_escapes(text).as_deref().unwrap_or(text)), effect),
-    }
+fn path_matches(text: &str, effect: MatchEffect) -> impl Iterator<Item = RequestMatch> {
+    // The operators of a template must stay unescaped.
+    let segments = text.split('/').map(|it| match it {
+        "{*}" | "{**}" => it.into(),
+        _ => normalise_escapes(it).unwrap_or_else(|_| it.into()),
+    });
+    let text = segments.collect::<Vec<String>>().join("/");
+    let readings = Readings::of(&text, effect);
+    let unescaped = unescape_reserved(&text).filter(|_| effect == MatchEffect::Denies);
+    [text].into_iter().chain(unescaped).map(move |text| match PathTemplate::parse(&text) {
+        Some(template) => RequestMatch::PathTemplate(template, readings),
+        None => RequestMatch::Path(string_match(&text), readings),
+    })
 }
 
 /// Why no request has a path that matches the pattern `text`.
@@ -183,6 +193,8 @@ fn unmatchable(text: &str) -> Option<&'static str> {
     let text = normalise_escapes(text).unwrap_or_else(|_| text.into());
     if text.contains(['?', '#']) {
         Some("paths are compared without their query")
+    } else if text.contains('\\') {
+        Some("requests with a backslash are refused; write %5C for an escaped one")
     } else if !text.starts_with(['/', '*']) || text.starts_with("//") {
         Some("paths start with one slash")
     } else if text.split('/').any(|segment| matches!(segment, "." | "..")) {

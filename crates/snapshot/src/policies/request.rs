@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use http::{HeaderName, Method};
 use portcullis_base::fields::{Fields, Value};
-use portcullis_base::names::canonical_host;
 use portcullis_base::work;
 use portcullis_tokens::claims::Claims;
 
@@ -28,9 +27,12 @@ pub struct RequestAttributes {
 #[derive(Debug)]
 pub struct RequestPath {
     forwarded: String,
-    /// What some backends read instead: they remove empty segments, decode slashes, or remove `;` and what follows it
-    /// in a segment. Usually there are none.
+    /// What some backends read instead: they decode slashes, or remove `;` and what follows it in a segment. Usually
+    /// there are none.
     others: Vec<String>,
+    /// Readings without empty segments, or after [`unescape_reserved`]. They count only where a match denies: in Istio,
+    /// `/a/{**}/` allows `/a//`.
+    variants: Vec<String>,
 }
 
 impl RequestPath {
@@ -47,19 +49,57 @@ impl RequestPath {
             others.extend(all.filter(|path| *path != canonical).map(String::from));
             others.dedup();
         }
-        match forwarded {
+        let all = others.iter().chain([&canonical]).chain(&forwarded);
+        let mut variants: Vec<_> = all.filter_map(|path| unescape_reserved(path)).collect();
+        let forwarded = match forwarded {
             Some(forwarded) => {
-                others.push(canonical);
-                Self { forwarded, others }
+                variants.push(canonical);
+                forwarded
             }
-            None => Self { forwarded: canonical, others },
-        }
+            None => canonical,
+        };
+        Self { forwarded, others, variants }
     }
 
-    fn matches(&self, effect: MatchEffect, pattern: impl Fn(&str) -> bool) -> bool {
-        pattern(&self.forwarded)
-            || effect == MatchEffect::Denies && self.others.iter().any(|path| pattern(path))
+    fn matches(&self, readings: Readings, pattern: impl Fn(&str) -> bool) -> bool {
+        let mut all = [&self.forwarded].into_iter().chain(&self.others);
+        match readings {
+            Readings::Any => all.chain(&self.variants).any(|path| pattern(path)),
+            Readings::All => all.all(|path| pattern(path)),
+            Readings::Forwarded => pattern(&self.forwarded),
+        }
     }
+}
+
+/// The readings of a path that must match a pattern.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readings {
+    Any,
+    All,
+    Forwarded,
+}
+
+impl Readings {
+    /// `pattern` has normalized escapes. One that spells out what backends read differently means that spelling.
+    pub fn of(pattern: &str, effect: MatchEffect) -> Self {
+        match effect {
+            MatchEffect::Denies => Self::Any,
+            MatchEffect::Allows if ["//", ";", "%2F", "%5C"].iter().any(|it| pattern.contains(it)) => {
+                Self::Forwarded
+            }
+            MatchEffect::Allows => Self::All,
+        }
+    }
+}
+
+/// Decodes the characters that a segment can contain with or without an escape, such as `@`. Most backends take both
+/// for the same. `None` if `path`, whose escapes are normalized, has none of them.
+pub fn unescape_reserved(path: &str) -> Option<String> {
+    if !path.contains('%') {
+        return None;
+    }
+    let decode = |text: String, it: char| text.replace(&format!("%{:02X}", u32::from(it)), &it.to_string());
+    Some("!$&'()*+,:;=@".chars().fold(path.to_owned(), decode)).filter(|decoded| decoded != path)
 }
 
 fn without_parameters(path: &str) -> String {
@@ -70,10 +110,10 @@ fn without_parameters(path: &str) -> String {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestMatch {
     /// In lower case; compared with and without the port.
-    Host(StringMatch),
+    Host(StringMatch, MatchEffect),
     Method(StringMatch),
-    Path(StringMatch, MatchEffect),
-    PathTemplate(PathTemplate, MatchEffect),
+    Path(StringMatch, Readings),
+    PathTemplate(PathTemplate, Readings),
     Header {
         name: HeaderName,
         value: StringMatch,
@@ -89,19 +129,20 @@ pub enum RequestMatch {
 /// client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MatchEffect {
-    /// Any reading counts: one line of a header or all joined by commas, a path as any backend reads it.
+    /// Any reading counts: one line of a header, also an empty one, or all joined by commas.
     Denies,
-    /// Every line of a header must match, and a path as it is forwarded.
+    /// Every reading must match, such as each line of a header.
     Allows,
 }
 
 impl RequestMatch {
     pub(super) fn matches(&self, request: &RequestAttributes) -> bool {
         let cost = match self {
-            Self::Host(_) => 5 * request.authority.len(),
+            Self::Host(..) => 5 * request.authority.len(),
             Self::Method(_) | Self::Path(..) => 0,
             Self::PathTemplate(template, _) => {
-                (1 + request.path.others.len()) * (30 * template.0.len() + request.path.forwarded.len() / 8)
+                (1 + request.path.others.len() + request.path.variants.len())
+                    * (30 * template.0.len() + request.path.forwarded.len() / 8)
             }
             Self::Header { name, .. } => name.as_str().len() + 3 * request.headers.lookup_cost(name),
             Self::TokenPrincipal(..) => 300,
@@ -112,14 +153,11 @@ impl RequestMatch {
 
     fn holds(&self, request: &RequestAttributes) -> bool {
         match self {
-            Self::Host(host) => {
-                host.matches(&request.authority)
-                    || canonical_host(&request.authority).is_ok_and(|name| host.matches(&*name))
-            }
+            Self::Host(host, effect) => host_matches(host, *effect, &request.authority),
             Self::Method(method) => method.matches(request.method.as_str()),
-            Self::Path(pattern, effect) => request.path.matches(*effect, |path| pattern.matches(path)),
-            Self::PathTemplate(template, effect) => {
-                request.path.matches(*effect, |path| template.matches(path))
+            Self::Path(pattern, readings) => request.path.matches(*readings, |path| pattern.matches(path)),
+            Self::PathTemplate(template, readings) => {
+                request.path.matches(*readings, |path| template.matches(path))
             }
             Self::Header { name, value, effect } => {
                 let texts = || request.headers.get_all(name).map(Value::as_bytes);
@@ -129,6 +167,7 @@ impl RequestMatch {
                 };
                 match (texts().count(), effect) {
                     (0, _) => false,
+                    (_, MatchEffect::Denies) if *value == StringMatch::Presence => true,
                     (1, _) | (_, MatchEffect::Allows) => texts().all(|text| value.matches(text)),
                     (_, MatchEffect::Denies) => texts().any(|text| value.matches(text)) || matches_joined(),
                 }
@@ -150,6 +189,16 @@ impl RequestMatch {
     }
 }
 
+/// A name with a final dot matches the one without it only against the client.
+fn host_matches(pattern: &StringMatch, effect: MatchEffect, authority: &str) -> bool {
+    let port_start = authority.rfind(':').filter(|_| !authority.ends_with(']'));
+    let (name, port) = authority.split_at(port_start.unwrap_or(authority.len()));
+    let relative = name.strip_suffix('.').filter(|_| effect == MatchEffect::Denies);
+    pattern.matches(authority)
+        || pattern.matches(name)
+        || relative.is_some_and(|name| pattern.matches(name) || pattern.matches([name, port].concat()))
+}
+
 /// Whether `principal` is for the subjects of an issuer whose URL `issuer` continues, as another tenant of a provider
 /// does.
 fn is_below(principal: &StringMatch, issuer: &str) -> bool {
@@ -159,7 +208,7 @@ fn is_below(principal: &StringMatch, issuer: &str) -> bool {
 impl fmt::Display for RequestMatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Host(host) => write!(f, "host {host}"),
+            Self::Host(host, _) => write!(f, "host {host}"),
             Self::Method(method) => write!(f, "method {method}"),
             Self::Path(path, _) => write!(f, "path {path}"),
             Self::PathTemplate(template, _) => write!(f, "path /{}", template.0.join("/")),

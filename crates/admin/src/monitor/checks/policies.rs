@@ -39,6 +39,10 @@ impl Checks<'_> {
                 let message = format!("{policy} closes {backend} to {clients}.");
                 (Some(policy), message)
             }
+            (_, Reason::WaypointRequired) => (
+                None,
+                format!("The label istio.io/ingress-use-waypoint closes {backend} to Ingresses and routes."),
+            ),
             _ => (None, format!("Policies close {backend} to {clients}: {decision}.")),
         };
         Some(Problem {
@@ -48,6 +52,10 @@ impl Checks<'_> {
             message,
             repair: match &policy {
                 Some(policy) => self.repairs.edit(policy, "Allow the clients of this host"),
+                None if decision.reason == Reason::WaypointRequired => self.repairs.edit(
+                    &ObjectRef::new(Kind::Service, service),
+                    "Restrict the routes with annotations, then set that label to false",
+                ),
                 None => self.repairs.policies(),
             },
             object: policy.or_else(|| Some(ObjectRef::new(Kind::Service, service))),

@@ -193,7 +193,7 @@ fn normalization_does_not_widen_a_pattern() {
         assert_field("paths", pattern, &["/a//"], &["/a/", "/a/b"]);
     }
     for pattern in
-        ["//*", "/../*", "/./*", "/%2e%2e/*", "/b/../a/", "*/.", "/{*}/..", "/{*}/.", "/a/?b", "a/*"]
+        ["//*", "/../*", "/./*", "/%2e%2e/*", "/b/../a/", "*/.", "/{*}/..", "/{*}/.", "/a/?b", "a/*", "/a\\b"]
     {
         assert_field("paths", pattern, &[], &["/", "/a/", "//a/", "/b/../a/"]);
         let policies = for_api(&[&format!("rules: [{{to: [{{operation: {{paths: ['{pattern}']}}}}]}}]")]);
@@ -212,6 +212,33 @@ fn other_readings_of_a_path_never_help_the_client() {
         let denied =
             ["/a/b", "/a//b", "/a//%62", "/a%2fb", "/%2Fa/b", "/a%5Cb", "/a/b;x", "/a;x/b", "/a%2Fb;x"];
         assert_decides(&[&spec], &["/a//c", "/a%2Fc", "/a/c;b"], &denied);
+    }
+}
+
+#[test]
+fn an_ambiguous_request_matches_what_denies_it_and_not_what_allows_it() {
+    let operation = |field: &str, value: &str| format!("to: [{{operation: {{{field}: ['{value}']}}}}]");
+    let paths = |value| [operation("paths", value), operation("notPaths", value)];
+    let hosts = |value| [operation("hosts", value), operation("notHosts", value)];
+    let header =
+        ["values", "notValues"].map(|it| format!("when: [{{key: 'request.headers[key]', {it}: ['*']}}]"));
+    let cases: [([String; 2], &[&str], &[&str]); 9] = [
+        (paths("*.css"), &["/a.css", "/a;v/b.css", "/a%2Fb.css"], &["/admin;.css"]),
+        (paths("/users/{*}"), &["/users/1", "/users/1;v", "/users/a%40b"], &["/users/1%2Fsecrets"]),
+        (paths("/groups/a%2fb/{*}"), &["/groups/a%2Fb/1"], &[]),
+        (paths("/@me"), &["/@me"], &["/%40me", "/%40me;x"]),
+        (paths("/%40me"), &["/%40me"], &["/@me"]),
+        (paths("/{*}/x:delete"), &["/a/x:delete"], &["/a/x%3adelete"]),
+        (hosts("web"), &["host=web", "host=web:80"], &["host=web.", "host=web.:80"]),
+        (hosts("web:*"), &["host=web:80"], &["host=web.:80"]),
+        (header, &["key=a"], &["key="]),
+    ];
+    for ([rule, negated], clear, ambiguous) in cases {
+        let all = [clear, ambiguous].concat();
+        assert_decides(&[&format!("rules: [{{{rule}}}]")], clear, ambiguous);
+        assert_decides(&[&format!("action: DENY, rules: [{{{negated}}}]")], clear, ambiguous);
+        assert_decides(&[&format!("action: DENY, rules: [{{{rule}}}]")], &["GET"], &all);
+        assert_decides(&[&format!("rules: [{{{negated}}}]")], &["GET"], &all);
     }
 }
 
@@ -281,7 +308,7 @@ fn conditions() {
     let cases: [(&str, &str, &[&str], &[&str]); 20] = [
         ("request.headers[User-Agent]", "curl/*", &["user-agent=curl/8"], &["user-agent=Curl/8", "GET"]),
         ("request.headers[tenant_id]", "a", &["tenant_id=a"], &["tenant-id=a"]),
-        ("request.headers[key]", "*", &["key=a", "key=a key=b"], &["key=", "GET"]),
+        ("request.headers[key]", "*", &["key=a", "key=a key=b"], &["GET"]),
         ("source.ip", "10.0.0.0/24", &["GET", "tcp"], &[]),
         ("source.ip", "10.0.0.6", &[], &["GET"]),
         ("remote.ip", "10.0.0.5", &["GET", "tcp"], &[]),
