@@ -200,6 +200,21 @@ fn the_gateway_mounts_a_pod_certificate_unless_it_is_the_signer() {
     }
 }
 
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
+fn the_notes_name_what_keeps_a_pod_certificate_from_the_gateway() {
+    let helm = helm();
+    for (ca, expected) in [
+        ("enabled: true", None),
+        ("enabled: false", Some("ca.enabled")),
+        ("enabled: true, enableNamespacesByDefault: false", Some("ca.enableNamespacesByDefault")),
+    ] {
+        let values = format!("{{mesh: {{enabled: true}}, ca: {{{ca}, podCertificates: {{enabled: true}}}}}}");
+        let found = notes(&helm, true, &values);
+        assert_eq!(found.first().and_then(|note| note.split(' ').next()), expected, "{found:?}");
+    }
+}
+
 /// `helm upgrade --reuse-values` renders the templates without the defaults that were added since the installation.
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
