@@ -143,3 +143,26 @@ fn respects_the_keep_alive_timeout_of_backends() {
         assert_eq!(backend.connections(), connections, "{field:?}");
     }
 }
+
+#[test]
+fn an_endpoint_whose_clients_give_up_is_reported_until_it_responds() {
+    let backend = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let gateway = Setup::new().service("web", &[backend.local_addr().unwrap()]);
+    let gateway = gateway.ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web")).start();
+    let ask = || {
+        let mut client = gateway.client();
+        client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
+        (client, backend.accept().unwrap().0)
+    };
+    let is_reported = || gateway.admin("/api/v1/explain?url=http://a.example/").contains("does not respond");
+    let (clients, _accepted): (Vec<_>, Vec<_>) = (0..5).map(|_| ask()).unzip();
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert!(!is_reported());
+    drop(clients);
+    eventually("the report", is_reported);
+
+    let (mut client, mut accepted) = ask();
+    std::io::Write::write_all(&mut accepted, b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+    assert_eq!(client.response().status, 204);
+    assert!(!is_reported());
+}

@@ -64,7 +64,7 @@ use portcullis_tls::spiffe::SpiffeId;
 
 use self::body::ResponseBody;
 use self::bound::{Binding, BoundConnections};
-use self::choice::outcome::RequestTimeout;
+use self::choice::outcome::{RequestTimeout, Waiting};
 use self::choice::{Attempts, Choice, Preference};
 use self::connect::Connector;
 use self::error::{FailureReason, Retry, UpstreamError, connect_timeout};
@@ -217,6 +217,7 @@ impl Upstream {
             let pools = of_login.as_deref().unwrap_or(&self.pools);
             let attempt = Attempt { pools, key: &key, choice: &choice, policy, check };
             let delay = {
+                let waiting = Waiting::start(&choice, &self.deadlines);
                 let outcome = match (retries.rule, key.protocol) {
                     (None, PoolProtocol::Http1) => self.send_http1(&attempt, head, body.start()).await,
                     // Boxed, as is connecting, to keep the future of the common case small.
@@ -224,6 +225,7 @@ impl Upstream {
                         pin_in_place(|| self.send_within(rule, started, &attempt, head, body.start())).await
                     }
                 };
+                waiting.end();
                 let failure = match &outcome {
                     Ok(response) => {
                         choice.answered(response, key.protocol, client_fields);

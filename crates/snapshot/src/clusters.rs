@@ -220,6 +220,12 @@ impl Cluster {
         all.filter_map(|(endpoint, health)| Some((&**endpoint, health.failure()?)))
     }
 
+    /// The endpoints whose last clients left without a response.
+    pub fn silent(&self) -> impl Iterator<Item = &Endpoint> {
+        let all = self.endpoints.iter().zip(&self.health);
+        all.filter(|(_, health)| health.silence.is_suspicious()).map(|(endpoint, _)| &**endpoint)
+    }
+
     /// Positions of the endpoints in slow start.
     pub fn starting(&self) -> impl Iterator<Item = usize> {
         let (duration, now) = (self.balancing.slow_start, Moment::now());

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::endpoint_ejection::{Ejection, SavedEjection};
 use super::endpoint_load::EndpointLoad;
 pub use super::moment::Moment;
+use super::silence::Silence;
 use super::slow_start::SlowStart;
 
 pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
@@ -29,6 +30,7 @@ pub struct EndpointHealth {
     since: AtomicI64,
     pub ejection: Ejection,
     pub start: SlowStart,
+    pub silence: Silence,
     pub load: Arc<EndpointLoad>,
 }
 
@@ -170,7 +172,7 @@ impl EndpointHealth {
         let bits = self.state.load(Ordering::Relaxed);
         // A successful connection does not clear a failed health check.
         let failed_to_connect = bits != State::HEALTHY && !State::unpack(bits).check_failed;
-        failed_to_connect && self.replace(bits, State::HEALTHY)
+        self.recovered(failed_to_connect && self.replace(bits, State::HEALTHY))
     }
 
     /// Records a failed connection; of several concurrent ones, only the first counts. `at` is in seconds since the
@@ -198,7 +200,16 @@ impl EndpointHealth {
 
     /// Also called when health checks are disabled. Returns whether the endpoint was unhealthy.
     pub fn check_passed(&self) -> bool {
-        !self.is_healthy() && self.state.swap(State::HEALTHY, Ordering::Relaxed) != State::HEALTHY
+        self.recovered(
+            !self.is_healthy() && self.state.swap(State::HEALTHY, Ordering::Relaxed) != State::HEALTHY,
+        )
+    }
+
+    fn recovered(&self, has_recovered: bool) -> bool {
+        if has_recovered {
+            self.start.restart();
+        }
+        has_recovered
     }
 
     pub fn failure(&self) -> Option<Failure> {

@@ -50,6 +50,7 @@ mod route_facts;
 pub mod route_policy;
 mod served;
 pub mod shared;
+pub mod silence;
 pub mod slow_start;
 pub mod split;
 pub mod streams;

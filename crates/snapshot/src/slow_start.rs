@@ -1,4 +1,4 @@
-//! The growing share of requests for an endpoint that was added to a backend.
+//! The growing share of requests for an endpoint that was added to a backend, or has recovered.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,6 +18,10 @@ pub struct SlowStart(AtomicU64);
 impl SlowStart {
     pub(super) fn pending() -> Self {
         Self(AtomicU64::new(PENDING))
+    }
+
+    pub(super) fn restart(&self) {
+        self.0.store(PENDING, Relaxed);
     }
 
     #[inline]

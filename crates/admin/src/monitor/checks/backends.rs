@@ -86,7 +86,9 @@ impl Checks<'_> {
 
     /// `relayed` is `None` for HTTP.
     pub fn unhealthy(&self, cluster: &Cluster, relayed: Option<Transport>) -> Option<Problem> {
-        let (endpoint, failure) = cluster.failing().max_by_key(|(_, failure)| failure.since)?;
+        let Some((endpoint, failure)) = cluster.failing().max_by_key(|(_, failure)| failure.since) else {
+            return self.silent(cluster).filter(|_| relayed.is_none());
+        };
         let (service, all) = (&cluster.key.service, cluster.endpoints.len());
         let fault = match failure.kind {
             FailureKind::Connect if relayed == Some(Transport::Udp) => "refuses datagrams",
@@ -119,6 +121,22 @@ impl Checks<'_> {
             message: format!("Endpoint {endpoint} of Service {service} {fault}.{others}{rest}{zone}"),
             repair,
             since: failure.since,
+        })
+    }
+
+    fn silent(&self, cluster: &Cluster) -> Option<Problem> {
+        let (endpoint, service) = (cluster.silent().next()?, &cluster.key.service);
+        Some(Problem {
+            state: State::Degraded,
+            reason: "EndpointUnhealthy",
+            symptom: "No response",
+            object: Some(ObjectRef::new(Kind::Service, service)),
+            message: format!(
+                "Endpoint {endpoint} of Service {service} does not respond before its clients give up. It can be \
+                 ejected only if proxy-read-timeout is shorter than their timeout."
+            ),
+            repair: self.repairs.ejected(service, endpoint),
+            since: self.now,
         })
     }
 }

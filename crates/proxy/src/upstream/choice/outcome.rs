@@ -11,6 +11,7 @@ use portcullis_net::subscriber::network_of;
 use portcullis_snapshot::clusters::outcomes::Transition;
 use portcullis_snapshot::endpoint_ejection::{Outcome, Role};
 use portcullis_snapshot::endpoint_health::Moment;
+use portcullis_snapshot::silence::PATIENCE;
 
 use super::Choice;
 use crate::exchange::headers::client_fields::ClientFields;
@@ -32,8 +33,9 @@ impl Choice<'_> {
     ) {
         self.reached();
         let outcome = outcome_of(response, protocol);
-        let is_clear = || self.cluster.health(self.at).is_some_and(|health| health.ejection.is_clear());
-        if outcome != Outcome::Success || self.role != Role::Ordinary || !is_clear() {
+        let Some(health) = self.cluster.health(self.at) else { return };
+        health.silence.answered();
+        if outcome != Outcome::Success || self.role != Role::Ordinary || !health.ejection.is_clear() {
             self.record(outcome, client);
         }
     }
@@ -85,6 +87,36 @@ fn outcome_of<B>(response: &Response<ResponseBody<B>>, protocol: PoolProtocol) -
 /// Failed connections make an endpoint unhealthy in their own way.
 fn is_failure(error: &UpstreamError) -> bool {
     error.is_of_backend() && !error.is_stale && error.reason.phase() != Phase::Connect
+}
+
+/// Notes the silence of the endpoint if an attempt is dropped after a long wait.
+pub struct Waiting<'a> {
+    choice: &'a Choice<'a>,
+    deadlines: &'a Deadlines,
+    since: Tick,
+}
+
+impl<'a> Waiting<'a> {
+    #[inline]
+    pub fn start(choice: &'a Choice<'a>, deadlines: &'a Deadlines) -> Self {
+        Self { choice, deadlines, since: deadlines.now() }
+    }
+
+    #[inline]
+    pub fn end(self) {
+        std::mem::forget(self);
+    }
+}
+
+impl Drop for Waiting<'_> {
+    #[cold]
+    fn drop(&mut self) {
+        if let Some(health) = self.choice.cluster.health(self.choice.at)
+            && self.deadlines.now().since(self.since) >= PATIENCE
+        {
+            health.silence.abandoned();
+        }
+    }
 }
 
 /// Records a failure if an attempt is dropped because the timeout of the whole request has passed.

@@ -104,6 +104,8 @@ impl Selection<'_> {
         let proposed = self.ignore_zone_of_spared(proposed);
         let healthy = if self.is_healthy(proposed) {
             proposed
+        } else if let Some(other) = self.healthy_for_retry() {
+            other
         } else if let Some((trial, role)) = self.claim(proposed, now) {
             return (proposed, trial, role);
         } else if let Some(other) = self.replacement(&|at| self.is_reliable(at, now)) {
@@ -130,6 +132,15 @@ impl Selection<'_> {
         }
         let any = fastrand::usize(..self.cluster.endpoints.len());
         self.any_of(&|other| other == any).unwrap_or(at)
+    }
+
+    /// A request has few attempts, so only its first one tries an unhealthy endpoint while there are others.
+    fn healthy_for_retry(&self) -> Option<usize> {
+        if self.is_first() {
+            None
+        } else {
+            self.nearest_of(&|at| self.is_healthy(at) && !self.tried.contains(at))
+        }
     }
 
     /// Takes the one attempt that an unhealthy endpoint gets after a pause.

@@ -394,6 +394,28 @@ fn requests_leave_the_zone_only_while_it_has_no_healthy_endpoint() {
 }
 
 #[test]
+fn a_retry_is_not_spent_on_another_unreachable_endpoint() {
+    for balancing in [ejecting(), in_zone(&[0, 1, 2])] {
+        let cluster = Simulation::new(6, balancing, Mode::RoundRobin, 0).cluster;
+        (0..3)
+            .for_each(|at| assert!(cluster.health(at).unwrap().connect_failed(Trial::HEALTHY, Moment(0), 0)));
+        let mut tried = Attempts { last: Some(0), ..Attempts::default() };
+        let after_pause = || Moment(60_000);
+        assert!(tried.next_by(&after_pause, &cluster, None).unwrap().at >= 3);
+    }
+}
+
+#[test]
+fn a_recovered_endpoint_starts_slowly() {
+    let balancing = Balancing { slow_start: Some(Duration::from_secs(60)), ..ejecting() };
+    let cluster = Simulation::new(3, balancing, Mode::RoundRobin, 0).cluster;
+    let [checked, reached] = [0, 1].map(|at| cluster.health(at).unwrap());
+    assert!(checked.check_failed(0) && checked.check_passed());
+    assert!(reached.connect_failed(Trial::HEALTHY, Moment(0), 0) && reached.connected());
+    assert_eq!(cluster.starting().collect::<Vec<_>>(), [0, 1]);
+}
+
+#[test]
 fn retries_leave_the_zone_last() {
     let simulation = Simulation::new(4, in_zone(&[1, 3]), Mode::RoundRobin, 0);
     let mut tried = Attempts::default();
