@@ -64,6 +64,8 @@ impl ObjectRef {
 impl fmt::Display for ObjectRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &*self.namespace {
+            // A file or folder that stands in for a Secret.
+            "" if self.name.starts_with('/') => f.write_str(&self.name),
             "" => write!(f, "{} {}", self.kind, self.name),
             namespace => write!(f, "{} {namespace}/{}", self.kind, self.name),
         }
@@ -86,6 +88,16 @@ impl Diagnostic {
             reason,
             message: message.into(),
         }
+    }
+
+    /// A diagnostic about no object. `field` is a setting, or empty.
+    pub fn general(
+        severity: Severity,
+        field: impl Into<String>,
+        reason: &'static str,
+        message: impl Into<String>,
+    ) -> Self {
+        Self { severity, file: None, object: None, field: field.into(), reason, message: message.into() }
     }
 }
 

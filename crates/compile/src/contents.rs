@@ -199,6 +199,12 @@ fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) 
 }
 
 fn shared_limits(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+    if effects.lacks_global_rate && effects.refusal != Some("global-rate-limit") {
+        let message =
+            "global-rate-limit-window limits nothing: set the number of requests in global-rate-limit.";
+        let problem = Problem::new("global-rate-limit-window", "LimitNotShared", message.to_owned());
+        return Err(Problem { severity: Severity::Warning, ..problem });
+    }
     let Some(limits) = &effects.limits else { return Ok(()) };
     let annotation = if limits.global.is_some() { "global-rate-limit" } else { "limit-shared" };
     let (annotation, message) = if limits.has_shared_rate() && settings.rate_limit_server.is_none() {
@@ -288,13 +294,13 @@ pub(super) fn global_auth(
 
 /// Reports problems with the settings for all routes, and with the objects that they refer to.
 pub(super) fn diagnose_defaults(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
-    let auth = global_auth(store, settings).and_then(Result::err).map(|(field, problem)| Diagnostic {
-        severity: Severity::Error,
-        file: None,
-        object: None,
-        field,
-        reason: "InvalidSetting",
-        message: format!("{problem}. Requests are refused (503) rather than served without it."),
+    let auth = global_auth(store, settings).and_then(Result::err).map(|(field, problem)| {
+        Diagnostic::general(
+            Severity::Error,
+            field,
+            "InvalidSetting",
+            format!("{problem}. Requests are refused (503) rather than served without it."),
+        )
     });
     header_fields::diagnose(store, settings).into_iter().chain(auth).collect()
 }

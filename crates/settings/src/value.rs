@@ -383,7 +383,7 @@ fn parse_duration(text: &str) -> Option<Duration> {
     parse_duration_up_to(text, MAX_DURATION)
 }
 
-/// Accepts combinations such as `1h30m`, and a number of seconds.
+/// Accepts combinations such as `1h30m`, fractions that are whole milliseconds, and a number of seconds.
 pub fn parse_duration_up_to(text: &str, max: Duration) -> Option<Duration> {
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds)).filter(|total| *total <= max);
@@ -391,7 +391,7 @@ pub fn parse_duration_up_to(text: &str, max: Duration) -> Option<Duration> {
     let mut total = Duration::ZERO;
     let mut rest = text;
     while !rest.is_empty() {
-        let (digits, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
+        let (digits, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
         let (unit, tail) = tail.split_at(tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len()));
         let millis: u64 = match unit {
             "ms" => 1,
@@ -401,7 +401,10 @@ pub fn parse_duration_up_to(text: &str, max: Duration) -> Option<Duration> {
             "d" => 86_400_000,
             _ => return None,
         };
-        let part = digits.parse::<u64>().ok()?.checked_mul(millis)?;
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        let scale = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
+        let scaled = [whole, fraction].concat().parse::<u64>().ok()?.checked_mul(millis)?;
+        let part = scaled.is_multiple_of(scale).then_some(scaled / scale)?;
         total = total.checked_add(Duration::from_millis(part))?;
         rest = tail.trim_start();
     }

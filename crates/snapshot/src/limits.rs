@@ -125,7 +125,7 @@ pub struct StatedLimits {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatedGlobalLimit {
-    pub requests: u32,
+    pub requests: Option<u32>,
     pub window: Option<Duration>,
     pub key: LimitKey,
     pub exempt: Vec<IpNet>,
@@ -147,6 +147,8 @@ impl Default for StatedLimits {
 }
 
 impl Limits {
+    pub const MAX_RATES: usize = 3;
+
     /// `None` if nothing is limited.
     pub fn new(options: &StatedLimits) -> Option<Arc<Self>> {
         let rate = |number, time| Rate::new(number, time, options.burst_multiplier);
@@ -176,9 +178,9 @@ impl Limits {
             exempt,
             is_shared: true,
         });
-        [own(LimitKind::PerSecond, self.per_second), own(LimitKind::PerMinute, self.per_minute), global]
-            .into_iter()
-            .flatten()
+        let all: [_; Self::MAX_RATES] =
+            [own(LimitKind::PerSecond, self.per_second), own(LimitKind::PerMinute, self.per_minute), global];
+        all.into_iter().flatten()
     }
 
     pub fn has_shared_rate(&self) -> bool {
@@ -192,7 +194,7 @@ impl Limits {
 
 impl GlobalLimit {
     fn new(stated: &StatedGlobalLimit) -> Option<Self> {
-        let (requests, window) = (NonZeroU32::new(stated.requests)?, stated.window?);
+        let (requests, window) = (NonZeroU32::new(stated.requests?)?, stated.window?);
         let Rate { interval, .. } = Rate::new(requests.get(), window, 0)?;
         // All requests of a window may arrive at once; the first of them is not early.
         let rate = Rate { interval, burst: interval * u64::from(requests.get() - 1) };

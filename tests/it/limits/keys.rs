@@ -43,6 +43,9 @@ fn clients_count_by_a_header_or_by_their_address() {
             once_a_day(ingress("a", &with_page), "$http_x_client"),
             once_a_day(ingress("b", &[("limit-whitelist", "::/0")]), "$remote_addr-$http_x_client"),
             ingress("c", &by_minute),
+            once_a_day(ingress("d", &[]), "$http_x_tenant-$http_x_client"),
+            once_a_day(ingress("late", &[]), "$upstream_http_x_user"),
+            ingress("window", &[("global-rate-limit-window", "1.5h")]),
         ],
     );
     let (ann, ben, exempt) =
@@ -50,10 +53,13 @@ fn clients_count_by_a_header_or_by_their_address() {
     let from =
         ["2001:db8::1", "2001:db8::2", "192.0.2.1"].map(|address| format!("X-Forwarded-For: {address}\r\n"));
     assert_eq!(statuses(&gateway, "a", [ann, ann, ben, exempt]), [200, 429, 200, 200]);
-    for name in ["a", "b"] {
+    for name in ["a", "b", "d"] {
         assert_eq!(statuses(&gateway, name, from.each_ref().map(String::as_str)), [200, 429, 200], "{name}");
     }
     assert_eq!(statuses(&gateway, "c", [ann, ann, ben]), [200, 503, 200]);
+
+    assert_eq!([statuses(&gateway, "late", [ann]), statuses(&gateway, "window", [ann])], [[503], [200]]);
+    assert!(gateway.admin("/api/v1/diagnostics").contains("global-rate-limit-window limits nothing"));
 
     let refusal = gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\n{ann}\r\n"));
     let seconds: u32 = refusal.field("retry-after").unwrap().parse().unwrap();

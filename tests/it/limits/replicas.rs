@@ -119,9 +119,41 @@ fn a_namespace_has_a_bounded_set_of_digests_that_expires() {
     assert_eq!(call("'ZCARD', 'portcullis:limits:default'"), "65536");
     assert_eq!(call("'ZCARD', 'portcullis:limits:other'"), "1");
     assert_eq!(redis.eval("return #redis.call('ZREVRANGE', 'portcullis:limits:default', 0, 0)[1]"), "16");
-    for key in ["portcullis:limits", "portcullis:limits:default"] {
+    for key in ["portcullis:limits", "portcullis:limits:default", "portcullis:limits:default:clock"] {
         let seconds: u32 = call(&format!("'TTL', '{key}'")).parse().unwrap();
         assert!((80_000..86_500).contains(&seconds), "{key}: {seconds}");
+    }
+}
+
+#[test]
+#[ignore = "requires redis-server: cargo xtask test it"]
+fn a_clock_that_is_set_back_locks_no_client_out() {
+    let (backend, redis) = (Backend::echo(), Redis::start());
+    let gateway = [replica(&backend, &redis)];
+    assert_eq!(round(&gateway, "daily", "ann"), BURST);
+    // As if the clock had been an hour ahead.
+    redis.eval("return redis.call('ZINCRBY', 'portcullis:limits:default:clock', 3600e6, 'last')");
+    for (client, known) in [("ben", "1"), ("cid", "2")] {
+        assert_eq!(round(&gateway, "daily", client), BURST);
+        assert_eq!(redis.eval("return redis.call('ZCARD', 'portcullis:limits:default')"), known);
+    }
+}
+
+#[test]
+#[ignore = "requires redis-server: cargo xtask test it"]
+fn an_unusable_server_is_reported_without_any_request() {
+    let backend = Backend::echo();
+    for (settings, text) in [
+        ("maxmemory 1", "it is out of memory"),
+        ("user default on nopass ~* +@all -zadd", "it denies a command"),
+        ("cluster-enabled yes\ncluster-port BUS", "it runs in cluster mode"),
+    ] {
+        let [bus] = portcullis::testing::ports::free_addresses();
+        let redis =
+            Redis::with(&format!("port PORT\n{}", settings.replace("BUS", &bus.port().to_string())), &[]);
+        let gateway = setup(&backend, &format!("redis://{}", redis.address)).start();
+        until_reported(&gateway, text);
+        assert_eq!(gateway.metric(UP), 0.0);
     }
 }
 

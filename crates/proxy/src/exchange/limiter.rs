@@ -8,6 +8,7 @@
 pub mod pending;
 mod set;
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
@@ -21,7 +22,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::Settings;
 use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::limits::{LimitKind, Limits, RateLimit};
+use portcullis_snapshot::limits::{LimitKey, LimitKind, Limits, RateLimit};
 use portcullis_telemetry::reasons::Reason;
 use serde::{Deserialize, Serialize};
 
@@ -81,6 +82,13 @@ impl<'a> LimitedObject<'a> {
     pub fn of(route: &'a Route) -> Self {
         Self { kind: route.kind, name: &route.ingress }
     }
+}
+
+/// Where a request counts for one rate.
+struct Count<'a> {
+    limit: RateLimit<'a>,
+    key: u64,
+    digest: Option<Digest>,
 }
 
 /// Counts an in-flight request until dropped.
@@ -147,7 +155,7 @@ impl Limiter {
         now: Instant,
     ) -> Result<Option<Slot>, ExceededLimit> {
         let slot = self.open(limits, object, client)?;
-        limits.rates().try_for_each(|limit| self.charge(limit, object, client, &[], now))?;
+        self.charge(limits, object, client, |_| Some(Cow::default()), now)?;
         Ok(slot)
     }
 
@@ -165,18 +173,46 @@ impl Limiter {
         self.enter(key, most.get()).map(Some).ok_or(ExceededLimit::Connections)
     }
 
-    /// Counts a request for which the key of `limit` has this `value`. If that is empty, it counts for the address.
-    pub fn charge(
+    /// Counts a request for each rate whose key has a value, or for none if one refuses it. With an empty value, it
+    /// counts for the address.
+    pub fn charge<'v>(
         &self,
-        limit: RateLimit<'_>,
+        limits: &Limits,
+        object: LimitedObject<'_>,
+        client: IpAddr,
+        value_of: impl Fn(&LimitKey) -> Option<Cow<'v, [u8]>>,
+        now: Instant,
+    ) -> Result<(), ExceededLimit> {
+        let rates = limits.rates().filter(|limit| !limit.exempt.contains(client));
+        let mut rates =
+            rates.filter_map(|limit| Some(self.count(limit, object, client, &value_of(limit.key)?)));
+        let counts: [_; Limits::MAX_RATES] = std::array::from_fn(|_| rates.next());
+        let (owner, time) = (self.owner(&object.name.namespace), self.since_start(now));
+        // A set is always found, because the table is not empty.
+        let sets = || counts.iter().flatten().filter_map(|it| Some((it, locked(self.set_for(it.key)?))));
+        if matches!(counts, [_, Some(_), ..]) {
+            for (Count { limit, key, .. }, mut set) in sets() {
+                set.check(*key, owner, limit.rate, time)
+                    .map_err(|wait| ExceededLimit::of(limit.kind, wait))?;
+            }
+        }
+        for (Count { limit, key, digest }, mut set) in sets() {
+            set.charge(*key, owner, limit.rate, time).map_err(|wait| ExceededLimit::of(limit.kind, wait))?;
+            if let Some(digest) = digest.filter(|_| limit.is_shared) {
+                // Under the lock of the set, so that `merge` sees the request in both places or in neither.
+                self.pending.add(&object.name.namespace, digest, limit.rate, now);
+            }
+        }
+        Ok(())
+    }
+
+    fn count<'a>(
+        &self,
+        limit: RateLimit<'a>,
         object: LimitedObject<'_>,
         client: IpAddr,
         value: &[u8],
-        now: Instant,
-    ) -> Result<(), ExceededLimit> {
-        if limit.exempt.contains(client) {
-            return Ok(());
-        }
+    ) -> Count<'a> {
         let client = network_of(client);
         let digest =
             (limit.is_shared || !value.is_empty()).then(|| Digest::new(limit, object, client, value));
@@ -184,18 +220,7 @@ impl Limiter {
             Some(digest) => self.keys.hash_one(digest),
             None => self.keys.hash_one((object, client, limit.kind)),
         };
-        // `None` is impossible, because the table is not empty.
-        let Some(mut set) = self.set_for(key).map(locked) else { return Ok(()) };
-        match set.charge(key, self.owner(&object.name.namespace), limit.rate, self.since_start(now)) {
-            Err(wait) if limit.kind == LimitKind::Global => return Err(ExceededLimit::Global(wait)),
-            Err(_) => return Err(ExceededLimit::Requests),
-            Ok(()) => {}
-        }
-        if let Some(digest) = digest.filter(|_| limit.is_shared) {
-            // Under the lock of the set, so that `merge` sees the request in both places or in neither.
-            self.pending.add(&object.name.namespace, digest, limit.rate, now);
-        }
-        Ok(())
+        Count { limit, key, digest }
     }
 
     /// Applies what all replicas have counted: without the requests that are still pending here, the client is idle
@@ -249,6 +274,10 @@ impl Drop for Slot {
 }
 
 impl ExceededLimit {
+    fn of(kind: LimitKind, wait: Duration) -> Self {
+        if kind == LimitKind::Global { Self::Global(wait) } else { Self::Requests }
+    }
+
     pub fn reason(self) -> Reason {
         match self {
             Self::Requests | Self::Global(_) => Reason::RateLimited,
@@ -312,6 +341,22 @@ mod tests {
             let admit =
                 |_: &usize| self.limiter.admit(limits, of_ingress(&ingress), client, self.now).is_ok();
             (0..wanted).filter(admit).count()
+        }
+    }
+
+    #[test]
+    fn a_request_that_one_rate_refuses_uses_up_no_other() {
+        let mut fixture = Fixture::new();
+        let global = StatedGlobalLimit {
+            requests: Some(2),
+            window: Some(Duration::from_secs(2)),
+            ..Default::default()
+        };
+        let stated = StatedLimits { per_minute: 5, burst_multiplier: 1, global, ..StatedLimits::default() };
+        let limits = Limits::new(&stated).unwrap();
+        for expected in [2, 2, 2, 0] {
+            assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 100), expected);
+            fixture.now += Duration::from_secs(2);
         }
     }
 
@@ -403,7 +448,7 @@ mod tests {
 
     fn global(requests: u32, seconds: u64) -> Arc<Limits> {
         let window = Some(Duration::from_secs(seconds));
-        let global = StatedGlobalLimit { requests, window, ..StatedGlobalLimit::default() };
+        let global = StatedGlobalLimit { requests: Some(requests), window, ..StatedGlobalLimit::default() };
         Limits::new(&StatedLimits { global, ..StatedLimits::default() }).unwrap()
     }
 

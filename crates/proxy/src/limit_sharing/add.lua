@@ -1,9 +1,10 @@
 -- Advances the arrival times (GCRA) of clients of one namespace. Returns for each the time until it is idle.
 -- All times are microseconds on the clock of this server.
 --
--- KEYS: the clients of the namespace, and the namespaces; both are scored by the time at which they are idle.
+-- KEYS: the clients of the namespace, and the namespaces; both are scored by the time at which they are idle. Then the
+-- time of the last call for the namespace.
 -- ARGV: the namespace, then for each client its digest, the cost of its requests, and the age of the first one.
-local clients, namespaces = KEYS[1], KEYS[2]
+local clients, namespaces, clock = KEYS[1], KEYS[2], KEYS[3]
 local MAX_CLIENTS = 65536
 -- Requests count from their arrival, but at most this far back. Idle clients are kept for as long.
 local MAX_AGE = 5e6
@@ -25,6 +26,14 @@ local function expire(set)
   return last
 end
 
+local previous = tonumber(redis.call('ZSCORE', clock, 'last')) or 0
+-- A server without free memory rejects only the first write of a script, and only one that adds data.
+redis.call('ZADD', clock, integer(now), 'last')
+if now < previous then
+  -- The clock was set back, so all clients would seem to owe that time.
+  redis.call('ZREMRANGEBYRANK', clients, 0, -1)
+end
+
 local ahead = {}
 for at = 2, #ARGV, 3 do
   local known = tonumber(redis.call('ZSCORE', clients, ARGV[at])) or 0
@@ -36,6 +45,7 @@ end
 
 redis.call('ZREMRANGEBYRANK', clients, 0, -MAX_CLIENTS - 1)
 local last = expire(clients)
+redis.call('PEXPIRE', clock, integer(((last or now) + MAX_AGE - now) / 1000 + 1))
 if last then
   redis.call('ZADD', namespaces, last, ARGV[1])
   expire(namespaces)

@@ -22,11 +22,16 @@ const MAX_LOADED_NAMESPACES: usize = 1024;
 const MAX_LOADED_CLIENTS: usize = 65_536;
 
 const LACKS_RIGHT: &str = "it denies a command or key: give the user the rights in docs/rate-limits.md";
+const IS_CLUSTER: &str = "it runs in cluster mode, which is not supported: name a single server";
 /// Phrases in the errors of a server, and what they mean.
-const KNOWN_ERRORS: [(&str, &str); 8] = [
+const KNOWN_ERRORS: [(&str, &str); 12] = [
     ("DB index", "it has no database with the number in rate-limit-server"),
     ("unknown command", "it lacks a command, such as EVAL: use a server with scripts enabled"),
     ("without any password", "it has no password: set one, or remove it from rate-limit-server-secret"),
+    ("cluster mode", IS_CLUSTER),
+    ("CROSSSLOT", IS_CLUSTER),
+    ("CLUSTERDOWN", IS_CLUSTER),
+    ("MOVED ", IS_CLUSTER),
     ("NOPERM", LACKS_RIGHT),
     ("ACL failure", LACKS_RIGHT),
     ("executing the script can't", LACKS_RIGHT),
@@ -153,7 +158,7 @@ impl Connection {
             }
         }
         if batch.namespaces.is_empty() {
-            // Unlike PING, this fails if the server is read-only or denies scripts.
+            // Unlike PING, this fails if the server is read-only, full or denies scripts.
             call_script(&mut calls, "");
         }
         let (results, now) = (self.call::<Vec<u64>>(&calls).await?, Instant::now());
@@ -179,7 +184,9 @@ impl Connection {
 }
 
 fn call_script(calls: &mut Pipeline, namespace: &str) {
-    calls.cmd("EVAL").arg(ADD).arg(2).arg(clients_of(namespace)).arg(NAMESPACES).arg(namespace);
+    let clients = clients_of(namespace);
+    let keys = [&clients, NAMESPACES, &format!("{clients}:clock")];
+    calls.cmd("EVAL").arg(ADD).arg(keys.len()).arg(&keys).arg(namespace);
 }
 
 fn clients_of(namespace: &str) -> String {

@@ -90,6 +90,18 @@ impl RequestText {
         filled
     }
 
+    /// Empty if it has variables and all of them are.
+    pub fn fill_unless_empty(&self, request: &RequestValues<'_>) -> Vec<u8> {
+        let length = |piece: &Piece| if let Piece::Text(text) = piece { text.len() } else { 0 };
+        let has_variable = self.0.iter().any(|piece| matches!(piece, Piece::Variable(_)));
+        let filled = self.fill_bytes(request);
+        if has_variable && filled.len() == self.0.iter().map(length).sum::<usize>() {
+            Vec::new()
+        } else {
+            filled
+        }
+    }
+
     /// Escapes what would end the path or the query of a URL.
     pub fn fill_for_url(&self, request: &RequestValues<'_>, is_query: bool) -> String {
         percent_encode(&self.fill_bytes(request), if is_query { NOT_IN_QUERY } else { NOT_IN_PATH })

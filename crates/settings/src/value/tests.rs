@@ -17,12 +17,25 @@ fn parses_durations() {
     assert_eq!(millis("7d"), Some(604_800_000));
     assert_eq!(millis("1h30m"), Some(5_400_000));
     assert_eq!(millis("1h 30m"), Some(5_400_000));
+    assert_eq!(millis("1.5h"), Some(5_400_000));
     assert_eq!(millis("60"), Some(60_000));
     assert_eq!(millis(" 60 "), Some(60_000));
     assert_eq!(millis("0"), Some(0));
-    for bad in
-        ["", "s", "6 s", "6y", "-1s", "1.5s", "6s!", "s6", "1h30", "18446744073709551615", "9999999999h"]
-    {
+    for bad in [
+        "",
+        "s",
+        "6 s",
+        "6y",
+        "-1s",
+        "1.0005s",
+        ".s",
+        "1.2.3s",
+        "6s!",
+        "s6",
+        "1h30",
+        "18446744073709551615",
+        "9999999999h",
+    ] {
         assert_eq!(millis(bad), None, "{bad}");
     }
 }

@@ -22,7 +22,7 @@ const WINDOW: Reader<Duration> = Reader {
 };
 
 const KEY: Reader<LimitKey> = Reader {
-    expects: "text with variables such as `$remote_addr` or `$http_NAME`, or one of `identity:claim:NAME`, \
+    expects: "text with variables of the request such as `$remote_addr` or `$http_NAME`, or one of `identity:claim:NAME`, \
               `identity:login`, `identity:api-key`, `identity:user` and `identity:certificate`",
     read: |value| match value.text.split_once(':') {
         Some((start, name)) if start.eq_ignore_ascii_case("identity") => identity(name).ok_or(Invalid::Value),
@@ -30,7 +30,10 @@ const KEY: Reader<LimitKey> = Reader {
             Ok(LimitKey::Address)
         }
         _ if value.text.is_empty() => Err(Invalid::Value),
-        _ => Ok(LimitKey::Text(RequestText::parse_with_own(value.text, value.variables)?, value.text.into())),
+        _ => match RequestText::parse_with_own(value.text, value.variables)? {
+            key if key.is_late() => Err(Invalid::Value),
+            key => Ok(LimitKey::Text(key, value.text.into())),
+        },
     },
 };
 
@@ -82,7 +85,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Requests of one client in `global-rate-limit-window`, which all replicas
     /// [count together](rate-limits.md#replicas). They may arrive at once. Further requests get **429** (setting
     /// `global-rate-limit-status-code`) with `Retry-After`.
-    "global-rate-limit": LIMIT => |stated, number| stated.limits.global.requests = number,
+    "global-rate-limit": LIMIT => |stated, number| stated.limits.global.requests = Some(number),
         Closes, "no limit", "100";
     /// Time in which a client regains all requests of `global-rate-limit`, which requires it.
     "global-rate-limit-window": WINDOW => |stated, window| stated.limits.global.window = Some(window),

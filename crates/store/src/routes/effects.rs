@@ -68,6 +68,8 @@ pub struct Effects {
     pub limits: Option<Arc<Limits>>,
     /// `global-rate-limit` is set without `global-rate-limit-window`.
     pub lacks_rate_window: bool,
+    /// The reverse.
+    pub lacks_global_rate: bool,
     pub downloads: DownloadEffects,
     /// `configuration-snippet`.
     pub snippet: Option<Arc<Snippet>>,

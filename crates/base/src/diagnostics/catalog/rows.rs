@@ -131,7 +131,7 @@ topics! {
         BodyTooLarge: "Requests got 413, because their body exceeded a limit.", "Raise the limit in the message.";
         ClientAuthUsageMissing: "The client certificate for backends lacks the usage `clientAuth`.",
             "Use a certificate of a private CA.";
-        EndpointUnhealthy: "An endpoint is unreachable, fails its health check or is ejected.",
+        EndpointUnhealthy: "An endpoint is unreachable, fails its health check, hangs or is ejected.",
             "Start or repair the backend.";
         ExternalNameRefused: "The target of an ExternalName Service or of a URL is not allowed.",
             "Use a Service with endpoints, or another target.";
@@ -171,7 +171,7 @@ topics! {
             "Name a Secret of the same namespace.";
         InvalidServerSecret: "The Secret in `rate-limit-server-secret` is unusable, so each replica counts alone.",
             "Give it the key `password`.";
-        LimitNotShared: "`limit-shared` has no effect.",
+        LimitNotShared: "An annotation for a shared limit has no effect.",
             "Add what the message names; see [rate limits](rate-limits.md).";
         LimitServerUnavailable: "The server for shared rate limits does not respond.",
             "Check its address and credentials.";

@@ -22,17 +22,20 @@ pub struct Set {
 }
 
 impl Set {
-    /// If the request exceeds the burst, returns the time until one is allowed.
-    pub fn charge(&mut self, key: u64, owner: Owner, rate: Rate, now: u64) -> Result<(), Duration> {
+    /// If a request would exceed the burst, returns the time until one is allowed. Otherwise its arrival time.
+    pub fn check(&mut self, key: u64, owner: Owner, rate: Rate, now: u64) -> Result<&mut u64, Duration> {
         let arrival = self.arrival(key, owner, now);
         let most = rate.burst.saturating_add(rate.interval).saturating_mul(MAX_OWED_BURSTS);
-        *arrival = now.saturating_add(most).min(*arrival);
-        let start = now.max(*arrival);
-        if start - now > rate.burst {
-            return Err(Duration::from_nanos(start - now - rate.burst));
+        *arrival = (*arrival).clamp(now, now.saturating_add(most));
+        match *arrival - now {
+            early if early > rate.burst => Err(Duration::from_nanos(early - rate.burst)),
+            _ => Ok(arrival),
         }
-        *arrival = start.saturating_add(rate.interval);
-        Ok(())
+    }
+
+    /// Like [`Self::check`], and counts the request if it is allowed.
+    pub fn charge(&mut self, key: u64, owner: Owner, rate: Rate, now: u64) -> Result<(), Duration> {
+        self.check(key, owner, rate, now).map(|arrival| *arrival = arrival.saturating_add(rate.interval))
     }
 
     /// Never moves the arrival time back.

@@ -1,14 +1,16 @@
 //! Limits of a route: rate and concurrent requests per client, and the size of the body. Subrequests do not count.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 
 use http::HeaderValue;
 use http::header::{CONTENT_LENGTH, RETRY_AFTER};
 use http_body::Body;
+use portcullis_base::work;
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
-use portcullis_snapshot::limits::{Credential, LimitKey, Limits, RateLimit};
+use portcullis_snapshot::limits::{Credential, LimitKey, Limits};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
 
@@ -42,23 +44,21 @@ pub fn admit(
     let client = request.visitor().address.client;
     let slot = context.connection.pipeline.limiter.open(limits, LimitedObject::of(route), client);
     let slot = slot.map_err(|exceeded| refusal(exceeded, context))?;
-    for limit in limits.rates() {
-        let text;
-        let value: &[u8] = match limit.key {
-            LimitKey::Address => &[],
-            LimitKey::Text(key, _) => {
-                let values = scripted::values(context.scripted.as_deref(), request, Some(route));
-                text = key.fill_bytes(&RequestValues { client: network_of(client), ..values });
-                Refusal::check_work()?;
-                &text
-            }
-            LimitKey::Certificate => {
-                certificate.as_ref().and_then(|it| it.verified_subject()).unwrap_or_default()
-            }
-            LimitKey::Credential(_) => continue,
-        };
-        charge(request, route, limit, value, context)?;
-    }
+    let value_of = |key: &LimitKey| match key {
+        LimitKey::Address => Some(Cow::default()),
+        LimitKey::Text(key, _) => {
+            let values = scripted::values(context.scripted.as_deref(), request, Some(route));
+            let text = key.fill_unless_empty(&RequestValues { client: network_of(client), ..values });
+            // The text may be cut short, and the request is refused below.
+            (!work::is_exhausted()).then(|| text.into())
+        }
+        LimitKey::Certificate => {
+            Some(certificate.as_ref().and_then(|it| it.verified_subject()).unwrap_or_default().into())
+        }
+        LimitKey::Credential(_) => None,
+    };
+    charge(request, route, limits, value_of, context)?;
+    Refusal::check_work()?;
     Ok(slot)
 }
 
@@ -71,12 +71,11 @@ pub fn admit_credentials(
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
     let policy = &route.policy;
-    for limit in limits_of(request, route).into_iter().flat_map(Limits::rates) {
-        let LimitKey::Credential(credential) = limit.key else { continue };
+    let Some(limits) = limits_of(request, route) else { return Ok(()) };
+    let value_of = |key: &LimitKey| {
+        let LimitKey::Credential(credential) = key else { return None };
         let value: Option<Vec<u8>> = match credential {
-            Credential::Claim(name) => {
-                accepted.claims.as_ref().and_then(|it| Some(it.field_value(name)?.as_bytes().into()))
-            }
+            Credential::Claim(name) => accepted.claims.as_ref().map(|it| it.values(name).join(",").into()),
             Credential::Login => session.map(|it| it.subject().into()),
             Credential::ApiKey => {
                 let auth = policy.api_keys.as_ref().filter(|_| accepted.api_key);
@@ -87,25 +86,25 @@ pub fn admit_credentials(
                 auth.and_then(|auth| password::user(request.headers(), auth))
             }
         };
-        charge(request, route, limit, &value.unwrap_or_default(), context)?;
-    }
-    Ok(())
+        Some(value.unwrap_or_default().into())
+    };
+    charge(request, route, limits, value_of, context)
 }
 
 fn limits_of<'a>(request: &ClientRequest<'_>, route: &'a Route) -> Option<&'a Limits> {
     route.policy.limits.as_deref().filter(|_| request.visitor().connection.subrequest.is_none())
 }
 
-fn charge(
+fn charge<'v>(
     request: &ClientRequest<'_>,
     route: &Route,
-    limit: RateLimit<'_>,
-    value: &[u8],
+    limits: &Limits,
+    value_of: impl Fn(&LimitKey) -> Option<Cow<'v, [u8]>>,
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
     let (limiter, client) = (&context.connection.pipeline.limiter, request.visitor().address.client);
     limiter
-        .charge(limit, LimitedObject::of(route), client, value, context.record.started())
+        .charge(limits, LimitedObject::of(route), client, value_of, context.record.started())
         .map_err(|exceeded| refusal(exceeded, context))
 }
 
