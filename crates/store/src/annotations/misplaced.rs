@@ -72,18 +72,25 @@ pub fn wrong_prefix(
     renamed.chain(replaced).collect()
 }
 
-/// Reports the rules for credentials that are empty, and so have no effect. A chart that lacks a value writes that.
+/// Reports the access rules that are empty, and so have no effect. A chart that lacks a value writes that.
 pub(super) fn empty(
     object: &ObjectRef,
     annotations: &BTreeMap<String, String>,
     prefix: &str,
 ) -> Vec<Diagnostic> {
-    const RULES: [&str; 4] = ["api-key-secret", "jwt-issuer", "jwt-required-claims", "oidc-issuer"];
+    const RULES: [&str; 6] = [
+        "allowlist-source-range",
+        "api-key-secret",
+        "jwt-issuer",
+        "jwt-required-claims",
+        "oidc-issuer",
+        "whitelist-source-range",
+    ];
     let read = annotations.iter().filter_map(|(key, value)| {
         let (given, name) = key.split_once('/')?;
         ((given == prefix || given == OWN_PREFIX) && RULES.contains(&name)).then_some((key, name, value))
     });
-    let is_set = |name| read.clone().any(|(_, other, value)| other == name && !value.is_empty());
+    let is_set = |name| read.clone().any(|(_, other, value)| same(other, name) && !value.is_empty());
     let report = |(key, ..): (&String, _, _)| {
         let message =
             "The value is empty, so requests are served without this rule: set it, or remove the annotation.";
