@@ -58,14 +58,7 @@ impl Http3 {
     }
 
     fn report(&mut self, message: &str) {
-        self.diagnostics.push(Diagnostic {
-            severity: Severity::Error,
-            file: None,
-            object: None,
-            field: "use-http3".into(),
-            reason: "Http3Unavailable",
-            message: message.into(),
-        });
+        self.diagnostics.push(Diagnostic::general(Severity::Error, "use-http3", "Http3Unavailable", message));
     }
 }
 

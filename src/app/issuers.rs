@@ -352,14 +352,7 @@ impl Issuers {
         let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
         let problems = self.problems.iter().chain(issued.as_ref().and_then(|issued| issued.problem.as_ref()));
         let problems = problems.chain(self.local_ca.as_ref().and_then(CurrentCa::problem));
-        let without_object = |severity, reason, message| Diagnostic {
-            severity,
-            file: None,
-            object: None,
-            field: String::new(),
-            reason,
-            message,
-        };
+        let without_object = |severity, reason, message| Diagnostic::general(severity, "", reason, message);
         let general = problems.map(|problem| {
             without_object(
                 Severity::Error,

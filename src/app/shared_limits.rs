@@ -16,13 +16,6 @@ impl Control {
     pub(super) fn limit_server_outage(&self) -> Option<Diagnostic> {
         let health = self.limit_sharing.status.health.borrow().clone();
         let Health::Down { message, .. } = health else { return None };
-        Some(Diagnostic {
-            severity: Severity::Warning,
-            file: None,
-            object: None,
-            field: "rate-limit-server".into(),
-            reason: "LimitServerUnavailable",
-            message,
-        })
+        Some(Diagnostic::general(Severity::Warning, "rate-limit-server", "LimitServerUnavailable", message))
     }
 }

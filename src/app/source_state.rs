@@ -95,5 +95,5 @@ fn not_watched(watch: &WatchState) -> Option<Diagnostic> {
         }
         (None, _) => return None,
     };
-    Some(Diagnostic { severity, file: None, object: None, field: String::new(), reason, message })
+    Some(Diagnostic::general(severity, "", reason, message))
 }

@@ -203,7 +203,7 @@ async fn run(
 
 fn diagnostic(reason: &'static str, state: &str) -> Diagnostic {
     let message = format!("The workload CA {state}.");
-    Diagnostic { severity: Severity::Error, file: None, object: None, field: String::new(), reason, message }
+    Diagnostic::general(Severity::Error, "", reason, message)
 }
 
 async fn store(settings: &Settings) -> anyhow::Result<AnyStore> {

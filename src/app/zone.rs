@@ -71,16 +71,9 @@ impl Control {
     pub(super) fn zone_diagnostic(&self) -> Option<Diagnostic> {
         let lookup = self.zone.borrow();
         let Lookup::Failed(why) = &*lookup else { return None };
-        is_needed(&self.settings).then(|| Diagnostic {
-            severity: Severity::Warning,
-            file: None,
-            object: None,
-            field: "enable-topology-aware-routing".into(),
-            reason: "UnknownZone",
-            message: format!(
+        is_needed(&self.settings).then(|| Diagnostic::general(Severity::Warning, "enable-topology-aware-routing", "UnknownZone", format!(
                 "The zone of this replica is unknown, so endpoints of all zones get requests: {why}. Correct that, or \
                  set `zone`."
-            ),
-        })
+            )))
     }
 }

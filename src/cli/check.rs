@@ -85,14 +85,8 @@ impl Check {
 
 fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     let Loaded { settings, notices } = loaded;
-    let of_files = acme::check_files(&settings).map(|error| Diagnostic {
-        severity: Severity::Error,
-        file: None,
-        object: None,
-        field: String::new(),
-        reason: "IssuerUnavailable",
-        message: with_causes(&error),
-    });
+    let of_files = acme::check_files(&settings)
+        .map(|error| Diagnostic::general(Severity::Error, "", "IssuerUnavailable", with_causes(&error)));
     let of_files: Vec<_> = of_files.collect();
     let Examined { objects, diagnostics, .. } = examine(paths, settings)?;
     let mut diagnostics: Vec<_> =

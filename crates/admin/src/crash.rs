@@ -11,18 +11,16 @@ const RECENT: i64 = 3600;
 /// A warning, because the generation that reports it has replaced the one that crashed.
 pub fn diagnostic(crash: Option<&Crash>, now: i64) -> Option<Diagnostic> {
     let Crash { reason, at } = crash.filter(|crash| now.saturating_sub(crash.at) <= RECENT)?;
-    Some(Diagnostic {
-        severity: Severity::Warning,
-        file: None,
-        object: None,
-        field: String::new(),
-        reason: "GenerationCrashed",
-        message: format!(
+    Some(Diagnostic::general(
+        Severity::Warning,
+        "",
+        "GenerationCrashed",
+        format!(
             "The gateway crashed at {} and was restarted ({reason}). Its open connections were lost. Read the log of \
              that time; after signal 9, check the memory limit.",
             date(*at)
         ),
-    })
+    ))
 }
 
 #[cfg(test)]

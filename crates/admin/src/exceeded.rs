@@ -29,14 +29,7 @@ pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
             named += &format!(" and {} more", hosts.len() - NAMED_HOSTS);
         }
         let message = format!("Requests for {named} got {status} in the last 5 minutes. {why} {repair}");
-        Diagnostic {
-            severity: Severity::Warning,
-            file: None,
-            object: None,
-            field: String::new(),
-            reason,
-            message,
-        }
+        Diagnostic::general(Severity::Warning, "", reason, message)
     });
     rows.collect()
 }

@@ -18,14 +18,7 @@ pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
         let message =
             format!("{effect}: {total} in this generation, the last {} s ago. {repair}", age.max(0));
         let (severity, field) = (Severity::Warning, String::new());
-        (total > 0 && age <= RECENT).then_some(Diagnostic {
-            severity,
-            file: None,
-            object: None,
-            field,
-            reason,
-            message,
-        })
+        (total > 0 && age <= RECENT).then_some(Diagnostic::general(severity, field, reason, message))
     };
     Shedding::ALL.into_iter().rev().filter_map(row).collect()
 }

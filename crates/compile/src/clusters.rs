@@ -120,14 +120,7 @@ pub fn of_settings(settings: &Settings) -> impl Iterator<Item = (&'static str, C
 }
 
 fn about_setting(setting: &str, problem: &BackendProblem) -> Diagnostic {
-    Diagnostic {
-        severity: problem.severity,
-        file: None,
-        object: None,
-        field: setting.into(),
-        reason: problem.reason,
-        message: problem.message.clone(),
-    }
+    Diagnostic::general(problem.severity, setting, problem.reason, problem.message.clone())
 }
 
 /// The TCP services that use a backend.

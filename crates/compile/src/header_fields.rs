@@ -80,7 +80,7 @@ pub(super) fn diagnose(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
                 (Severity::Error, error.reason(), format!("{error}. {consequence}"))
             }
         };
-        Some(Diagnostic { severity, file: None, object: None, field: key.to_owned(), reason, message })
+        Some(Diagnostic::general(severity, key, reason, message))
     };
     named.into_iter().filter_map(problem).collect()
 }

@@ -292,14 +292,12 @@ impl Compiled {
         let mut found = Vec::new();
         match TlsPolicy::new(settings, &self.tickets) {
             Ok(policy) => self.snapshot.tls = Arc::new(policy),
-            Err(error) => found.push(Diagnostic {
-                severity: Severity::Error,
-                file: None,
-                object: None,
-                field: String::new(),
-                reason: "InvalidTlsSettings",
-                message: format!("{error}; the previous TLS policy stays in use"),
-            }),
+            Err(error) => found.push(Diagnostic::general(
+                Severity::Error,
+                "",
+                "InvalidTlsSettings",
+                format!("{error}; the previous TLS policy stays in use"),
+            )),
         }
         self.report.set(Subject::Settings, found);
         self.snapshot.settings = settings.clone();

@@ -111,18 +111,17 @@ pub(super) fn compile_own_certificate(
     previous: Option<Arc<KeyPair>>,
 ) -> (Option<Arc<KeyPair>>, Vec<Diagnostic>) {
     let Some(place) = &settings.hbone_certificate else {
-        let found = settings.hbone_port.map(|_| Diagnostic {
-            severity: Severity::Error,
-            file: None,
-            object: None,
-            field: String::new(),
-            reason: "HboneCertificateMissing",
-            message: "hbone-port requires the setting hbone-certificate: without it, no tunnel can be opened"
-                .into(),
+        let found = settings.hbone_port.map(|_| {
+            Diagnostic::general(
+                Severity::Error,
+                "",
+                "HboneCertificateMissing",
+                "hbone-port requires the setting hbone-certificate: without it, no tunnel can be opened",
+            )
         });
         return (None, found.into_iter().collect());
     };
-    let name = place.object();
+    let (name, source) = (place.object(), if place.path().is_some() { "file or folder" } else { "Secret" });
     let diagnostic = |severity, reason, message: String| {
         vec![Diagnostic::new(severity, ObjectRef::new(Kind::Secret, &name), "", reason, message)]
     };
@@ -145,10 +144,13 @@ pub(super) fn compile_own_certificate(
             let found = lost(error.reason(), &format!("is invalid: {error}"));
             (previous, found)
         }
-        Some(None) => {
-            (previous.clone(), lost("NoCertificate", "is missing: the Secret has no certificate and key"))
+        Some(None) => (
+            previous.clone(),
+            lost("NoCertificate", &format!("is missing: the {source} has no certificate and key")),
+        ),
+        None => {
+            (previous.clone(), lost("SecretNotFound", &format!("is missing: the {source} does not exist")))
         }
-        None => (previous.clone(), lost("SecretNotFound", "is missing: the Secret does not exist")),
     }
 }
 

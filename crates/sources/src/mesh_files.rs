@@ -199,7 +199,7 @@ impl Content {
         });
         let metadata = Metadata::named(object_of(path));
         let (kind, origin) = ("kubernetes.io/tls".into(), SecretOrigin::Object);
-        let fields = PairFields::default();
+        let fields = PairFields { certificate: "certificate", key: "key" };
         let (ticket_keys, client_ca, users) = (None, None, None);
         Secret {
             metadata,

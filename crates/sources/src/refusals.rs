@@ -142,5 +142,5 @@ pub(crate) fn diagnostic(refusal: &Refusal) -> Diagnostic {
          without one, what it covers is closed. {end}."
     );
     let (severity, reason) = (Severity::Error, "RefusedAfterCrash");
-    Diagnostic { severity, file: None, object: None, field: String::new(), reason, message }
+    Diagnostic::general(severity, "", reason, message)
 }

@@ -120,7 +120,7 @@ fn parse<'a>(flags: impl IntoIterator<Item = (&'a String, &'a String)>) -> Resul
 }
 
 pub(super) fn difference(field: String, reason: &'static str, message: String) -> Diagnostic {
-    Diagnostic { severity: Severity::Warning, file: None, object: None, field, reason, message }
+    Diagnostic::general(Severity::Warning, field, reason, message)
 }
 
 pub(super) fn is_template(value: &str) -> bool {

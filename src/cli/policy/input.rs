@@ -218,14 +218,12 @@ impl Reading<'_> {
         if !self.ignored.is_empty() {
             let kinds: Vec<String> =
                 self.ignored.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
-            self.documents.diagnostics.push(Diagnostic {
-                severity: Severity::Info,
-                file: None,
-                object: None,
-                field: String::new(),
-                reason: "NotAPolicy",
-                message: format!("objects of other kinds are ignored: {}", kinds.join(", ")),
-            });
+            self.documents.diagnostics.push(Diagnostic::general(
+                Severity::Info,
+                "",
+                "NotAPolicy",
+                format!("objects of other kinds are ignored: {}", kinds.join(", ")),
+            ));
         }
         self.documents
     }

@@ -64,12 +64,5 @@ impl MissingPermissions {
 }
 
 pub(super) fn general(reason: &'static str, message: String) -> Diagnostic {
-    Diagnostic {
-        severity: Severity::Warning,
-        file: None,
-        object: None,
-        field: String::new(),
-        reason,
-        message,
-    }
+    Diagnostic::general(Severity::Warning, "", reason, message)
 }

@@ -13,7 +13,7 @@ pub const MAX_PER_FILE: usize = 200;
 
 /// A diagnostic about a file and no object.
 pub fn file_error(reason: &'static str, message: String) -> Diagnostic {
-    Diagnostic { severity: Severity::Error, file: None, object: None, field: String::new(), reason, message }
+    Diagnostic::general(Severity::Error, "", reason, message)
 }
 
 /// Collects diagnostics up to the limit and counts the rest.

@@ -32,14 +32,7 @@ impl ReadyPolicy {
         let name = match name_of(element) {
             Ok(name) => name,
             Err((field, message)) => {
-                diagnostics.extend(vec![Diagnostic {
-                    severity: Severity::Error,
-                    file: None,
-                    object: None,
-                    field: field.into(),
-                    reason: "InvalidName",
-                    message,
-                }]);
+                diagnostics.extend(vec![Diagnostic::general(Severity::Error, field, "InvalidName", message)]);
                 return None;
             }
         };
