@@ -282,8 +282,15 @@ fn ignores_empty_values() {
     for name in names {
         let empty = nginx(name, "");
         assert_eq!(read_under(NGINX_PREFIX, &empty).stated, Stated::default(), "{name}");
-        let is_reported =
-            ["api-key-secret", "jwt-issuer", "jwt-required-claims", "oidc-issuer"].contains(&name);
+        let is_reported = [
+            "api-key-secret",
+            "jwt-issuer",
+            "jwt-required-claims",
+            "oidc-issuer",
+            "allowlist-source-range",
+            "whitelist-source-range",
+        ]
+        .contains(&name);
         assert_eq!(reasons(&empty).len(), usize::from(is_reported), "{name}");
     }
     // The annotation that is not empty applies.
