@@ -110,6 +110,9 @@ fn only_verified_credentials_use_up_the_limit_of_an_identity() {
     .map(|claims| format!("Authorization: Bearer {}\r\n", issuer.token(claims)));
     assert_eq!(statuses(&gateway, "token", [&expired, &ann, &ann, &ben, &other]), [401, 200, 429, 429, 200]);
     assert_eq!(statuses(&gateway, "token", [&without, &without]), [200, 429]);
+    // The address has no request left, and no header could carry this value.
+    let spaced = format!("Authorization: Bearer {}\r\n", issuer.token(json!({"org": {"id": "a "}})));
+    assert_eq!(statuses(&gateway, "token", [&spaced, &spaced]), [200, 429]);
 }
 
 #[test]

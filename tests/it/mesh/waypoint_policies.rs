@@ -205,5 +205,7 @@ fn an_ingress_cannot_bypass_a_waypoint_that_is_required_for_it() {
         it.apply(&[WAYPOINT, &it.api(&labels, "http"), &deny_admin(), &ingress]);
         assert_eq!(it.mesh.plain().get("api.example", "/admin").status, expected);
         assert_eq!(status(&it, "GET /"), 200);
+        let explained = it.mesh.gateway.admin("/api/v1/explain?url=http://api.example/admin");
+        assert_eq!(explained.contains("then set that label to false"), expected == 403, "{explained}");
     }
 }
