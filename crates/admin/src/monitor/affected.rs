@@ -7,6 +7,7 @@ use std::sync::Arc;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::gateways::Site;
 use portcullis_store::{Changes, Store};
 
 /// With more, checking all hosts is simpler and costs little more.
@@ -40,7 +41,8 @@ impl Affected {
             || !changes.staples.is_empty()
             || !(changes.pods.is_empty() && changes.services.is_empty() || after.workloads.is_empty())
             || !Arc::ptr_eq(&before.settings, &after.settings)
-            || !Arc::ptr_eq(&before.gateways, &after.gateways)
+            || !before.gateways.0.keys().eq(after.gateways.0.keys())
+            || !Arc::ptr_eq(&before.udp_listeners, &after.udp_listeners)
             || !Arc::ptr_eq(&before.certificates.default, &after.certificates.default);
         if is_general || clusters.any(|key| store.gateways().uses(key)) {
             return Self::All;
@@ -49,6 +51,10 @@ impl Affected {
         let of_clusters = sets.flat_map(|set| &set.hosts).map(|rules| &rules.host);
         let mut affected = Self::default();
         affected.extend(changes.hosts.iter().chain(&changes.certificates).chain(of_clusters).cloned());
+        let sites = before.gateways.0.values().zip(after.gateways.0.values());
+        for (before, after) in sites.filter(|(before, after)| !Arc::ptr_eq(before, after)) {
+            affected.extend(hosts_of_listeners(before, after).chain(hosts_of_listeners(after, before)));
+        }
         affected
     }
 
@@ -77,4 +83,13 @@ impl Affected {
             hosts.insert(host);
         }
     }
+}
+
+/// The hostnames of the listeners that `other` does not share, and the hosts of their routes.
+fn hosts_of_listeners<'a>(site: &'a Site, other: &'a Site) -> impl Iterator<Item = HostPattern> + 'a {
+    site.listeners.not_in(&other.listeners).flat_map(|(hostname, listener)| {
+        let relayed = listener.backends.values().map(|backend| &backend.route.host);
+        let routed = listener.hosts.values().map(|host| &host.pattern).chain(relayed);
+        [hostname].into_iter().chain(routed.cloned())
+    })
 }

@@ -127,6 +127,42 @@ fn a_change_checks_only_its_hosts_and_finds_the_same() {
 }
 
 #[test]
+fn a_listener_for_one_host_checks_only_that_host() {
+    let object =
+        |kind, name, spec| apply("gateway.networking.k8s.io/v1", kind, name, json!({ "spec": spec }));
+    let set = |name, host| {
+        let tls = json!({ "certificateRefs": [{ "name": name }] });
+        let listener =
+            json!({ "name": "tls", "port": 443, "protocol": "HTTPS", "hostname": host, "tls": tls });
+        let parent = json!({ "kind": "ListenerSet", "name": name });
+        let rule = json!({ "backendRefs": [{ "name": "web", "port": 80 }] });
+        [
+            object("ListenerSet", name, json!({ "parentRef": { "name": "edge" }, "listeners": [listener] })),
+            object("HTTPRoute", name, json!({ "parentRefs": [parent], "rules": [rule] })),
+            secret(name, host),
+        ]
+    };
+    let edge = json!({
+        "gatewayClassName": "own",
+        "allowedListeners": { "namespaces": { "from": "All" } },
+        "listeners": [{ "name": "http", "port": 80, "protocol": "HTTP" }],
+    });
+    let class = json!({ "controllerName": "portcullis.dev/gateway-controller" });
+    let mut gateway = Gateway::new();
+    gateway.change([object("GatewayClass", "own", class), object("Gateway", "edge", edge)]);
+    gateway.change(service("web", &["192.0.2.1"]).into_iter().chain([ingress("b", "b.example", "web")]));
+    assert_eq!(gateway.change(set("a", "a.example")), "all");
+    assert_eq!(gateway.change(set("b", "b.example")), "b.example");
+    assert_eq!(gateway.change(set("b", "c.example")), "b.example c.example");
+    assert_eq!(gateway.change([secret("a", "other.example")]), "a.example");
+    assert_eq!(
+        gateway.change([Event::Delete(Kind::ListenerSet, ObjectName::new("default", "b"))]),
+        "c.example"
+    );
+    assert_eq!(gateway.change(set("any", "*.example")), "all");
+}
+
+#[test]
 fn the_admin_port_finds_what_a_partial_survey_has_missed() {
     let mut gateway = Gateway::new();
     gateway.change(service("web", &["192.0.2.1"]));
