@@ -58,7 +58,8 @@ fn clients_count_by_a_header_or_by_their_address() {
     }
     assert_eq!(statuses(&gateway, "c", [ann, ann, ben]), [200, 503, 200]);
 
-    assert_eq!([statuses(&gateway, "late", [ann]), statuses(&gateway, "window", [ann])], [[503], [200]]);
+    assert_eq!(statuses(&gateway, "late", [ann, ann]), [503, 503]);
+    assert_eq!(statuses(&gateway, "window", [ann]), [200]);
     assert!(gateway.admin("/api/v1/diagnostics").contains("global-rate-limit-window limits nothing"));
 
     let refusal = gateway.client().ask(format!("GET / HTTP/1.1\r\nHost: a.example\r\n{ann}\r\n"));

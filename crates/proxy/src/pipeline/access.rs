@@ -134,13 +134,13 @@ pub fn screen(
         Listing::Barred => return Err(Refusal::address_denied()),
         _ => has_login,
     };
+    closed::check_route(route)?;
     if policy.limits.is_some() {
         context.record.slot = match context.accel.as_mut().and_then(|it| it.take_admission(&route.ingress)) {
             Some(slot) => slot,
             None => limits::admit(request, matched, context)?,
         };
     }
-    closed::check_route(route)?;
     limits::check_body(request, policy, &mut context.record)?;
     Ok(authenticates)
 }
