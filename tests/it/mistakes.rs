@@ -253,6 +253,9 @@ fn restrictions_that_only_a_canary_has() {
             ("'5'", "'5', portcullis.dev/denylist-source-range: 10.0.0.0/8", message),
             ("'5'", "'5', portcullis.dev/auth-type: basic, portcullis.dev/auth-secret: users", message),
             ("'5'", "'5', portcullis.dev/auth-url: 'http://localhost:4180/'", message),
+            ("'5'", "'5', portcullis.dev/auth-tls-secret: default/clients", message),
+            ("'5'", "'5', portcullis.dev/limit-rps: '10'", message),
+            ("'5'", "'5', portcullis.dev/limit-connections: '10'", message),
             ("'5'", "'5', portcullis.dev/fixed-response-status: '503'", message),
         ],
     );

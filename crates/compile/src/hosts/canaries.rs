@@ -65,6 +65,7 @@ impl<'a> Hosts<'a> {
 /// Reports an access rule or a response that only the canary has.
 fn unprotected(canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
     let (own, of_main) = (&canary.effects, &main.effects);
+    let verifies_clients = |set: &RouteSet| set.host_effects.client_certificates.secret.is_some();
     let rules = [
         ("jwt-*", own.token.is_some() && of_main.token.is_none()),
         ("oidc-*", own.oidc.is_some() && of_main.oidc.is_none()),
@@ -73,6 +74,8 @@ fn unprotected(canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
         ("auth-*", own.login.is_some() && of_main.login.is_none()),
         ("*-source-range", own.sources.allowed.is_some() && of_main.sources.allowed.is_none()),
         ("*-source-range", own.sources.denied.is_some() && of_main.sources.denied.is_none()),
+        ("auth-tls-*", verifies_clients(canary) && !verifies_clients(main)),
+        ("*limit-*", own.limits.is_some() && of_main.limits.is_none()),
         ("fixed-response-*", own.response.is_some() && of_main.response.is_none()),
     ];
     let (family, _) = rules.into_iter().find(|(_, is_lost)| *is_lost)?;
