@@ -21,7 +21,7 @@ pub(super) const ROWS: [ServiceAnnotation; 2] = [
     },
     ServiceAnnotation {
         name: "slow-start",
-        doc: "Seconds in which an endpoint that is added to the Service [reaches its full share](backends.md#slow-start) of the requests.",
+        doc: "Seconds in which an endpoint that is new or has recovered [reaches its full share](backends.md#slow-start) of the requests.",
         expects: "a whole number of seconds, at least 1",
         default: "new endpoints get their full share immediately",
         example: "60",
