@@ -21,7 +21,8 @@ from harness.targets.portcullis import Portcullis
 
 CHANGES_PER_SECOND = 20
 RESCAN_SECONDS = 30
-WEBSOCKETS = 8000
+# Each takes two files, and the gateway refuses work before it runs out of them (docs/limits.md).
+WEBSOCKETS = min(8000, system.OPEN_FILES // 4)
 UNKNOWN_ANNOTATION = {"nginx.ingress.kubernetes.io/unknown": "true"}
 
 
