@@ -62,7 +62,7 @@ impl<'a> Hosts<'a> {
     }
 }
 
-/// Reports an access rule or a response that only the canary has.
+/// Reports an access rule, a limit or a response that only the canary has.
 fn unprotected(canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
     let (own, of_main) = (&canary.effects, &main.effects);
     let verifies_clients = |set: &RouteSet| set.host_effects.client_certificates.secret.is_some();
