@@ -122,12 +122,7 @@ impl Control {
             let before = std::mem::replace(&mut self.compiled, next);
             self.issuers.follow(&before, &self.compiled, &self.store, &changes);
             self.admin.inventory.update(&self.store, &changes, &self.compiled.report);
-            self.admin.affected.add(Affected::by(
-                &self.store,
-                &changes,
-                &before.snapshot,
-                &self.compiled.snapshot,
-            ));
+            self.admin.affected.add(Affected::by(&self.store, &changes, &before.snapshot, &self.compiled));
             let hosts = std::mem::take(&mut self.compiled.recertified);
             self.update_successor_state(&changes, &hosts, &before.snapshot.settings);
             let snapshot = &mut self.compiled.snapshot;

@@ -59,6 +59,7 @@ use portcullis_certs::map::Certificate;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::gateways::SiteKey;
 use portcullis_snapshot::limit_server::ConfiguredServer;
 use portcullis_snapshot::reserved_fields::ReservedFields;
 use portcullis_store::objects::{Kind, ObjectName};
@@ -93,6 +94,8 @@ pub struct Compiled {
     pub recertified: Vec<HostPattern>,
     /// Hosts for which the last compile may have changed the listeners and routes that request a certificate.
     pub hosts_of_listeners: Arc<[HostPattern]>,
+    /// The hostnames whose listener the last compile may have added, replaced or removed.
+    pub replaced_listeners: Arc<[(SiteKey, HostPattern)]>,
     /// Changes to the set of certificates that need OCSP staples.
     pub staple_demand: Demand,
     /// Changes to the set of certificates that are checked for revocation.
@@ -147,6 +150,7 @@ impl Compiled {
             report: Report::default(),
             recertified: Vec::new(),
             hosts_of_listeners: Arc::default(),
+            replaced_listeners: Arc::default(),
             staple_demand: Demand::default(),
             revocation_demand: Demand::default(),
             ticket_keys: None,
@@ -215,6 +219,7 @@ pub fn compile(
     let mut next = previous.clone();
     next.snapshot.revision += 1;
     next.hosts_of_listeners = Arc::default();
+    next.replaced_listeners = Arc::default();
     next.set_settings(settings);
 
     for name in &scope.ingresses {

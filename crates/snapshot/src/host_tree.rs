@@ -1,7 +1,6 @@
 //! Map from host patterns to values, as the Gateway API defines them: a wildcard covers any number of labels.
 
 use std::iter::successors;
-use std::sync::Arc;
 
 use portcullis_base::names::{HostName, HostPattern, parent_of};
 use portcullis_base::shared_map::SharedMap;
@@ -48,27 +47,13 @@ impl<T: Clone> Names<T> {
         }
     }
 
-    fn entries(&self) -> impl Iterator<Item = (&HostName, &T)> {
+    fn values(&self) -> impl Iterator<Item = &T> {
         let (only, map) = match self {
-            Self::Few(only) => (only.as_ref().map(|(name, value)| (name, value)), None),
-            Self::Many(map) => (None, Some(map.iter())),
+            Self::Few(only) => (only.as_ref().map(|(_, value)| value), None),
+            Self::Many(map) => (None, Some(map.values())),
         };
         only.into_iter().chain(map.into_iter().flatten())
     }
-
-    fn values(&self) -> impl Iterator<Item = &T> {
-        self.entries().map(|(_, value)| value)
-    }
-}
-
-impl<T> Names<Arc<T>> {
-    fn not_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a HostName, &'a Arc<T>)> {
-        self.entries().filter(|(name, value)| !is_same(value, other.get(name.as_str())))
-    }
-}
-
-fn is_same<T>(value: &Arc<T>, other: Option<&Arc<T>>) -> bool {
-    other.is_some_and(|other| Arc::ptr_eq(value, other))
 }
 
 impl<T> Default for HostTree<T> {
@@ -117,21 +102,6 @@ impl<T: Clone> HostTree<T> {
 
     pub fn is_empty(&self) -> bool {
         self.values().next().is_none()
-    }
-}
-
-impl<T> HostTree<Arc<T>> {
-    /// The entries that `other` does not share, the widest first.
-    pub fn not_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (HostPattern, &'a Arc<T>)> {
-        let any = self.any.iter().filter(|value| !is_same(value, other.any.as_ref()));
-        let wildcards = self.wildcard.not_in(&other.wildcard);
-        any.map(|value| (HostPattern::Any, value))
-            .chain(wildcards.map(|(name, value)| (HostPattern::Wildcard(name.clone()), value)))
-            .chain(
-                self.exact
-                    .not_in(&other.exact)
-                    .map(|(name, value)| (HostPattern::Exact(name.clone()), value)),
-            )
     }
 }
 

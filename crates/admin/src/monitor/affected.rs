@@ -2,12 +2,14 @@
 //! or request to the admin port, which check all hosts.
 
 use std::collections::BTreeSet;
+use std::iter::once;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
+use portcullis_compile::Compiled;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::gateways::Site;
+use portcullis_snapshot::gateways::Listener;
 use portcullis_store::{Changes, Store};
 
 /// With more, checking all hosts is simpler and costs little more.
@@ -26,8 +28,9 @@ impl Default for Affected {
 }
 
 impl Affected {
-    /// `after` was compiled from `before` and `changes`.
-    pub fn by(store: &Store, changes: &Changes, before: &Snapshot, after: &Snapshot) -> Self {
+    /// `compiled` is the result of `before` and `changes`.
+    pub fn by(store: &Store, changes: &Changes, before: &Snapshot, compiled: &Compiled) -> Self {
+        let after = &compiled.snapshot;
         let is_replaced = |key: &&ClusterKey| {
             [false, true].map(|by_service| key.reached(by_service)).iter().any(|key| {
                 before.clusters.get(key).map(Arc::as_ptr) != after.clusters.get(key).map(Arc::as_ptr)
@@ -51,9 +54,10 @@ impl Affected {
         let of_clusters = sets.flat_map(|set| &set.hosts).map(|rules| &rules.host);
         let mut affected = Self::default();
         affected.extend(changes.hosts.iter().chain(&changes.certificates).chain(of_clusters).cloned());
-        let sites = before.gateways.0.values().zip(after.gateways.0.values());
-        for (before, after) in sites.filter(|(before, after)| !Arc::ptr_eq(before, after)) {
-            affected.extend(hosts_of_listeners(before, after).chain(hosts_of_listeners(after, before)));
+        for (site, hostname) in &*compiled.replaced_listeners {
+            let versions = [before, after].map(|it| it.gateways.site(*site)?.listeners.get(hostname));
+            let routed = versions.into_iter().flatten().flat_map(|listener| hosts_of(listener));
+            affected.extend(once(hostname).chain(routed).cloned());
         }
         affected
     }
@@ -85,11 +89,7 @@ impl Affected {
     }
 }
 
-/// The hostnames of the listeners that `other` does not share, and the hosts of their routes.
-fn hosts_of_listeners<'a>(site: &'a Site, other: &'a Site) -> impl Iterator<Item = HostPattern> + 'a {
-    site.listeners.not_in(&other.listeners).flat_map(|(hostname, listener)| {
-        let relayed = listener.backends.values().map(|backend| &backend.route.host);
-        let routed = listener.hosts.values().map(|host| &host.pattern).chain(relayed);
-        [hostname].into_iter().chain(routed.cloned())
-    })
+fn hosts_of(listener: &Listener) -> impl Iterator<Item = &HostPattern> {
+    let relayed = listener.backends.values().map(|backend| &backend.route.host);
+    listener.hosts.values().map(|host| &host.pattern).chain(relayed)
 }

@@ -41,7 +41,7 @@ impl Gateway {
         self.compiled = compile(&self.store, &changes, &before.snapshot.settings, &before, self.now);
         let Compiled { snapshot, report, .. } = &self.compiled;
         self.inventory.update(&self.store, &changes, report);
-        let affected = || Affected::by(&self.store, &changes, &before.snapshot, snapshot);
+        let affected = || Affected::by(&self.store, &changes, &before.snapshot, &self.compiled);
         let found =
             [(&self.partial, affected()), (&self.complete, Affected::All)].map(|(monitor, affected)| {
                 let (snapshot, diagnostics) = (Arc::new(snapshot.clone()), report.all().cloned().collect());

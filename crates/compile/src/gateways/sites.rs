@@ -1,5 +1,6 @@
 //! Replaces the listeners of changed Gateways and ListenerSets in the snapshot.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
@@ -52,6 +53,12 @@ impl Compiled {
             self.add_solver(store, SiteKey::Http, &host);
             self.add_solver(store, SiteKey::Https, &host);
         }
+        let solving = self.gateways.with_solvers.iter().filter_map(|key| after.get(key));
+        let replaced = listeners(before, dirty)
+            .chain(listeners(&after, dirty))
+            .chain(solving.flat_map(|parent| &parent.listeners))
+            .flat_map(|listener| listener.sites.iter().map(|site| (*site, listener.spec.host.clone())));
+        self.replaced_listeners = BTreeSet::from_iter(replaced).into_iter().collect();
     }
 
     fn remove_listener(&mut self, listener: &CheckedListener) {
