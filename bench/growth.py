@@ -8,6 +8,7 @@ import resource
 import sys
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from itertools import count
 
 import report
@@ -17,7 +18,7 @@ from harness.measure import Trial, micros_per_operation
 from harness.server import Server
 from harness.system import BenchError
 from harness.target import Site
-from harness.targets.portcullis import Portcullis
+from harness.targets.portcullis import Portcullis, PortcullisGateway
 
 CHANGES_PER_SECOND = 20
 RESCAN_SECONDS = 30
@@ -35,7 +36,9 @@ class Growth:
         yield "Start, s", self.server.start_seconds
         self.settle()
         yield "Memory, MiB", self.server.memory_kib() / 1024
-        yield "Idle, ms/s", self.cpu_millis(lambda: time.sleep(RESCAN_SECONDS)) / RESCAN_SECONDS
+        # Of the periodic checks of a large folder, only the first of each round lists it.
+        yield "Idle, first 30 s, ms/s", self.idle()
+        yield "next 30 s, ms/s", self.idle()
         yield "HTTP/1.1 request, µs", micros_per_operation(self.trial.run(Load("http1")))
         yield "Handshake, µs", micros_per_operation(self.trial.run(Load("handshake", hosts=self.target.site.hosts)))
         yield "Changing a setting, ms", self.per_change(self.change_setting)
@@ -47,6 +50,18 @@ class Growth:
         for certificate in self.target.certificates:
             self.target.write_ingress(certificate.host, "/", UNKNOWN_ANNOTATION)
         yield "with a warning for each host, ms", self.per_change(self.change_ingress)
+
+    def gateway_api_rows(self) -> Iterator[tuple[str, float]]:
+        yield "Start, s", self.server.start_seconds
+        self.settle()
+        yield "Memory, MiB", self.server.memory_kib() / 1024
+        yield "Adding a host, ms", self.per_change(self.add_host)
+        answer = self.server.probe("added0.test")
+        if not answer or answer[0] != 200:
+            self.trial.failures["an added host is not served"] += 1
+
+    def idle(self) -> float:
+        return self.cpu_millis(lambda: time.sleep(RESCAN_SECONDS)) / RESCAN_SECONDS
 
     def cpu_millis(self, action: Callable[[], None]) -> float:
         before = self.server.cpu_seconds()
@@ -69,6 +84,11 @@ class Growth:
         self.settle()
         return self.cpu_millis(repeat) / changes
 
+    def add_host(self, serial: int) -> None:
+        certificate = replace(self.target.certificates[0], host=f"added{serial}.test")
+        self.target.write_secret(certificate)
+        self.target.write_ingress(certificate.host, "/")
+
     def change_ingress(self, serial: int) -> None:
         """Also removes its warning. The first host is left to the load."""
         host = self.target.certificates[1 + serial % (self.target.site.hosts - 1)].host
@@ -89,11 +109,19 @@ class Growth:
         self.target.write("manifests/other.json", json.dumps(manifest))
 
 
-def measure(hosts: int, seconds: float, backend: Backend) -> dict[str, float]:
-    target = Portcullis("portcullis", Site(hosts), 1, backend.ports["http"], system.SCRATCH / "run" / "growth")
+Rows = Callable[[Growth], Iterator[tuple[str, float]]]
+APIS: dict[str, tuple[type[Portcullis], Rows]] = {
+    "ingress": (Portcullis, Growth.rows),
+    "gateway": (PortcullisGateway, Growth.gateway_api_rows),
+}
+
+
+def measure(api: str, hosts: int, seconds: float, backend: Backend) -> dict[str, float]:
+    kind, rows = APIS[api]
+    target = kind("portcullis", Site(hosts), 1, backend.ports["http"], system.SCRATCH / "run" / "growth")
     with Server(target) as server:
         trial, values = Trial(server, backend, seconds), {}
-        for row, value in Growth(target, trial).rows():
+        for row, value in rows(Growth(target, trial)):
             print(time.strftime("%X"), hosts, row, report.number(value), file=sys.stderr)
             values[row] = value
     if trial.failures:
@@ -105,13 +133,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("hosts", type=int, nargs="*", default=[100, 10_000, 100_000], help="numbers of hosts")
     parser.add_argument("--seconds", type=float, default=5, help="length of a window")
+    parser.add_argument("--api", choices=APIS, default="ingress", help="the objects that define a host")
     options = parser.parse_args()
     if min(options.hosts) < 2 or options.seconds < 1:
         parser.error("at least 2 hosts and 1 second are required")
     resource.setrlimit(resource.RLIMIT_NOFILE, (system.OPEN_FILES, system.OPEN_FILES))
     os.sched_setaffinity(0, system.CORES[1:] or system.CORES)
     with Backend() as backend:
-        columns = [measure(hosts, options.seconds, backend) for hosts in options.hosts]
+        columns = [measure(options.api, hosts, options.seconds, backend) for hosts in options.hosts]
     print("| Hosts |", *(f"{hosts:,} |" for hosts in options.hosts))
     print("| --- |" + " --: |" * len(columns))
     for row in columns[0]:

@@ -93,3 +93,45 @@ spec:
         paths: [{{path: {path}, pathType: Prefix, backend: {{service: {{name: backend, port: {{number: 80}}}}}}}}]
 """
         self.write(f"manifests/{host}.ingress.yaml", manifest)
+
+
+class PortcullisGateway(Portcullis):
+    """With a ListenerSet and an HTTPRoute in place of each Ingress."""
+
+    def write_service(self) -> None:
+        super().write_service()
+        manifest = """
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: portcullis}
+spec: {controllerName: portcullis.dev/gateway-controller}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: edge, namespace: bench}
+spec:
+  gatewayClassName: portcullis
+  listeners: [{name: http, protocol: HTTP, port: 80}]
+  allowedListeners: {namespaces: {from: Same}}
+"""
+        self.write("manifests/gateway.yaml", manifest)
+
+    def write_ingress(self, host: str, path: str, annotations: dict[str, str] | None = None) -> None:
+        metadata = json.dumps({"name": host, "namespace": "bench", "annotations": annotations or {}})
+        manifest = f"""
+apiVersion: gateway.networking.k8s.io/v1
+kind: ListenerSet
+metadata: {metadata}
+spec:
+  parentRef: {{name: edge}}
+  listeners: [{{name: https, protocol: HTTPS, port: 443, hostname: {host}, tls: {{certificateRefs: [{{name: {host}}}]}}}}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {metadata}
+spec:
+  parentRefs: [{{kind: ListenerSet, name: {host}}}]
+  hostnames: [{host}]
+  rules: [{{matches: [{{path: {{value: {path}}}}}], backendRefs: [{{name: backend, port: 80}}]}}]
+"""
+        self.write(f"manifests/{host}.route.yaml", manifest)
