@@ -17,6 +17,8 @@ from .target import Target
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname = False
 TLS.verify_mode = ssl.CERT_NONE
+# As the load generator. With a curve that OpenSSL computes slowly, the probe would measure itself.
+TLS.set_ecdh_curve("X25519")
 
 
 class Server:
