@@ -285,13 +285,15 @@ impl Tree {
         self.units.contains_key(place) && !self.schedule.is_invalid(place) && !self.schedule.is_missing(place)
     }
 
-    /// Handles the deletion or renaming of `path`.
+    /// Handles the deletion or renaming of `path`. It can be a folder nevertheless: if two change places, this is the
+    /// last event for one of them.
     pub fn remove(&mut self, path: &Path, now: Instant) {
         let matters = Unit::of(path).is_some()
             || is_volume(path)
             || self.folders.contains(path)
             || self.folders.has_problem(path)
-            || self.roots.over(path).next().is_some();
+            || self.roots.over(path).next().is_some()
+            || path.is_dir();
         if matters { self.touch(path, now) } else { self.schedule.write_finished(path) }
     }
 

@@ -18,7 +18,7 @@ use super::unit::Unit;
 pub enum Touch {
     /// The file is complete: renamed, closed or removed.
     Done,
-    /// The path no longer exists.
+    /// The path was removed or renamed.
     Gone,
     /// The file is open for writing.
     Writing,

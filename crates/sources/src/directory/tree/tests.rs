@@ -31,6 +31,26 @@ fn a_deletion_in_a_replaced_folder_is_detected() {
 }
 
 #[test]
+fn folders_that_change_places_keep_their_objects() {
+    for (arrived, left) in [("sub", "other"), ("other", "sub")] {
+        let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+        let (mut tree, at) = (tree(folder.path()), |path: &str| folder.path().join(path));
+        fs::create_dir(at("other")).unwrap();
+        fs::write(at("other/b.yaml"), "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b}\n").unwrap();
+        tree.touch(&at("other"), now);
+        assert_eq!(tree.take_batch().unwrap().events.len(), 1);
+        for (from, to) in [("sub", ".away"), ("other", "sub"), (".away", "other")] {
+            fs::rename(at(from), at(to)).unwrap();
+        }
+        tree.touch(&at(arrived), now);
+        tree.remove(&at(left), now);
+        tree.tick(now + Duration::from_secs(1));
+        let events = tree.take_batch().unwrap().events;
+        assert!(events.is_empty(), "{events:?}");
+    }
+}
+
+#[test]
 fn files_of_a_restored_folder_stay() {
     let folder = tempfile::tempdir().unwrap();
     let mut tree = tree(folder.path());
