@@ -279,6 +279,19 @@ impl Gateway {
         [rustix::process::Pid::from_child(&self.process), generation_of(&self.process)]
     }
 
+    /// The generation finds all that `action` sends at once.
+    pub fn frozen(&self, action: impl FnOnce()) {
+        use rustix::process::{Signal, kill_process};
+        let [_, generation] = self.processes();
+        kill_process(generation, Signal::STOP).unwrap();
+        eventually("the stop", || {
+            let mut threads = fs::read_dir(format!("/proc/{generation}/task")).unwrap().flatten();
+            threads.all(|it| fs::read_to_string(it.path().join("stat")).is_ok_and(|it| it.contains(") T ")))
+        });
+        action();
+        kill_process(generation, Signal::CONT).unwrap();
+    }
+
     /// Memory of the generation in KiB.
     pub fn resident(&self) -> u64 {
         own_memory(generation_of(&self.process))

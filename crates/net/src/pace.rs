@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{spawn_local, yield_now};
 
 /// Between two polls of the sockets. Fewer would cost more system calls.
-const STEPS: usize = 8;
+const STEPS: usize = 4;
 
 /// One for each worker.
 pub struct Pace {
@@ -47,7 +47,8 @@ impl Pace {
         }
     }
 
-    async fn take_turn(&self) {
+    /// For a single step, which must follow at once.
+    pub async fn take_turn(&self) {
         // The semaphore is never closed.
         let Ok(turn) = self.turns.acquire().await else { return };
         turn.forget();

@@ -4,6 +4,7 @@
 //! One task receives for an [`QuicEndpoint`] and passes each datagram to the state of its connection. The task that owns
 //! the [`QuicConnection`] sends. Streams may be used by other tasks of the thread.
 
+mod attempt;
 mod bundling;
 mod connection;
 mod endpoint;
@@ -16,7 +17,8 @@ pub mod steering;
 mod stream;
 mod window;
 
+pub use attempt::Attempt;
 pub use connection::QuicConnection;
-pub use endpoint::{Attempt, EndpointSocket, GroupSecret, QuicEndpoint};
+pub use endpoint::{EndpointSocket, GroupSecret, QuicEndpoint};
 pub use limits::TransportLimits;
 pub use stream::{Aborted, RecvStream, SendStream};

@@ -10,7 +10,7 @@ use portcullis::testing::eventually_async;
 use quinn::TransportConfig;
 
 use super::client::*;
-use super::packets::Packets;
+use super::packets::{INITIAL, ONE_RTT, Packets};
 use super::{HOST, connect, start};
 
 fn endless() -> Backend {
@@ -204,6 +204,28 @@ async fn many_handshakes_or_the_setting_cause_retries() {
         assert_eq!(clients.iter().filter(|client| !client.gets_retry()).count(), accepted);
         assert_eq!(connect(&gateway).await.get(HOST, "/").await.status, 200);
     }
+}
+
+#[test]
+fn an_open_connection_does_not_wait_for_a_wave_of_handshakes() {
+    let gateway = start(&Backend::echo(), &[]);
+    let mut open = Packets::ready_for(gateway.https, ONE_RTT);
+    let wave: Vec<_> = (0..48).map(|_| open.sibling()).collect();
+    gateway.frozen(|| {
+        wave.into_iter().for_each(|client| _ = client.with_message_sent(INITIAL));
+        // An unknown frame, whose answer is easy to find.
+        open.send(ONE_RTT, 0, &[0x3f]);
+    });
+    assert!(open.closed().is_some());
+    assert!(open.server_ids.len() < 24, "{} handshakes came first", open.server_ids.len());
+}
+
+#[tokio::test]
+async fn a_wave_of_clients_is_served() {
+    let backend = Backend::echo();
+    let gateway = start(&backend, &[]);
+    let statuses = join_all((0..150).map(|_| async { connect(&gateway).await.get(HOST, "/").await.status }));
+    assert_eq!(statuses.await, [200; 150]);
 }
 
 #[tokio::test]

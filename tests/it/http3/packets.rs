@@ -1,5 +1,6 @@
 //! QUIC client that writes its own packets, so that they can be invalid. It neither acknowledges nor retransmits.
 
+use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 
@@ -27,6 +28,8 @@ pub struct Packets {
     /// The next TLS message to send.
     pub message: Vec<u8>,
     server_id: Vec<u8>,
+    /// Of all connections whose packets were read from the socket.
+    pub server_ids: BTreeSet<Vec<u8>>,
     number: u32,
     /// Bytes.
     pub sent: usize,
@@ -56,13 +59,31 @@ impl Packets {
         let server_id = fastrand::u64(..).to_be_bytes().to_vec();
         let suite = TLS13_AES_128_GCM_SHA256.tls13().unwrap().quic_suite().unwrap();
         let keys = vec![suite.keys(&server_id, Side::Client, Version::V1)];
-        let (received, number, sent, is_confirmed, close_code) = Default::default();
-        Self { socket, tls, keys, received, message, server_id, number, sent, is_confirmed, close_code }
+        let (received, server_ids, number, sent, is_confirmed, close_code) = Default::default();
+        Self {
+            socket,
+            tls,
+            keys,
+            received,
+            message,
+            server_id,
+            server_ids,
+            number,
+            sent,
+            is_confirmed,
+            close_code,
+        }
     }
 
     /// Sends a valid ClientHello.
     pub fn hello(address: SocketAddr) -> Self {
         Self::new(address, "h3", parameters()).with_message_sent(INITIAL)
+    }
+
+    /// Another client on the same socket, which shows the order of the server's packets.
+    pub fn sibling(&self) -> Self {
+        let socket = self.socket.try_clone().unwrap();
+        Self { socket, ..Self::new(self.socket.peer_addr().unwrap(), "h3", parameters()) }
     }
 
     /// Continues the handshake until the server reads packets of `space`.
@@ -141,6 +162,7 @@ impl Packets {
             // The version and the empty destination ID.
             rest.split_off(..5)?;
             self.server_id = take_counted(rest)?.to_vec();
+            self.server_ids.insert(self.server_id.clone());
             // The empty token.
             rest.split_off(..usize::from(space == INITIAL))?;
             length = take_integer(rest)? as usize;

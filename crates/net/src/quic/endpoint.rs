@@ -1,7 +1,7 @@
 //! Receives the datagrams of one socket, and passes them to their connections.
 
 use std::cell::RefCell;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,13 +11,12 @@ use std::{fmt, io};
 use aws_lc_rs::{hkdf, hmac};
 use quinn_proto::{
     ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, EndpointConfig,
-    Incoming, ServerConfig, TransportConfig, crypto,
+    ServerConfig, crypto,
 };
 use quinn_udp::RecvMeta;
 use serde::{Deserialize, Serialize};
 
-use super::connection::QuicConnection;
-use super::limits::TransportLimits;
+use super::attempt::Attempt;
 use super::router::Router;
 use super::socket::{DatagramBatch, Socket};
 use super::steering::Ids;
@@ -25,6 +24,9 @@ use super::steering::Ids;
 const VERSION_1: u32 = 1;
 /// After a crash, each client needs a stateless reset. A reset is shorter than the packet that causes it.
 const RESET_INTERVAL: Duration = Duration::from_micros(100);
+/// For the datagrams that follow the first one while an [`Attempt`] waits: for one, and for all of an endpoint. Clients
+/// repeat those that are dropped.
+const EARLY_BYTES: (u64, u64) = (16 << 10, 2 << 20);
 
 /// A socket of a group (see [`steering`](super::steering)).
 pub struct EndpointSocket {
@@ -59,7 +61,6 @@ impl fmt::Debug for GroupSecret {
 
 pub struct QuicEndpoint {
     router: Rc<Router>,
-    config: ServerConfig,
     ids: Ids,
     batch: DatagramBatch,
 }
@@ -84,17 +85,19 @@ impl QuicEndpoint {
             .cid_generator(move || Box::new(ids))
             .supported_versions(vec![VERSION_1])
             .min_reset_interval(RESET_INTERVAL);
-        let config = ServerConfig::new(tls, Arc::new(token_key));
+        let mut config = ServerConfig::new(tls, Arc::new(token_key));
+        config.incoming_buffer_size(EARLY_BYTES.0).incoming_buffer_size_total(EARLY_BYTES.1);
         let discovers_mtu = !socket.may_fragment();
         let quic =
             quinn_proto::Endpoint::new(endpoint.into(), Some(config.clone().into()), discovers_mtu, None);
         let (connections, buffer, window_growth) = Default::default();
-        let router = Rc::new(Router { socket, quic: RefCell::new(quic), connections, buffer, window_growth });
-        Ok(Self { router, config, ids, batch: DatagramBatch::new() })
+        let router =
+            Rc::new(Router { socket, quic: RefCell::new(quic), config, connections, buffer, window_growth });
+        Ok(Self { router, ids, batch: DatagramBatch::new() })
     }
 
     /// Handles the next batch of datagrams. `admit` decides on each new connection.
-    pub async fn receive(&mut self, admit: impl Fn(Attempt<'_>)) -> io::Result<Losses> {
+    pub async fn receive(&mut self, admit: impl Fn(Attempt)) -> io::Result<Losses> {
         self.router.socket.receive(&mut self.batch).await?;
         let (now, mut losses) = (Instant::now(), Losses::default());
         for (metadata, datagram) in self.batch.datagrams() {
@@ -112,7 +115,7 @@ impl QuicEndpoint {
         Ok(losses)
     }
 
-    fn handle(&self, now: Instant, metadata: &RecvMeta, datagram: &[u8], admit: impl Fn(Attempt<'_>)) {
+    fn handle(&self, now: Instant, metadata: &RecvMeta, datagram: &[u8], admit: impl Fn(Attempt)) {
         let ecn = metadata.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
         let event = self.router.with_buffer(|quic, buffer| {
             quic.handle(now, metadata.addr, metadata.dst_ip, ecn, datagram.into(), buffer)
@@ -121,7 +124,9 @@ impl QuicEndpoint {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 self.deliver(handle, event, datagram.len())
             }
-            Some(DatagramEvent::NewConnection(incoming)) => admit(Attempt { endpoint: self, incoming }),
+            Some(DatagramEvent::NewConnection(incoming)) => {
+                admit(Attempt::new(self.router.clone(), incoming))
+            }
             Some(DatagramEvent::Response(transmit)) => self.router.reply(&transmit),
             None => {}
         }
@@ -136,66 +141,6 @@ impl QuicEndpoint {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| state.quic.handle_event(event))) {
             state.set_closed(ConnectionError::LocallyClosed);
             resume_unwind(panic);
-        }
-    }
-}
-
-/// The first packet of a connection. It must be accepted, retried, refused or ignored.
-pub struct Attempt<'a> {
-    endpoint: &'a QuicEndpoint,
-    incoming: Incoming,
-}
-
-impl Attempt<'_> {
-    /// May be forged. The handshake only completes from this address, and thereby validates it.
-    pub fn peer(&self) -> SocketAddr {
-        self.incoming.remote_address()
-    }
-
-    /// Whether the client has answered a Retry.
-    pub fn is_validated(&self) -> bool {
-        self.incoming.remote_address_validated()
-    }
-
-    /// Requires the client to prove its address first. Keeps no state.
-    pub fn retry(self) {
-        let router = &self.endpoint.router;
-        match router.with_buffer(|quic, buffer| quic.retry(self.incoming, buffer)) {
-            Ok(transmit) => router.reply(&transmit),
-            Err(repeated) => router.quic.borrow_mut().ignore(repeated.into_incoming()),
-        }
-    }
-
-    pub fn refuse(self) {
-        let router = &self.endpoint.router;
-        router.reply(&router.with_buffer(|quic, buffer| quic.refuse(self.incoming, buffer)));
-    }
-
-    /// The client will repeat the packet.
-    pub fn ignore(self) {
-        self.endpoint.router.quic.borrow_mut().ignore(self.incoming);
-    }
-
-    pub fn accept(self, limits: &TransportLimits) -> Result<QuicConnection, ConnectionError> {
-        let mut transport = TransportConfig::default();
-        transport
-            .max_concurrent_bidi_streams(limits.bidirectional_streams.into())
-            .max_concurrent_uni_streams(limits.unidirectional_streams.into())
-            .stream_receive_window(limits.stream_window.into())
-            .receive_window(limits.connection_window.into())
-            .max_idle_timeout(limits.idle_timeout.try_into().ok())
-            .datagram_receive_buffer_size(None);
-        let (router, mut config) = (&self.endpoint.router, self.endpoint.config.clone());
-        config.transport_config(transport.into());
-        let accepted = router.with_buffer(|quic, buffer| {
-            quic.accept(self.incoming, Instant::now(), buffer, Some(config.into())).map_err(Box::new)
-        });
-        match accepted {
-            Ok((handle, quic)) => Ok(QuicConnection::new(router, handle, quic, limits)),
-            Err(error) => {
-                error.response.iter().for_each(|transmit| router.reply(transmit));
-                Err(error.cause)
-            }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use ahash::AHashMap;
-use quinn_proto::{ConnectionHandle, EndpointEvent, Transmit};
+use quinn_proto::{ConnectionHandle, EndpointEvent, ServerConfig, Transmit};
 
 use super::socket::Socket;
 use super::state::QuicState;
@@ -13,6 +13,7 @@ use super::window::TotalGrowth;
 pub struct Router {
     pub socket: Socket,
     pub quic: RefCell<quinn_proto::Endpoint>,
+    pub config: ServerConfig,
     pub connections: RefCell<AHashMap<ConnectionHandle, Rc<RefCell<QuicState>>>>,
     /// For outgoing datagrams, so that connections need no buffer of their own.
     pub buffer: RefCell<Vec<u8>>,

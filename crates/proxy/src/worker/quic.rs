@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::io;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use std::time::Duration;
 use portcullis_base::clock;
 use portcullis_net::deadlines::TICK;
 use portcullis_net::drain::Closing;
-use portcullis_net::quic::{Attempt, EndpointSocket, QuicConnection, QuicEndpoint};
+use portcullis_net::quic::{Attempt, EndpointSocket, QuicEndpoint};
 use portcullis_net::subscriber::network_of;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
@@ -88,7 +87,7 @@ async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_acceptin
     }
 }
 
-fn admit(worker: &Rc<Worker>, attempt: Attempt<'_>, started: &Cell<u64>) {
+fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) {
     let (stats, settings) = (worker.stats(), worker.state.settings());
     // Packets with forged addresses must not evict the handshakes or connections of others.
     let threshold = RETRY_THRESHOLD.min(settings.max_handshakes / 2) as u64;
@@ -98,32 +97,29 @@ fn admit(worker: &Rc<Worker>, attempt: Attempt<'_>, started: &Cell<u64>) {
         return attempt.retry();
     }
     if worker.is_full() && !worker.make_room() {
-        return attempt.ignore();
+        return;
     }
     stats.accepted.add_one();
     worker.state.deadlines.wake();
-    let peer = attempt.peer();
-    match attempt.accept(&http3::transport_limits(&settings)).map_err(HandshakeError::from) {
-        Ok(connection) => {
-            started.set(started.get() + 1);
-            let open = CountedConnection::enter(worker, network_of(peer.ip()), None);
-            open.connection().set_server(connection.buffers());
-            open.spawn(|open| serve(worker.clone(), connection, peer, open));
-        }
-        Err(error) => {
-            tracing::debug!(%error, "handshake failed");
-            stats.handshakes_failed.count(error.reason());
-        }
-    }
+    started.set(started.get() + 1);
+    let open = CountedConnection::enter(worker, network_of(attempt.peer().ip()), None);
+    open.spawn(|open| serve(worker.clone(), attempt, open));
 }
 
-/// `peer` stays the client address if the client migrates, because a new address is in use before it is validated.
-async fn serve(worker: Rc<Worker>, mut quic: QuicConnection, peer: SocketAddr, open: CountedConnection) {
-    let counted = open.connection();
+async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
+    // It stays the client address if the client migrates, because a new address is in use before it is validated.
+    let (peer, counted) = (attempt.peer(), open.connection());
     counted.set_task().await;
-    let handshake = worker.limit_handshake(pin!(accept(&mut quic)), &worker.state.settings(), counted).await;
+    let handshake = async {
+        worker.pace.take_turn().await;
+        let mut quic = attempt.accept(&http3::transport_limits(&worker.state.settings()))?;
+        counted.set_server(quic.buffers());
+        let tls = accept(&mut quic).await?;
+        Ok((quic, tls))
+    };
+    let handshake = worker.limit_handshake(pin!(handshake), &worker.state.settings(), counted).await;
     let mut server = match handshake {
-        Ok(tls) => {
+        Ok((quic, tls)) => {
             worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
             worker.stats().quic.established.add_one();
             let client =

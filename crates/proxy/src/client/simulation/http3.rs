@@ -48,7 +48,7 @@ fn listen(world: &World, socket: UdpSocket) {
     spawn_local(async move {
         loop {
             let received = endpoint.receive(|attempt| {
-                let Some((worker, backend, drain)) = parts.take() else { return attempt.ignore() };
+                let Some((worker, backend, drain)) = parts.take() else { return };
                 let mut quic = attempt.accept(&transport_limits(&Settings::default())).unwrap();
                 spawn_local(async move {
                     quic.handshake().await.unwrap();

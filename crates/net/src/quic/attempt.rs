@@ -1,0 +1,82 @@
+//! The first packet of a connection, and the possible answers.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Instant;
+
+use quinn_proto::{ConnectionError, Incoming, TransportConfig};
+
+use super::connection::QuicConnection;
+use super::limits::TransportLimits;
+use super::router::Router;
+
+/// Without an answer, the client repeats its packet.
+pub struct Attempt {
+    router: Rc<Router>,
+    /// Until it is answered. Boxed, because it waits in the future of a connection.
+    incoming: Option<Box<Incoming>>,
+    peer: SocketAddr,
+}
+
+impl Attempt {
+    pub(super) fn new(router: Rc<Router>, incoming: Incoming) -> Self {
+        Self { router, peer: incoming.remote_address(), incoming: Some(incoming.into()) }
+    }
+
+    /// May be forged. The handshake only completes from this address, and thereby validates it.
+    pub fn peer(&self) -> SocketAddr {
+        self.peer
+    }
+
+    /// Whether the client has answered a Retry.
+    pub fn is_validated(&self) -> bool {
+        self.incoming.as_ref().is_some_and(|incoming| incoming.remote_address_validated())
+    }
+
+    /// Requires the client to prove its address first. Keeps no state.
+    pub fn retry(mut self) {
+        let Some(incoming) = self.incoming.take() else { return };
+        match self.router.with_buffer(|quic, buffer| quic.retry(*incoming, buffer)) {
+            Ok(transmit) => self.router.reply(&transmit),
+            Err(repeated) => self.router.quic.borrow_mut().ignore(repeated.into_incoming()),
+        }
+    }
+
+    pub fn refuse(mut self) {
+        let Some(incoming) = self.incoming.take() else { return };
+        self.router.reply(&self.router.with_buffer(|quic, buffer| quic.refuse(*incoming, buffer)));
+    }
+
+    /// Answers the ClientHello, which is the expensive step of a handshake.
+    pub fn accept(mut self, limits: &TransportLimits) -> Result<QuicConnection, ConnectionError> {
+        let incoming = self.incoming.take().ok_or(ConnectionError::LocallyClosed)?;
+        let mut transport = TransportConfig::default();
+        transport
+            .max_concurrent_bidi_streams(limits.bidirectional_streams.into())
+            .max_concurrent_uni_streams(limits.unidirectional_streams.into())
+            .stream_receive_window(limits.stream_window.into())
+            .receive_window(limits.connection_window.into())
+            .max_idle_timeout(limits.idle_timeout.try_into().ok())
+            .datagram_receive_buffer_size(None);
+        let (router, mut config) = (&self.router, self.router.config.clone());
+        config.transport_config(transport.into());
+        let accepted = router.with_buffer(|quic, buffer| {
+            quic.accept(*incoming, Instant::now(), buffer, Some(config.into())).map_err(Box::new)
+        });
+        match accepted {
+            Ok((handle, quic)) => Ok(QuicConnection::new(router, handle, quic, limits)),
+            Err(error) => {
+                error.response.iter().for_each(|transmit| router.reply(transmit));
+                Err(error.cause)
+            }
+        }
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if let Some(incoming) = self.incoming.take() {
+            self.router.quic.borrow_mut().ignore(*incoming);
+        }
+    }
+}
