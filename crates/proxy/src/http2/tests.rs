@@ -147,7 +147,7 @@ fn received(body: &mut RequestStream) -> Vec<u8> {
 #[test]
 fn serves_a_request() {
     let mut server = Server::new(&[]);
-    let fields = [&get("a.example", "/a?b=\"c\"#d")[..], &[("accept", "*/*"), ("te", "trailers")]].concat();
+    let fields = [&get("a.example", "/a?b=\"c\"#d")[..], &[("accept", "*/*"), ("te", "Trailers")]].concat();
     let mut request = server.request(1, &fields, END_STREAM);
     assert!(request.body.is_none());
     let head = request.head.unwrap();
@@ -202,6 +202,7 @@ fn reports_malformed_and_large_heads() {
         ("x", " a", HeadFault::Malformed),
         ("x", "a\n", HeadFault::Malformed),
         ("X", "a", HeadFault::Malformed),
+        ("x\"", "a", HeadFault::Malformed),
         ("te", "gzip", HeadFault::Malformed),
         (":path", "/b", HeadFault::Malformed),
         (":protocol", "websocket", HeadFault::Malformed),

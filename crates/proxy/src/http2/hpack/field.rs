@@ -43,6 +43,8 @@ impl Name {
             b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => {
                 Self::Malformed(name.len())
             }
+            // The only other character than those of a token that `from_lowercase` accepts.
+            _ if name.contains(&b'"') => Self::Malformed(name.len()),
             _ => HeaderName::from_lowercase(name).map_or(Self::Malformed(name.len()), Self::Header),
         }
     }
@@ -67,7 +69,7 @@ impl Name {
             Self::Authority => text(value).map(Field::Authority),
             Self::Path => (!value.is_empty()).then(|| Field::Path(Bytes::copy_from_slice(value))),
             Self::Protocol => text(value).filter(|value| !value.is_empty()).map(Field::Protocol),
-            Self::Header(name) if *name == TE && value != b"trailers" => None,
+            Self::Header(name) if *name == TE && !value.eq_ignore_ascii_case(b"trailers") => None,
             Self::Header(name) => text(value).map(|value| Field::Header(name.clone(), value)),
             Self::Malformed(_) => None,
         };

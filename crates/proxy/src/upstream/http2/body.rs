@@ -9,6 +9,7 @@ use http::header::CONTENT_LENGTH;
 use http_body::{Frame, SizeHint};
 
 use super::exchange::{Http2Exchange, explain};
+use super::received;
 use crate::upstream::error::{Retry, UpstreamError};
 use crate::upstream::pieces::Pieces;
 use crate::upstream::trailers::strip_trailers;
@@ -84,6 +85,7 @@ impl<B: UploadBody> Http2ResponseBody<B> {
         let trailers = ready!(self.receive.poll_trailers(cx)).transpose();
         Poll::Ready(trailers.map(|trailers| {
             trailers.map(|mut trailers| {
+                received::correct(&mut trailers);
                 strip_trailers(&mut trailers);
                 Frame::trailers(trailers)
             })

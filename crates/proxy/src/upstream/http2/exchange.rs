@@ -9,6 +9,7 @@ use h2::client::ResponseFuture;
 use http::{Response, StatusCode};
 use portcullis_net::deadlines::Deadline;
 
+use super::received;
 use super::upload::Http2Upload;
 use crate::exchange::interim::Interim;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
@@ -51,17 +52,19 @@ impl<B: UploadBody> Http2Exchange<B> {
             }
             pending.has_started = true;
             if let Some(sink) = pending.sink {
-                let (parts, ()) = interim.into_parts();
+                let (mut parts, ()) = interim.into_parts();
+                received::correct(&mut parts.headers);
                 sink.add(parts.status, (&parts.headers).into());
             }
         }
         // Before the upload, which could read too much of the body to send a refused request again.
         if let Poll::Ready(head) = Pin::new(&mut *pending.response).poll(cx) {
             self.progress();
-            let head = head.map_err(|error| match explain(error) {
+            let mut head = head.map_err(|error| match explain(error) {
                 error if pending.has_started => error.retry(Retry::Never),
                 error => error,
             })?;
+            received::correct(head.headers_mut());
             if pending.expectation.is_some() {
                 self.end_expectation(&head, cx)?;
             }

@@ -115,6 +115,27 @@ async fn shares_connections_and_forwards_trailers() {
 }
 
 #[tokio::test(flavor = "local")]
+async fn corrects_fields_that_clients_must_not_get() {
+    let fields = || {
+        let quoted = header::HeaderName::from_lowercase(b"x\"").unwrap();
+        HeaderMap::from_iter([(quoted, value("1")), (name("x"), value(" a b\t")), (name("x"), value("c"))])
+    };
+    let (address, _) = serving(move |_| async move {
+        let mut response = Response::new(Full::from("body").with_trailers(async move { Some(Ok(fields())) }));
+        *response.headers_mut() = fields();
+        response
+    })
+    .await;
+    let (upstream, cluster, policy) = (upstream(), cluster(&[address]), policy(BackendProtocol::H2c));
+    let answer = upstream.forward_plainly(&cluster, &policy, post("hello")).await.unwrap();
+    let head: HeaderMap = answer.headers().owned().map(|(name, value)| (name.clone(), value)).collect();
+    for fields in [head, collect(answer).await.unwrap().1.unwrap()] {
+        let own = fields.iter().filter(|(name, _)| name.as_str().starts_with('x'));
+        assert_eq!(own.map(|(_, value)| value).collect::<Vec<_>>(), ["a b", "c"]);
+    }
+}
+
+#[tokio::test(flavor = "local")]
 async fn opens_another_connection_if_one_is_full() {
     let all_here = Rc::new(Barrier::new(MAX_STREAMS + 1));
     let (address, connections) = serving(move |_| {
