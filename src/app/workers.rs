@@ -180,7 +180,9 @@ impl Workers {
         for _ in 0..self.threads.len() {
             self.ended.recv().await;
         }
-        self.access_logs.finish();
+        let logs = self.access_logs.clone();
+        // Fails only if the runtime is shutting down.
+        let _ = tokio::task::spawn_blocking(move || logs.finish()).await;
     }
 }
 

@@ -3,13 +3,15 @@
 mod fields;
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, pipe};
+use std::io::{BufRead, BufReader, PipeWriter, Read, pipe};
+use std::ops::Range;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use std::time::Duration;
 
-use portcullis::testing::backend::Backend;
+use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
 use serde_json::json;
 
@@ -59,6 +61,81 @@ fn a_slow_reader_gets_each_line_that_is_not_counted() {
         lines.filter(|line| line.ends_with(&end)).for_each(|_| _ = whole.fetch_add(1, Ordering::Relaxed));
     });
     eventually("all lines", || read.load(Ordering::Relaxed) + gateway.metric(DROPPED) as usize == sent);
+}
+
+/// Their lines take several times the capacity of a pipe.
+fn send_numbered(gateway: &Gateway, numbers: Range<usize>) {
+    let padding = "a".repeat(700);
+    for number in numbers {
+        assert_eq!(gateway.client().get("a.example", &format!("/{padding}/{number}")).status, 404);
+    }
+}
+
+fn numbers_in(log: &str) -> Vec<usize> {
+    let number = |line: &str| {
+        let line: serde_json::Value = serde_json::from_str(line).expect("a whole line");
+        line["path"].as_str().unwrap().rsplit('/').next().unwrap().parse().unwrap()
+    };
+    let mut numbers: Vec<_> = log.lines().map(number).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+fn writing_json_to(out: PipeWriter) -> Gateway {
+    Setup::new()
+        .setting("skip-access-log-urls: /")
+        .setting("log-format: json")
+        .standard_output(out.into())
+        .start()
+}
+
+#[test]
+fn generations_that_share_a_slow_pipe_write_whole_lines() {
+    let (mut reader, writer) = pipe().unwrap();
+    let mut gateway = writing_json_to(writer);
+    let slow = thread::spawn(move || {
+        let mut log = Vec::new();
+        while (&mut reader).take(3000).read_to_end(&mut log).unwrap() > 0 {
+            thread::sleep(Duration::from_millis(10));
+        }
+        String::from_utf8(log).unwrap()
+    });
+    send_numbered(&gateway, 0..600);
+    gateway.hand_over();
+    send_numbered(&gateway, 600..900);
+    gateway.terminate();
+    assert!(gateway.wait().success());
+    let (numbers, warnings) = (numbers_in(&slow.join().unwrap()), gateway.log());
+    assert!(numbers.into_iter().eq(0..900) || warnings.contains("are dropped"), "{warnings}");
+}
+
+#[test]
+fn lines_that_remain_at_the_exit_are_dropped_whole_and_reported() {
+    let (mut reader, writer) = pipe().unwrap();
+    let mut gateway = writing_json_to(writer);
+    send_numbered(&gateway, 0..300);
+    gateway.terminate();
+    assert!(gateway.wait().success());
+    let mut log = String::new();
+    reader.read_to_string(&mut log).unwrap();
+    assert!((1..300).contains(&numbers_in(&log).len()));
+    eventually("the warning", || gateway.log().contains("the last lines of the access log are dropped"));
+}
+
+#[test]
+fn variables_have_the_normalized_path_and_the_length_before_compression() {
+    let backend = Backend::on_request(|_, wire| {
+        let head = "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 5000";
+        let _ = wire.send(format!("{head}\r\n\r\n{}", "a".repeat(5000)));
+        After::Close
+    });
+    let format = "log-format-upstream: '<$uri $request_uri $upstream_response_length $body_bytes_sent>'";
+    let gateway = Gateway::with(&backend, &[format, "use-gzip: true"]);
+    let request = "GET /x/..//%61dmin?a HTTP/1.1\r\nHost: a.example\r\nAccept-Encoding: gzip\r\n\r\n";
+    let sent = gateway.client().ask(request).body.len();
+    assert!(sent < 1000);
+    let line = format!("</admin /x/..//%61dmin?a 5000 {sent}>");
+    eventually(&line, || gateway.log().contains(&line));
 }
 
 #[test]

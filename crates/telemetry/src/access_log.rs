@@ -16,8 +16,8 @@ use std::fmt::Display;
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode, Version};
@@ -30,7 +30,7 @@ use portcullis_settings::log_line::LogLineFormat;
 use self::custom::Details;
 pub use self::escape::Escape;
 use self::times::Time;
-use self::writer::Message;
+use self::writer::{Buffer, Counts};
 
 /// Buffer size at which a worker passes its lines to the writer. It also does so at each tick.
 const BUFFER: usize = 32 * 1024;
@@ -146,14 +146,14 @@ impl Lines {
     }
 }
 
-/// How long a stopping process waits for the writer.
-const LAST_LINES: Duration = Duration::from_secs(1);
+/// How long a stopping process waits for the writer to finish a buffer, and all of them.
+const LAST_LINES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 
 /// Log of one worker. Passes its remaining lines to the writer when dropped.
 pub struct AccessLog {
-    sender: SyncSender<Message>,
+    sender: SyncSender<Buffer>,
     pending: RefCell<Pending>,
-    dropped: Arc<AtomicU64>,
+    counts: Arc<Counts>,
 }
 
 #[derive(Default)]
@@ -165,8 +165,8 @@ struct Pending {
 
 /// The writer thread. Creates the log of each worker.
 pub struct AccessLogs {
-    sender: SyncSender<Message>,
-    dropped: Arc<AtomicU64>,
+    sender: SyncSender<Buffer>,
+    counts: Arc<Counts>,
 }
 
 impl AccessLogs {
@@ -177,37 +177,40 @@ impl AccessLogs {
     /// The thread could not be started.
     pub fn start(out: impl Write + Send + 'static) -> std::io::Result<Self> {
         let (sender, receiver) = sync_channel(WAITING);
-        let dropped = Arc::<AtomicU64>::default();
-        let counter = dropped.clone();
+        let counts = Arc::<Counts>::default();
+        let of_writer = counts.clone();
         std::thread::Builder::new()
             .name("access-log".into())
-            .spawn(move || writer::run(&receiver, out, &counter))?;
-        Ok(Self { sender, dropped })
+            .spawn(move || writer::run(&receiver, out, &of_writer))?;
+        Ok(Self { sender, counts })
     }
 
     pub fn for_worker(&self) -> AccessLog {
-        AccessLog { sender: self.sender.clone(), pending: RefCell::default(), dropped: self.dropped.clone() }
+        AccessLog { sender: self.sender.clone(), pending: RefCell::default(), counts: self.counts.clone() }
     }
 
-    /// Waits until all buffered lines are written, because the writer thread ends with the process.
+    /// Waits for the buffered lines, because the writer thread ends with the process. Warns if some remain.
     pub fn finish(&self) {
-        let (written, done) = sync_channel(1);
-        let end = Instant::now() + LAST_LINES;
-        let mut order = Message::Flush(written);
-        while let Err(TrySendError::Full(back)) = self.sender.try_send(order) {
-            if Instant::now() >= end {
-                return;
+        let waiting = || self.counts.waiting.load(Ordering::Relaxed);
+        let (started, mut lines) = (Instant::now(), waiting());
+        let mut advanced = started;
+        while lines > 0 {
+            if advanced.elapsed() >= LAST_LINES.0 || started.elapsed() >= LAST_LINES.1 {
+                return tracing::warn!(
+                    lines,
+                    "standard output is too slow, so the last lines of the access log are dropped: check what receives it"
+                );
             }
-            order = back;
-            std::thread::sleep(LAST_LINES / 100);
+            std::thread::sleep(Duration::from_millis(1));
+            if waiting() < lines {
+                (lines, advanced) = (waiting(), Instant::now());
+            }
         }
-        // An error means that the writer has ended or is stuck: there is nothing more to wait for.
-        let _ = done.recv_timeout(LAST_LINES);
     }
 
     /// Lines dropped because the writer could not keep up, or failed.
     pub fn dropped(&self) -> u64 {
-        self.dropped.load(Ordering::Relaxed)
+        self.counts.dropped.load(Ordering::Relaxed)
     }
 }
 
@@ -235,8 +238,13 @@ impl AccessLog {
     pub fn flush(&self) {
         let Pending { buffer, lines, .. } = &mut *self.pending.borrow_mut();
         let lines = std::mem::take(lines);
-        if lines > 0 && self.sender.try_send(Message::Write(std::mem::take(buffer))).is_err() {
-            self.dropped.fetch_add(lines, Ordering::Relaxed);
+        if lines == 0 {
+            return;
+        }
+        self.counts.waiting.fetch_add(lines, Ordering::Relaxed);
+        if self.sender.try_send(Buffer { text: std::mem::take(buffer), lines }).is_err() {
+            self.counts.waiting.fetch_sub(lines, Ordering::Relaxed);
+            self.counts.dropped.fetch_add(lines, Ordering::Relaxed);
         }
     }
 }
@@ -320,19 +328,16 @@ mod tests {
         drop(log);
         logs.finish();
         assert!(sink.0.lock().unwrap().ends_with(b"\"\n"));
-        // A writer that does not read is not waited for.
-        let (sender, _stuck) = sync_channel(0);
-        AccessLogs { sender, dropped: Arc::default() }.finish();
     }
 
     #[test]
     fn dropped_lines_are_counted() {
         let (sender, _stuck) = sync_channel(0);
-        let logs = AccessLogs { sender, dropped: Arc::default() };
+        let logs = AccessLogs { sender, counts: Arc::default() };
         let log = logs.for_worker();
         log.write(&entry(), &Lines::Json);
         log.write(&entry(), &Lines::Json);
         log.flush();
-        assert_eq!(logs.dropped(), 2);
+        assert_eq!((logs.dropped(), logs.counts.waiting.load(Ordering::Relaxed)), (2, 0));
     }
 }

@@ -128,6 +128,8 @@ impl Journal {
             named: Some(log),
             user: &custom.user,
             received: request.counted.as_ref().map_or(request.received, |counted| counted.get()),
+            path: custom.path.as_ref().map(|text| texts.get(text)),
+            uncompressed: custom.uncompressed,
             earlier_upstreams: &custom.upstreams.earlier,
             upstream: custom.upstreams.page.or_else(|| {
                 let is_failed_tunnel = request.method == Method::CONNECT && !reason.is_empty();

@@ -10,8 +10,9 @@ use portcullis_base::message::Request;
 use portcullis_base::names::HostName;
 use portcullis_settings::log_line::{LogLineFormat, Variable};
 use portcullis_settings::snippets::facts::Upstream;
-use portcullis_settings::snippets::variables::user;
+use portcullis_settings::snippets::variables::{decoded_path, user};
 use portcullis_snapshot::oidc::CALLBACK_PATH;
+use portcullis_snapshot::paths::canonical_path;
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::access_log::custom::NamedValues;
 
@@ -83,6 +84,10 @@ pub(super) struct CustomFields {
     pub variables: Vec<(Box<str>, Vec<u8>)>,
     pub upstreams: LoggedUpstreams,
     pub user: Vec<u8>,
+    /// As `$uri`.
+    pub path: Option<Text>,
+    /// Size of the response body before compression.
+    pub uncompressed: Option<u64>,
     pub forwarded_for: Option<Text>,
     pub tls_version: &'static str,
     /// Server name that the client requested.
@@ -110,6 +115,7 @@ pub struct LoggedUpstreams {
 pub(super) struct NamedFields {
     names: Vec<HeaderName>,
     has_user: bool,
+    has_path: bool,
     has_forwarded_for: bool,
 }
 
@@ -121,6 +127,7 @@ impl NamedFields {
             // Credentials on every route, whether the gateway verifies them or the backend does.
             names: names.filter(|name| name != AUTHORIZATION && name != PROXY_AUTHORIZATION).collect(),
             has_user: form.has(Variable::User),
+            has_path: form.has(Variable::Path),
             has_forwarded_for: form.has(Variable::ForwardedFor),
         }
     }
@@ -159,11 +166,11 @@ impl LogFields {
             self.withhold_query();
         }
         if let Some(named) = named {
-            self.start_custom(named, request.headers());
+            self.start_custom(named, request.uri().path(), request.headers());
         }
     }
 
-    fn start_custom(&mut self, named: &NamedFields, headers: &Fields) {
+    fn start_custom(&mut self, named: &NamedFields, path: &str, headers: &Fields) {
         let Self { texts, custom, .. } = self;
         custom.fields.extend(named.names.iter().map(|name| {
             let value = texts.add_lines(headers, name).map_or(LoggedValue::Absent, LoggedValue::Present);
@@ -171,6 +178,9 @@ impl LogFields {
         }));
         if named.has_user {
             custom.user = user(headers).unwrap_or_default();
+        }
+        if named.has_path && path.starts_with('/') {
+            custom.path = canonical_path(path).ok().map(|path| texts.add(decoded_path(&path).as_bytes()));
         }
         if named.has_forwarded_for {
             custom.forwarded_for = texts.add_lines(headers, &X_FORWARDED_FOR);

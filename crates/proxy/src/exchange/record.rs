@@ -122,6 +122,13 @@ impl Record {
         }
     }
 
+    /// Records how many bytes of the response body were compressed.
+    pub fn set_uncompressed(&mut self, bytes: u64) {
+        if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_mut()) {
+            fields.uncompressed = Some(bytes);
+        }
+    }
+
     /// Whether the log line has the value of such a request field.
     pub fn logs_field(&self, is_meant: impl Fn(&HeaderName) -> bool) -> bool {
         self.log.as_ref().is_some_and(|log| log.has_field(is_meant))

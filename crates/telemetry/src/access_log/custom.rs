@@ -21,7 +21,11 @@ pub trait NamedValues {
 pub struct Details<'a> {
     pub named: Option<&'a dyn NamedValues>,
     pub user: &'a [u8],
+    /// Normalized and decoded. `None` if the target has no valid path.
+    pub path: Option<&'a [u8]>,
     pub received: u64,
+    /// Size of the response body before the gateway compressed it.
+    pub uncompressed: Option<u64>,
     /// The backends that failed or redirected, or whose response was replaced.
     pub earlier_upstreams: &'a [Upstream],
     /// The backend whose response the client got.
@@ -88,7 +92,7 @@ impl Line<'_> {
             }
             Variable::Method => self.literal(entry.method.as_str()),
             Variable::Target => self.text(entry.path),
-            Variable::Path => self.text(target(0)),
+            Variable::Path => self.text(details.path.unwrap_or_else(|| target(0))),
             Variable::Query => self.text(target(1)),
             Variable::Protocol => self.literal(entry.protocol.name()),
             Variable::Scheme => self.literal(if entry.tls { "https" } else { "http" }),
@@ -120,7 +124,8 @@ impl Line<'_> {
             }
             Variable::EndpointSent => {
                 let earlier = details.earlier_upstreams.iter().map(|_| 0);
-                self.list(earlier.chain(details.upstream.map(|_| entry.bytes)), digits::number);
+                let last = details.upstream.map(|_| details.uncompressed.unwrap_or(entry.bytes));
+                self.list(earlier.chain(last), digits::number);
             }
             Variable::EndpointDuration => {
                 self.list(upstreams().filter_map(|it| it.duration), digits::seconds)

@@ -2,42 +2,55 @@
 
 use std::io::{self, ErrorKind, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender};
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
+
+use memchr::{memchr, memchr_iter, memrchr};
 
 /// The wait for the reader of a full pipe that another process has made non-blocking.
 const PAUSE: Duration = Duration::from_millis(10);
+/// A pipe takes a write of up to this size as a whole, without bytes of other processes in between.
+const PIPE_BUF: usize = 4096;
 
-pub enum Message {
-    /// Whole lines.
-    Write(Vec<u8>),
-    /// Answered once all earlier buffers are written.
-    Flush(SyncSender<()>),
+/// Whole lines.
+pub struct Buffer {
+    pub text: Vec<u8>,
+    pub lines: u64,
+}
+
+/// Numbers of lines.
+#[derive(Default)]
+pub struct Counts {
+    /// In the queue, or in the buffer that is being written.
+    pub waiting: AtomicU64,
+    pub dropped: AtomicU64,
 }
 
 /// After an error, serving continues, and each further buffer is tried.
-pub fn run(receiver: &Receiver<Message>, out: impl Write, dropped: &AtomicU64) {
+pub fn run(receiver: &Receiver<Buffer>, out: impl Write, counts: &Counts) {
     let (mut output, mut is_failing) = (Output { out, is_within_line: false }, false);
-    for message in receiver {
-        match message {
-            Message::Write(buffer) => {
-                let mut rest = &buffer[..];
-                let outcome = output.write_lines(&mut rest);
-                match (&outcome, is_failing) {
-                    (Err(error), false) => tracing::warn!(
-                        %error,
-                        "cannot write the access log, so its lines are dropped: check what receives standard output"
-                    ),
-                    (Ok(()), true) => tracing::info!("the access log is written again"),
-                    _ => {}
-                }
-                is_failing = outcome.is_err();
-                let lost = rest.iter().filter(|byte| **byte == b'\n').count();
-                dropped.fetch_add(lost as u64, Ordering::Relaxed);
-            }
-            Message::Flush(written) => _ = written.send(()),
+    for Buffer { text, lines } in receiver {
+        let mut rest = &text[..];
+        let outcome = output.write_lines(&mut rest);
+        match (&outcome, is_failing) {
+            (Err(error), false) => tracing::warn!(
+                %error,
+                "cannot write the access log, so its lines are dropped: check what receives standard output"
+            ),
+            (Ok(()), true) => tracing::info!("the access log is written again"),
+            _ => {}
         }
+        is_failing = outcome.is_err();
+        counts.dropped.fetch_add(memchr_iter(b'\n', rest).count() as u64, Ordering::Relaxed);
+        counts.waiting.fetch_sub(lines, Ordering::Relaxed);
     }
+}
+
+/// The lines for one write. During a restart, two generations share the output.
+fn first_lines(text: &[u8]) -> &[u8] {
+    let Some(start) = text.get(..PIPE_BUF) else { return text };
+    let end = memrchr(b'\n', start).or_else(|| memchr(b'\n', text));
+    end.and_then(|end| text.get(..=end)).unwrap_or(text)
 }
 
 struct Output<W> {
@@ -57,7 +70,7 @@ impl<W: Write> Output<W> {
 
     fn write(&mut self, rest: &mut &[u8]) -> io::Result<()> {
         while !rest.is_empty() {
-            match self.out.write(rest) {
+            match self.out.write(first_lines(rest)) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(count) => {
                     self.is_within_line = rest.split_off(..count).is_some_and(|it| !it.ends_with(b"\n"))
@@ -102,18 +115,29 @@ mod tests {
             (vec![Ok(4), full], "a1\na\nb1\n", 1),
             (vec![Ok(4), full, full], "a1\na", 2),
         ] {
-            let ((sender, receiver), dropped) = (channel(), AtomicU64::new(0));
+            let ((sender, receiver), counts) = (channel(), Counts { waiting: 3.into(), ..Counts::default() });
             let mut out = Scripted(script.clone().into_iter(), Vec::new());
-            for lines in ["a1\na2\n", "b1\n"] {
-                sender.send(Message::Write(lines.into())).unwrap();
+            for (text, lines) in [("a1\na2\n", 2), ("b1\n", 1)] {
+                sender.send(Buffer { text: text.into(), lines }).unwrap();
             }
             drop(sender);
-            run(&receiver, &mut out, &dropped);
+            run(&receiver, &mut out, &counts);
+            assert_eq!(counts.waiting.into_inner(), 0);
             assert_eq!(
-                (str::from_utf8(&out.1).unwrap(), dropped.into_inner()),
+                (str::from_utf8(&out.1).unwrap(), counts.dropped.into_inner()),
                 (written, lost),
                 "{script:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_write_has_the_lines_that_a_pipe_takes_at_once() {
+        for (lengths, expected) in
+            [(&[10, 20][..], 30), (&[2048, 2048, 1], 4096), (&[2048, 2049], 2048), (&[5000, 1], 5000)]
+        {
+            let text: String = lengths.iter().map(|length| format!("{:>length$}", '\n')).collect();
+            assert_eq!(first_lines(text.as_bytes()).len(), expected, "{lengths:?}");
         }
     }
 }

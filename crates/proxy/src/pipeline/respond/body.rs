@@ -75,7 +75,11 @@ impl Recorded {
         }
         let frame = match &mut self.encoder {
             None => Pin::new(&mut self.body).poll_frame(cx),
-            Some(encoder) => encoder.poll_in_turns(cx, &mut self.body),
+            Some(encoder) => {
+                let frame = encoder.poll_in_turns(cx, &mut self.body);
+                self.record.set_uncompressed(encoder.consumed());
+                frame
+            }
         };
         match ready!(frame) {
             Some(Ok(frame)) => {

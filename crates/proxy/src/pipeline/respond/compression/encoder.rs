@@ -33,6 +33,7 @@ pub struct BodyEncoder {
     trailers: Option<HeaderMap>,
     /// Time of work in the current turn.
     busy: Duration,
+    consumed: u64,
 }
 
 enum Codec {
@@ -76,11 +77,17 @@ impl BodyEncoder {
             is_unflushed: false,
             trailers: None,
             busy: Duration::ZERO,
+            consumed: 0,
         })
     }
 
     pub fn coding(&self) -> Coding {
         self.coding
+    }
+
+    /// Bytes of the body that it has read.
+    pub fn consumed(&self) -> u64 {
+        self.consumed
     }
 
     pub fn is_end_stream(&self) -> bool {
@@ -118,6 +125,7 @@ impl BodyEncoder {
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
                     Ok(data) => {
                         let _ = codec.writer().write_all(&data);
+                        self.consumed += data.len() as u64;
                         self.is_unflushed = true;
                         if codec.output().len() >= PIECE {
                             return Poll::Ready(Some(Ok(Frame::data(codec.take_output()))));
