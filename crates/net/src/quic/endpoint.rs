@@ -1,6 +1,6 @@
 //! Receives the datagrams of one socket, and passes them to their connections.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::UdpSocket;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
@@ -27,6 +27,9 @@ const RESET_INTERVAL: Duration = Duration::from_micros(100);
 /// For the datagrams that follow the first one while an [`Attempt`] waits: for one, and for all of an endpoint. Clients
 /// repeat those that are dropped.
 const EARLY_BYTES: (u64, u64) = (16 << 10, 2 << 20);
+/// Read without a pause while they start handshakes, which would otherwise run before the packets of open connections
+/// are found.
+const BATCHES_IN_A_WAVE: usize = 8;
 
 /// A socket of a group (see [`steering`](super::steering)).
 pub struct EndpointSocket {
@@ -96,10 +99,29 @@ impl QuicEndpoint {
         Ok(Self { router, ids, batch: DatagramBatch::new() })
     }
 
-    /// Handles the next batch of datagrams. `admit` decides on each new connection.
-    pub async fn receive(&mut self, admit: impl Fn(Attempt)) -> io::Result<Losses> {
-        self.router.socket.receive(&mut self.batch).await?;
-        let (now, mut losses) = (Instant::now(), Losses::default());
+    /// Handles the next datagrams. `admit` decides on each new connection, and returns whether its handshake starts.
+    pub async fn receive(&mut self, admit: impl Fn(Attempt) -> bool) -> io::Result<Losses> {
+        let mut losses = Losses::default();
+        for _ in 0..BATCHES_IN_A_WAVE {
+            self.router.socket.receive(&mut self.batch).await?;
+            let has_handshakes = Cell::new(false);
+            self.handle_batch(&mut losses, |attempt| {
+                has_handshakes.set(admit(attempt) | has_handshakes.get())
+            });
+            if !self.batch.is_full() {
+                return Ok(losses);
+            }
+            if !has_handshakes.get() {
+                break;
+            }
+        }
+        losses.dropped = self.router.socket.take_dropped().into();
+        tokio::task::yield_now().await;
+        Ok(losses)
+    }
+
+    fn handle_batch(&self, losses: &mut Losses, admit: impl Fn(Attempt)) {
+        let now = Instant::now();
         for (metadata, datagram) in self.batch.datagrams() {
             if self.ids.is_misrouted(datagram) {
                 losses.misrouted += 1;
@@ -108,11 +130,6 @@ impl QuicEndpoint {
                 losses.panicked += 1;
             }
         }
-        if self.batch.is_full() {
-            losses.dropped = self.router.socket.take_dropped().into();
-            tokio::task::yield_now().await;
-        }
-        Ok(losses)
     }
 
     fn handle(&self, now: Instant, metadata: &RecvMeta, datagram: &[u8], admit: impl Fn(Attempt)) {

@@ -68,10 +68,16 @@ fn decide(snapshot: &Snapshot, hello: &Hello<'_>) -> Result<HandshakeParameters,
 async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_accepting: Rc<Cell<bool>>) {
     let stats = worker.stats();
     loop {
-        // The tasks of this batch have not counted their handshakes yet.
+        // The tasks of these datagrams have not counted their handshakes yet.
         let started = Cell::new(0);
         let receiving = endpoint.receive(|attempt| {
-            if is_accepting.get() { admit(&worker, attempt, &started) } else { attempt.refuse() }
+            let before = started.get();
+            if is_accepting.get() {
+                admit(&worker, attempt, &started)
+            } else {
+                attempt.refuse()
+            }
+            started.get() > before
         });
         match receiving.await {
             Ok(losses) => {

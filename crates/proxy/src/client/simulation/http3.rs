@@ -48,12 +48,13 @@ fn listen(world: &World, socket: UdpSocket) {
     spawn_local(async move {
         loop {
             let received = endpoint.receive(|attempt| {
-                let Some((worker, backend, drain)) = parts.take() else { return };
+                let Some((worker, backend, drain)) = parts.take() else { return false };
                 let mut quic = attempt.accept(&transport_limits(&Settings::default())).unwrap();
                 spawn_local(async move {
                     quic.handshake().await.unwrap();
                     Server::new(&worker, quic, backend, drain).serve().await;
                 });
+                true
             });
             received.await.unwrap();
         }
