@@ -119,13 +119,14 @@ impl Supervisor {
         if let Some(image) = self.next_image.take(number) {
             self.image = image;
         }
+        // The generation needs the status for its first request to the admin port.
+        self.status = Status::default();
+        self.send_status();
         if let Some(generation) = self.generations.get(&number) {
             generation.send_with(&ToGeneration::Serve, self.last_good.traffic_state.as_ref());
         }
         self.retry = RestartRetry::default();
         self.remember_state(number);
-        // Makes `send_status` send the status to this generation as well.
-        self.status = Status::default();
     }
 
     /// Records the state of this generation for the next one.

@@ -261,6 +261,7 @@ impl Gateway {
         client.send("GET /api/v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n");
         let status: Value = serde_json::from_slice(&client.next_response()?.body).ok()?;
         let all = status["generations"].as_array()?;
+        assert!(!all.is_empty() || status["ready"] != true, "{status}");
         let serving = all.iter().rfind(|generation| generation["state"] == "serving")?;
         Some((serving["generation"].as_u64()?, all.len()))
     }
