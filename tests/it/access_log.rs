@@ -3,7 +3,8 @@
 mod fields;
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, PipeWriter, Read, pipe};
+use std::io::{BufRead, BufReader, PipeWriter, Read, Write, pipe};
+use std::net::TcpStream;
 use std::ops::Range;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use std::thread;
 use std::time::Duration;
 
 use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
+use portcullis::testing::tcp::TcpBackend;
+use portcullis::testing::{eventually, ports};
 use serde_json::json;
 
 use crate::gateway::{Gateway, Setup};
@@ -118,24 +120,49 @@ fn lines_that_remain_at_the_exit_are_dropped_whole_and_reported() {
     assert!(gateway.wait().success());
     let mut log = String::new();
     reader.read_to_string(&mut log).unwrap();
-    assert!((1..300).contains(&numbers_in(&log).len()));
-    eventually("the warning", || gateway.log().contains("the last lines of the access log are dropped"));
+    let lost = 300 - numbers_in(&log).len();
+    let warning = format!("the access log are dropped: check what receives it\",\"lines\":{lost}}}");
+    eventually(&warning, || gateway.log().contains(&warning));
 }
 
 #[test]
-fn variables_have_the_normalized_path_and_the_length_before_compression() {
+fn variables_have_the_normalized_path_and_the_length_that_the_backend_sent() {
     let backend = Backend::on_request(|_, wire| {
         let head = "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 5000";
         let _ = wire.send(format!("{head}\r\n\r\n{}", "a".repeat(5000)));
         After::Close
     });
     let format = "log-format-upstream: '<$uri $request_uri $upstream_response_length $body_bytes_sent>'";
-    let gateway = Gateway::with(&backend, &[format, "use-gzip: true"]);
-    let request = "GET /x/..//%61dmin?a HTTP/1.1\r\nHost: a.example\r\nAccept-Encoding: gzip\r\n\r\n";
-    let sent = gateway.client().ask(request).body.len();
-    assert!(sent < 1000);
-    let line = format!("</admin /x/..//%61dmin?a 5000 {sent}>");
-    eventually(&line, || gateway.log().contains(&line));
+    for (snippet, coding) in [("", "gzip"), ("sub_filter a bb;", "identity"), ("sub_filter a bb;", "gzip")] {
+        let settings = [format, "use-gzip: true", "allow-snippet-annotations: true"];
+        let gateway =
+            Gateway::in_front_of(backend.address(), &[("configuration-snippet", snippet)], &settings);
+        let request =
+            format!("GET /x/..//%61dmin?a HTTP/1.1\r\nHost: a.example\r\nAccept-Encoding: {coding}\r\n\r\n");
+        let sent = gateway.client().ask(request).body.len();
+        assert_ne!(sent, 5000);
+        let line = format!("</admin /x/..//%61dmin?a 5000 {sent}>");
+        eventually(&line, || gateway.log().contains(&line));
+    }
+}
+
+#[test]
+fn a_relayed_connection_that_is_reset_has_its_backend() {
+    let (backend, [port]) = (TcpBackend::echo(), ports::free_addresses());
+    let services = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "tcp"},
+        "data": {port.port().to_string(): "default/tcp:80"}});
+    let gateway = Setup::new()
+        .setting("log-format-upstream: '<$upstream_status $upstream_response_length>'")
+        .setting("tcp-services-configmap: default/tcp")
+        .manifest(services.to_string())
+        .service("tcp", &[backend.address])
+        .start();
+    let mut stream = TcpStream::connect(port).unwrap();
+    stream.write_all(b"hello").unwrap();
+    // Closing with unread data resets the connection.
+    stream.read_exact(&mut [0]).unwrap();
+    drop(stream);
+    eventually("the line", || gateway.log().contains("<200 5>"));
 }
 
 #[test]

@@ -30,7 +30,7 @@ use portcullis_settings::log_line::LogLineFormat;
 use self::custom::Details;
 pub use self::escape::Escape;
 use self::times::Time;
-use self::writer::{Buffer, Counts};
+use self::writer::Counts;
 
 /// Buffer size at which a worker passes its lines to the writer. It also does so at each tick.
 const BUFFER: usize = 32 * 1024;
@@ -146,12 +146,12 @@ impl Lines {
     }
 }
 
-/// How long a stopping process waits for the writer to finish a buffer, and all of them.
-const LAST_LINES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
+/// How long a stopping process waits for the writer.
+const LAST_LINES: Duration = Duration::from_secs(5);
 
 /// Log of one worker. Passes its remaining lines to the writer when dropped.
 pub struct AccessLog {
-    sender: SyncSender<Buffer>,
+    sender: SyncSender<Vec<u8>>,
     pending: RefCell<Pending>,
     counts: Arc<Counts>,
 }
@@ -165,7 +165,7 @@ struct Pending {
 
 /// The writer thread. Creates the log of each worker.
 pub struct AccessLogs {
-    sender: SyncSender<Buffer>,
+    sender: SyncSender<Vec<u8>>,
     counts: Arc<Counts>,
 }
 
@@ -191,20 +191,15 @@ impl AccessLogs {
 
     /// Waits for the buffered lines, because the writer thread ends with the process. Warns if some remain.
     pub fn finish(&self) {
-        let waiting = || self.counts.waiting.load(Ordering::Relaxed);
-        let (started, mut lines) = (Instant::now(), waiting());
-        let mut advanced = started;
-        while lines > 0 {
-            if advanced.elapsed() >= LAST_LINES.0 || started.elapsed() >= LAST_LINES.1 {
+        let started = Instant::now();
+        while let lines @ 1.. = self.counts.waiting.load(Ordering::Relaxed) {
+            if started.elapsed() >= LAST_LINES {
                 return tracing::warn!(
                     lines,
                     "standard output is too slow, so the last lines of the access log are dropped: check what receives it"
                 );
             }
             std::thread::sleep(Duration::from_millis(1));
-            if waiting() < lines {
-                (lines, advanced) = (waiting(), Instant::now());
-            }
         }
     }
 
@@ -242,7 +237,7 @@ impl AccessLog {
             return;
         }
         self.counts.waiting.fetch_add(lines, Ordering::Relaxed);
-        if self.sender.try_send(Buffer { text: std::mem::take(buffer), lines }).is_err() {
+        if self.sender.try_send(std::mem::take(buffer)).is_err() {
             self.counts.waiting.fetch_sub(lines, Ordering::Relaxed);
             self.counts.dropped.fetch_add(lines, Ordering::Relaxed);
         }

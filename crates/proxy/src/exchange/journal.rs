@@ -129,10 +129,11 @@ impl Journal {
             user: &custom.user,
             received: request.counted.as_ref().map_or(request.received, |counted| counted.get()),
             path: custom.path.as_ref().map(|text| texts.get(text)),
-            uncompressed: custom.uncompressed,
+            original_length: custom.original_length,
             earlier_upstreams: &custom.upstreams.earlier,
             upstream: custom.upstreams.page.or_else(|| {
-                let is_failed_tunnel = request.method == Method::CONNECT && !reason.is_empty();
+                let is_failed_tunnel =
+                    request.method == Method::CONNECT && !reason.is_empty() && !request.status.is_success();
                 let has_responded =
                     request.upstream.is_some() && !custom.upstreams.is_discarded && !is_failed_tunnel;
                 let (status, address) = (request.status, authorization.endpoint);

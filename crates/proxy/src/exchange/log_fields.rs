@@ -86,8 +86,8 @@ pub(super) struct CustomFields {
     pub user: Vec<u8>,
     /// As `$uri`.
     pub path: Option<Text>,
-    /// Size of the response body before compression.
-    pub uncompressed: Option<u64>,
+    /// Of the response body, if it was compressed or changed.
+    pub original_length: Option<u64>,
     pub forwarded_for: Option<Text>,
     pub tls_version: &'static str,
     /// Server name that the client requested.

@@ -122,10 +122,10 @@ impl Record {
         }
     }
 
-    /// Records how many bytes of the response body were compressed.
-    pub fn set_uncompressed(&mut self, bytes: u64) {
+    /// Records how many bytes were read of a response body that is compressed or changed.
+    pub fn set_original_length(&mut self, bytes: u64) {
         if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_mut()) {
-            fields.uncompressed = Some(bytes);
+            fields.original_length = Some(bytes);
         }
     }
 

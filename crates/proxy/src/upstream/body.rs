@@ -68,6 +68,14 @@ impl<B: UploadBody> ResponseBody<B> {
         }
     }
 
+    /// How many bytes a [substitution](Self::substitute) has read.
+    pub fn substituted_bytes(&self) -> Option<u64> {
+        match self {
+            Self::Substituted(substituted) => Some(substituted.1.consumed()),
+            _ => None,
+        }
+    }
+
     /// Ends the exchange without waiting. If the request was sent completely, a short body is read in the background,
     /// so that an HTTP/1.1 connection can be reused and an HTTP/2 stream needs no reset.
     pub fn discard(mut self, deadlines: &Deadlines) {

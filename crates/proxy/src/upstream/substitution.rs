@@ -31,6 +31,7 @@ pub struct Substitution {
     trailers: Option<Frame<Bytes>>,
     work: usize,
     comparisons_left: usize,
+    consumed: u64,
 }
 
 enum Found {
@@ -59,7 +60,13 @@ impl Substitution {
             trailers,
             work,
             comparisons_left: COMPARISONS,
+            consumed: 0,
         }
+    }
+
+    /// Bytes of the body that it has read.
+    pub fn consumed(&self) -> u64 {
+        self.consumed
     }
 
     pub fn is_end_stream(&self) -> bool {
@@ -78,7 +85,9 @@ impl Substitution {
                 ready!(pin!(tokio::task::yield_now()).poll(cx));
             }
             if self.needs_input && !self.is_ended {
-                match ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()?.map(Frame::into_data) {
+                let frame = ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()?;
+                self.consumed += frame.as_ref().and_then(Frame::data_ref).map_or(0, Bytes::len) as u64;
+                match frame.map(Frame::into_data) {
                     Some(Ok(data)) if self.input.is_empty() => self.input = data,
                     Some(Ok(data)) => self.input = [take(&mut self.input), data].concat().into(),
                     Some(Err(trailers)) => (self.trailers, self.is_ended) = (Some(trailers), true),

@@ -24,8 +24,8 @@ pub struct Details<'a> {
     /// Normalized and decoded. `None` if the target has no valid path.
     pub path: Option<&'a [u8]>,
     pub received: u64,
-    /// Size of the response body before the gateway compressed it.
-    pub uncompressed: Option<u64>,
+    /// Of the response body, if the gateway compressed or changed it.
+    pub original_length: Option<u64>,
     /// The backends that failed or redirected, or whose response was replaced.
     pub earlier_upstreams: &'a [Upstream],
     /// The backend whose response the client got.
@@ -124,7 +124,7 @@ impl Line<'_> {
             }
             Variable::EndpointSent => {
                 let earlier = details.earlier_upstreams.iter().map(|_| 0);
-                let last = details.upstream.map(|_| details.uncompressed.unwrap_or(entry.bytes));
+                let last = details.upstream.map(|_| details.original_length.unwrap_or(entry.bytes));
                 self.list(earlier.chain(last), digits::number);
             }
             Variable::EndpointDuration => {

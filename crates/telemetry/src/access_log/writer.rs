@@ -12,24 +12,18 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// A pipe takes a write of up to this size as a whole, without bytes of other processes in between.
 const PIPE_BUF: usize = 4096;
 
-/// Whole lines.
-pub struct Buffer {
-    pub text: Vec<u8>,
-    pub lines: u64,
-}
-
 /// Numbers of lines.
 #[derive(Default)]
 pub struct Counts {
-    /// In the queue, or in the buffer that is being written.
+    /// Passed to the writer, and neither written nor dropped.
     pub waiting: AtomicU64,
     pub dropped: AtomicU64,
 }
 
-/// After an error, serving continues, and each further buffer is tried.
-pub fn run(receiver: &Receiver<Buffer>, out: impl Write, counts: &Counts) {
-    let (mut output, mut is_failing) = (Output { out, is_within_line: false }, false);
-    for Buffer { text, lines } in receiver {
+/// Each buffer has whole lines. After an error, serving continues, and each further buffer is tried.
+pub fn run(receiver: &Receiver<Vec<u8>>, out: impl Write, counts: &Counts) {
+    let (mut output, mut is_failing) = (Output { out, counts, is_within_line: false }, false);
+    for text in receiver {
         let mut rest = &text[..];
         let outcome = output.write_lines(&mut rest);
         match (&outcome, is_failing) {
@@ -41,9 +35,14 @@ pub fn run(receiver: &Receiver<Buffer>, out: impl Write, counts: &Counts) {
             _ => {}
         }
         is_failing = outcome.is_err();
-        counts.dropped.fetch_add(memchr_iter(b'\n', rest).count() as u64, Ordering::Relaxed);
-        counts.waiting.fetch_sub(lines, Ordering::Relaxed);
+        let lost = count_lines(rest);
+        counts.dropped.fetch_add(lost, Ordering::Relaxed);
+        counts.waiting.fetch_sub(lost, Ordering::Relaxed);
     }
+}
+
+fn count_lines(text: &[u8]) -> u64 {
+    memchr_iter(b'\n', text).count() as u64
 }
 
 /// The lines for one write. During a restart, two generations share the output.
@@ -53,34 +52,39 @@ fn first_lines(text: &[u8]) -> &[u8] {
     end.and_then(|end| text.get(..=end)).unwrap_or(text)
 }
 
-struct Output<W> {
+struct Output<'a, W> {
     out: W,
+    counts: &'a Counts,
     is_within_line: bool,
 }
 
-impl<W: Write> Output<W> {
+impl<W: Write> Output<'_, W> {
     /// Leaves in `rest` what was not written.
     fn write_lines(&mut self, rest: &mut &[u8]) -> io::Result<()> {
         // The start of a lost line must not spoil the next one.
         if self.is_within_line {
-            self.write(&mut &b"\n"[..])?;
+            self.write(b"\n")?;
+            self.is_within_line = false;
         }
-        self.write(rest)
-    }
-
-    fn write(&mut self, rest: &mut &[u8]) -> io::Result<()> {
         while !rest.is_empty() {
-            match self.out.write(first_lines(rest)) {
-                Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(count) => {
-                    self.is_within_line = rest.split_off(..count).is_some_and(|it| !it.ends_with(b"\n"))
-                }
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::sleep(PAUSE),
-                Err(error) => return Err(error),
-            }
+            let count = self.write(first_lines(rest))?;
+            let written = rest.split_off(..count).unwrap_or_default();
+            self.is_within_line = !written.ends_with(b"\n");
+            self.counts.waiting.fetch_sub(count_lines(written), Ordering::Relaxed);
         }
         Ok(())
+    }
+
+    /// Writes at least one byte.
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        loop {
+            match self.out.write(text) {
+                Ok(0) => return Err(ErrorKind::WriteZero.into()),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::sleep(PAUSE),
+                outcome => return outcome,
+            }
+        }
     }
 }
 
@@ -117,8 +121,8 @@ mod tests {
         ] {
             let ((sender, receiver), counts) = (channel(), Counts { waiting: 3.into(), ..Counts::default() });
             let mut out = Scripted(script.clone().into_iter(), Vec::new());
-            for (text, lines) in [("a1\na2\n", 2), ("b1\n", 1)] {
-                sender.send(Buffer { text: text.into(), lines }).unwrap();
+            for lines in ["a1\na2\n", "b1\n"] {
+                sender.send(lines.into()).unwrap();
             }
             drop(sender);
             run(&receiver, &mut out, &counts);

@@ -75,12 +75,13 @@ impl Recorded {
         }
         let frame = match &mut self.encoder {
             None => Pin::new(&mut self.body).poll_frame(cx),
-            Some(encoder) => {
-                let frame = encoder.poll_in_turns(cx, &mut self.body);
-                self.record.set_uncompressed(encoder.consumed());
-                frame
-            }
+            Some(encoder) => encoder.poll_in_turns(cx, &mut self.body),
         };
+        if let Some(length) =
+            self.body.substituted_bytes().or_else(|| Some(self.encoder.as_ref()?.consumed()))
+        {
+            self.record.set_original_length(length);
+        }
         match ready!(frame) {
             Some(Ok(frame)) => {
                 self.record.sent += frame.data_ref().map_or(0, Bytes::len) as u64;
