@@ -1,9 +1,6 @@
 //! Worker threads of the data plane.
 
-use std::fs::File;
-use std::io::stdout;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
@@ -62,7 +59,7 @@ impl Workers {
             shared,
             mesh_tls,
             api_server: None,
-            access_logs: Arc::new(AccessLogs::start(File::from(stdout().as_fd().try_clone_to_owned()?))?),
+            access_logs: Arc::new(AccessLogs::standard()?),
             limiter: Arc::default(),
             password_cache: Arc::default(),
             providers: Arc::default(),

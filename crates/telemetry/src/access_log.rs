@@ -13,8 +13,10 @@ mod writer;
 
 use std::cell::RefCell;
 use std::fmt::Display;
-use std::io::Write;
+use std::fs::File;
+use std::io::{Write, stdout};
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -176,12 +178,24 @@ impl AccessLogs {
     /// # Errors
     /// The thread could not be started.
     pub fn start(out: impl Write + Send + 'static) -> std::io::Result<Self> {
+        Self::with_writes_of(writer::PIPE_BUF, out)
+    }
+
+    /// Like [`Self::start`], for standard output.
+    pub fn standard() -> std::io::Result<Self> {
+        let out = File::from(stdout().as_fd().try_clone_to_owned()?);
+        // A regular file takes any write as a whole.
+        let is_file = out.metadata().is_ok_and(|metadata| metadata.is_file());
+        Self::with_writes_of(if is_file { usize::MAX } else { writer::PIPE_BUF }, out)
+    }
+
+    fn with_writes_of(size: usize, out: impl Write + Send + 'static) -> std::io::Result<Self> {
         let (sender, receiver) = sync_channel(WAITING);
         let counts = Arc::<Counts>::default();
         let of_writer = counts.clone();
         std::thread::Builder::new()
             .name("access-log".into())
-            .spawn(move || writer::run(&receiver, out, &of_writer))?;
+            .spawn(move || writer::run(&receiver, out, size, &of_writer))?;
         Ok(Self { sender, counts })
     }
 

@@ -10,7 +10,7 @@ use memchr::{memchr, memchr_iter, memrchr};
 /// The wait for the reader of a full pipe that another process has made non-blocking.
 const PAUSE: Duration = Duration::from_millis(10);
 /// A pipe takes a write of up to this size as a whole, without bytes of other processes in between.
-const PIPE_BUF: usize = 4096;
+pub const PIPE_BUF: usize = 4096;
 
 /// Numbers of lines.
 #[derive(Default)]
@@ -21,8 +21,8 @@ pub struct Counts {
 }
 
 /// Each buffer has whole lines. After an error, serving continues, and each further buffer is tried.
-pub fn run(receiver: &Receiver<Vec<u8>>, out: impl Write, counts: &Counts) {
-    let (mut output, mut is_failing) = (Output { out, counts, is_within_line: false }, false);
+pub fn run(receiver: &Receiver<Vec<u8>>, out: impl Write, write_size: usize, counts: &Counts) {
+    let (mut output, mut is_failing) = (Output { out, write_size, counts, is_within_line: false }, false);
     for text in receiver {
         let mut rest = &text[..];
         let outcome = output.write_lines(&mut rest);
@@ -46,14 +46,15 @@ fn count_lines(text: &[u8]) -> u64 {
 }
 
 /// The lines for one write. During a restart, two generations share the output.
-fn first_lines(text: &[u8]) -> &[u8] {
-    let Some(start) = text.get(..PIPE_BUF) else { return text };
+fn first_lines(text: &[u8], size: usize) -> &[u8] {
+    let Some(start) = text.get(..size) else { return text };
     let end = memrchr(b'\n', start).or_else(|| memchr(b'\n', text));
     end.and_then(|end| text.get(..=end)).unwrap_or(text)
 }
 
 struct Output<'a, W> {
     out: W,
+    write_size: usize,
     counts: &'a Counts,
     is_within_line: bool,
 }
@@ -67,7 +68,7 @@ impl<W: Write> Output<'_, W> {
             self.is_within_line = false;
         }
         while !rest.is_empty() {
-            let count = self.write(first_lines(rest))?;
+            let count = self.write(first_lines(rest, self.write_size))?;
             let written = rest.split_off(..count).unwrap_or_default();
             self.is_within_line = !written.ends_with(b"\n");
             self.counts.waiting.fetch_sub(count_lines(written), Ordering::Relaxed);
@@ -125,7 +126,7 @@ mod tests {
                 sender.send(lines.into()).unwrap();
             }
             drop(sender);
-            run(&receiver, &mut out, &counts);
+            run(&receiver, &mut out, PIPE_BUF, &counts);
             assert_eq!(counts.waiting.into_inner(), 0);
             assert_eq!(
                 (str::from_utf8(&out.1).unwrap(), counts.dropped.into_inner()),
@@ -141,7 +142,7 @@ mod tests {
             [(&[10, 20][..], 30), (&[2048, 2048, 1], 4096), (&[2048, 2049], 2048), (&[5000, 1], 5000)]
         {
             let text: String = lengths.iter().map(|length| format!("{:>length$}", '\n')).collect();
-            assert_eq!(first_lines(text.as_bytes()).len(), expected, "{lengths:?}");
+            assert_eq!(first_lines(text.as_bytes(), PIPE_BUF).len(), expected, "{lengths:?}");
         }
     }
 }
