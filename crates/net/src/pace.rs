@@ -13,8 +13,8 @@ use std::task::Poll;
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_local, yield_now};
 
-/// Between two polls of the sockets. Fewer would cost more system calls.
-const STEPS: usize = 4;
+/// Between two polls of the sockets. With 4, others wait a fifth less, and handshakes cost up to 6 % more.
+const STEPS: usize = 8;
 
 /// One for each worker.
 pub struct Pace {
