@@ -111,11 +111,11 @@ impl QuicEndpoint {
             if !self.batch.is_full() {
                 return Ok(losses);
             }
+            losses.dropped += u64::from(self.router.socket.take_dropped());
             if !has_handshakes.get() {
                 break;
             }
         }
-        losses.dropped = self.router.socket.take_dropped().into();
         tokio::task::yield_now().await;
         Ok(losses)
     }
