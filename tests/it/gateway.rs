@@ -14,7 +14,7 @@ use portcullis::testing::client::Client;
 use portcullis::testing::frames::Frames;
 use portcullis::testing::http2::Http2;
 use portcullis::testing::ports;
-use portcullis::testing::process::{generation_of, own_memory};
+use portcullis::testing::process::{freeze, generation_of, own_memory};
 use portcullis::testing::wire::Wire;
 use portcullis::testing::{TEST_TIMEOUT, eventually};
 use serde_json::Value;
@@ -282,15 +282,10 @@ impl Gateway {
 
     /// The generation finds all that `action` sends at once.
     pub fn frozen(&self, action: impl FnOnce()) {
-        use rustix::process::{Signal, kill_process};
         let [_, generation] = self.processes();
-        kill_process(generation, Signal::STOP).unwrap();
-        eventually("the stop", || {
-            let mut threads = fs::read_dir(format!("/proc/{generation}/task")).unwrap().flatten();
-            threads.all(|it| fs::read_to_string(it.path().join("stat")).is_ok_and(|it| it.contains(") T ")))
-        });
+        freeze(generation);
         action();
-        kill_process(generation, Signal::CONT).unwrap();
+        rustix::process::kill_process(generation, rustix::process::Signal::CONT).unwrap();
     }
 
     /// Memory of the generation in KiB.

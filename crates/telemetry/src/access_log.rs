@@ -182,6 +182,9 @@ impl AccessLogs {
     }
 
     /// Like [`Self::start`], for standard output.
+    ///
+    /// # Errors
+    /// Its descriptor could not be copied, or the thread could not be started.
     pub fn standard() -> std::io::Result<Self> {
         let out = File::from(stdout().as_fd().try_clone_to_owned()?);
         // A regular file takes any write as a whole.
@@ -203,7 +206,7 @@ impl AccessLogs {
         AccessLog { sender: self.sender.clone(), pending: RefCell::default(), counts: self.counts.clone() }
     }
 
-    /// Waits for the buffered lines, because the writer thread ends with the process. Warns if some remain.
+    /// Blocks for the buffered lines, because the writer thread ends with the process. Warns if some remain.
     pub fn finish(&self) {
         let started = Instant::now();
         while let lines @ 1.. = self.counts.waiting.load(Ordering::Relaxed) {

@@ -48,6 +48,9 @@ impl Attempt {
     }
 
     /// Answers the ClientHello, which is the expensive step of a handshake.
+    ///
+    /// # Errors
+    /// The packet is invalid or too old, or TLS refuses the ClientHello.
     pub fn accept(mut self, limits: &TransportLimits) -> Result<QuicConnection, ConnectionError> {
         let incoming = self.incoming.take().ok_or(ConnectionError::LocallyClosed)?;
         let mut transport = TransportConfig::default();

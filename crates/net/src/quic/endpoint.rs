@@ -24,9 +24,10 @@ use super::steering::Ids;
 const VERSION_1: u32 = 1;
 /// After a crash, each client needs a stateless reset. A reset is shorter than the packet that causes it.
 const RESET_INTERVAL: Duration = Duration::from_micros(100);
-/// For the datagrams that follow the first one while an [`Attempt`] waits: for one, and for all of an endpoint. Clients
-/// repeat those that are dropped.
-const EARLY_BYTES: (u64, u64) = (16 << 10, 2 << 20);
+/// For the datagrams that follow the first one while an [`Attempt`] waits. Clients repeat those that are dropped.
+const EARLY_BYTES: u64 = 16 << 10;
+/// For all attempts of an endpoint.
+const ALL_EARLY_BYTES: u64 = 2 << 20;
 /// Read without a pause while they start handshakes, which would otherwise run before the packets of open connections
 /// are found.
 const BATCHES_IN_A_WAVE: usize = 8;
@@ -89,7 +90,7 @@ impl QuicEndpoint {
             .supported_versions(vec![VERSION_1])
             .min_reset_interval(RESET_INTERVAL);
         let mut config = ServerConfig::new(tls, Arc::new(token_key));
-        config.incoming_buffer_size(EARLY_BYTES.0).incoming_buffer_size_total(EARLY_BYTES.1);
+        config.incoming_buffer_size(EARLY_BYTES).incoming_buffer_size_total(ALL_EARLY_BYTES);
         let discovers_mtu = !socket.may_fragment();
         let quic =
             quinn_proto::Endpoint::new(endpoint.into(), Some(config.clone().into()), discovers_mtu, None);

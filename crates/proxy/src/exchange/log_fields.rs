@@ -86,7 +86,7 @@ pub(super) struct CustomFields {
     pub user: Vec<u8>,
     /// As `$uri`.
     pub path: Option<Text>,
-    /// Of the response body, if it was compressed or changed.
+    /// Bytes of the response body, if it was compressed or changed.
     pub original_length: Option<u64>,
     pub forwarded_for: Option<Text>,
     pub tls_version: &'static str,

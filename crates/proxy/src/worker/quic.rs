@@ -71,13 +71,11 @@ async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_acceptin
         // The tasks of these datagrams have not counted their handshakes yet.
         let started = Cell::new(0);
         let receiving = endpoint.receive(|attempt| {
-            let before = started.get();
-            if is_accepting.get() {
-                admit(&worker, attempt, &started)
-            } else {
-                attempt.refuse()
+            if !is_accepting.get() {
+                attempt.refuse();
+                return false;
             }
-            started.get() > before
+            admit(&worker, attempt, &started)
         });
         match receiving.await {
             Ok(losses) => {
@@ -93,23 +91,26 @@ async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_acceptin
     }
 }
 
-fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) {
+/// Returns whether the handshake starts.
+fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
     let (stats, settings) = (worker.stats(), worker.state.settings());
     // Packets with forged addresses must not evict the handshakes or connections of others.
     let threshold = RETRY_THRESHOLD.min(settings.max_handshakes / 2) as u64;
     let is_busy = stats.handshakes.get() + started.get() >= threshold || worker.is_full();
     if (settings.quic_retry || is_busy) && !attempt.is_validated() {
         stats.quic.retries.add_one();
-        return attempt.retry();
+        attempt.retry();
+        return false;
     }
     if worker.is_full() && !worker.make_room() {
-        return;
+        return false;
     }
     stats.accepted.add_one();
     worker.state.deadlines.wake();
     started.set(started.get() + 1);
     let open = CountedConnection::enter(worker, network_of(attempt.peer().ip()), None);
     open.spawn(|open| serve(worker.clone(), attempt, open));
+    true
 }
 
 async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {

@@ -24,7 +24,7 @@ pub struct Details<'a> {
     /// Normalized and decoded. `None` if the target has no valid path.
     pub path: Option<&'a [u8]>,
     pub received: u64,
-    /// Of the response body, if the gateway compressed or changed it.
+    /// Bytes of the response body, if the gateway compressed or changed it.
     pub original_length: Option<u64>,
     /// The backends that failed or redirected, or whose response was replaced.
     pub earlier_upstreams: &'a [Upstream],
