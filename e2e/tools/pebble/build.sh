@@ -2,6 +2,8 @@
 # Builds the ACME test server Pebble and its DNS server in target/pebble. Requires Go 1.26.
 set -euo pipefail
 cd "$(dirname "$0")"
-target="${CARGO_TARGET_DIR:-$PWD/../../../target}/pebble"
-mkdir -p "$target"
-CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$target/" tool
+# shellcheck source=e2e/tools/cache.sh
+source ../cache.sh
+
+build() { go_lean build -o "$1/" tool; }
+tool pebble "$(cat build.sh go.mod go.sum)" build
