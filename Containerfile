@@ -1,4 +1,4 @@
-# podman build -f Containerfile -t portcullis:0.1.0 .
+# podman build -f Containerfile -t portcullis:0.2.0 --build-arg COMMIT=$(git rev-parse HEAD) .
 #
 # One static program and nothing else: no shell, no libraries (docs/adr/0019-a-static-program-with-glibc.md). The roots of
 # public CAs are part of it. e2e/image/run.sh builds the image and runs it as Kubernetes does.
@@ -19,7 +19,7 @@ RUN case $TARGETARCH in amd64) echo x86_64 ;; arm64) echo aarch64 ;; *) uname -m
     apt-get update && apt-get install -y --no-install-recommends $packages
 WORKDIR /src
 # Without .cargo/config.toml, whose settings are for development only.
-COPY Cargo.toml Cargo.lock ./
+COPY Cargo.toml Cargo.lock build.rs ./
 COPY .ci/build-static .ci/build-pgo .ci/
 COPY bench bench
 # Cargo.toml names them; they are not built.
@@ -28,12 +28,14 @@ COPY xtask xtask
 COPY crates crates
 COPY src src
 COPY config/helm/portcullis/files/ingress-nginx.yaml config/helm/portcullis/files/
+# For `portcullis --version`.
+ARG COMMIT
 # Dependencies are cached. The crates of the workspace are always rebuilt, because Cargo relies on modification
 # times, which are unreliable for copied sources.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    touch crates/*/src/lib.rs src/lib.rs src/main.rs && \
-    export MACHINE=$(cat /machine) && \
+    touch build.rs crates/*/src/lib.rs src/lib.rs src/main.rs && \
+    export MACHINE=$(cat /machine) PORTCULLIS_COMMIT=$COMMIT && \
     program=$(if [ "$PROFILE" = pgo ]; then .ci/build-pgo; else .ci/build-static "$PROFILE"; fi) && \
     cp "$program" /usr/bin/portcullis && \
     setcap cap_net_bind_service=p /usr/bin/portcullis

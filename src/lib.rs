@@ -1,16 +1,10 @@
-//! The commands and processes of Portcullis, a TLS ingress gateway. `docs/architecture.md` describes the crates that
-//! they are built from.
+//! The crates of Portcullis, a TLS ingress gateway, under one name. `docs/architecture.md` describes them.
 //!
 //! This library only serves the program, its tests and its benchmarks. For dynamic certificates in another program, use
 //! `portcullis-certs`.
 
 #![doc(hidden)]
 
-pub mod app;
-pub mod cli;
-pub mod demo;
-mod running;
-pub mod supervisor;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
@@ -22,6 +16,7 @@ pub use portcullis_ca as ca;
 pub use portcullis_compile as compile;
 pub use portcullis_kube as api_server;
 pub use portcullis_net::{self as net, control_port};
+pub use portcullis_program::{app, cli, demo, supervisor};
 pub use portcullis_proxy::{self as proxy, health_checks, http2, http3};
 pub use portcullis_settings::{self as settings, snippets};
 pub use portcullis_sources::{acme, local_ca};

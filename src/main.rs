@@ -7,5 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    portcullis::telemetry::version::set_commit(env!("PORTCULLIS_COMMIT"));
     portcullis::cli::command_line::run()
 }

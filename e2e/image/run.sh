@@ -59,7 +59,7 @@ if [ -z "${IMAGE:-}" ]; then
     step "build"
     IMAGE=localhost/portcullis:image-test
     # shellcheck disable=SC2086 # several flags
-    podman build ${BUILD_FLAGS:-} -f "$root/Containerfile" -t "$IMAGE" "$root"
+    podman build --build-arg "COMMIT=$(git -C "$root" rev-parse HEAD)" ${BUILD_FLAGS:-} -f "$root/Containerfile" -t "$IMAGE" "$root"
 fi
 
 step "content"
@@ -72,7 +72,7 @@ content=$(cd "$rootfs" && find . -type f -size +0)
 [ "$content" = ./usr/bin/portcullis ] || fail "unexpected image content: $content"
 echo "$(stat -c %s "$rootfs/usr/bin/portcullis") bytes in one file"
 reported=$(podman run --rm --network none --read-only --read-only-tmpfs=false --cap-drop all "$IMAGE" --version)
-[ "$reported" = "portcullis $version" ] || fail "wrong version: $reported"
+[ "${reported% (*}" = "portcullis $version" ] || fail "wrong version: $reported"
 
 step "a network, with a backend and a DNS server"
 ip netns add "$name"

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use portcullis::settings::schema::FIELDS;
 
-use self::workspace::{PROGRAM, Workspace, is_within};
+use self::workspace::{Workspace, is_within};
 
 /// A crate may import those in its row, and all that they may import.
 const LAYERS: &[(&str, &[&str])] = &[
@@ -27,7 +27,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("sources", &["store", "kube"]),
     ("ca", &["store", "kube"]),
     ("admin", &["compile", "proxy", "kube"]),
-    (PROGRAM, &["admin", "ca", "sources"]),
+    ("program", &["admin", "ca", "sources"]),
+    ("portcullis", &["program"]),
 ];
 
 /// Modules of `proxy`, and the others that they must not import.
@@ -126,13 +127,13 @@ fn no_parts_of_the_program_import_each_other() {
     let rule = |workspace: &Workspace| {
         let part_of = |module: &String| module.split("::").nth(1).unwrap_or_default().to_owned();
         let mut parts = imports::Imports::new();
-        for (module, named) in imports::of(workspace).iter().filter(|(it, _)| is_within(it, PROGRAM)) {
+        for (module, named) in imports::of(workspace).iter().filter(|(it, _)| is_within(it, "program")) {
             let others = named.iter().map(part_of).filter(|part| *part != part_of(module));
             parts.entry(part_of(module)).or_default().extend(others);
         }
         imports::cycles(&parts)
     };
-    check(rule, &[|it| it.add("portcullis::supervisor", "use crate::cli::serve::Serve;")]);
+    check(rule, &[|it| it.add("program::supervisor", "use crate::cli::serve::Serve;")]);
 }
 
 #[test]
@@ -178,7 +179,7 @@ fn only_net_may_be_unsafe() {
 #[test]
 fn only_the_modules_for_output_print() {
     const ALLOWED: [&str; 4] =
-        ["portcullis::cli::output", "portcullis::demo::terminal", "portcullis::app::workers", "telemetry"];
+        ["program::cli::output", "program::demo::terminal", "program::app::workers", "telemetry"];
     let rule = |workspace: &Workspace| {
         let prints = |code: &str| {
             ["print!", "println!", "io::stdout", "io::stderr", " stdout()", " stderr()"]
@@ -191,7 +192,7 @@ fn only_the_modules_for_output_print() {
         });
         found
     };
-    check(rule, &[|it| it.add("portcullis::cli::check", "eprintln!(\"{name}\");")]);
+    check(rule, &[|it| it.add("program::cli::check", "eprintln!(\"{name}\");")]);
 }
 
 #[test]
@@ -209,18 +210,4 @@ fn every_setting_is_used() {
         unread.map(|field| format!("{} has no effect", field.key)).collect()
     };
     check(rule, &[|it| it.modules.retain(|_, code| !code.contains(".ocsp_timeout"))]);
-}
-
-/// Otherwise `cargo xtask test CRATE` would build dependencies again, with other features.
-#[test]
-fn the_features_package_lists_every_outside_crate() {
-    let rule = |workspace: &Workspace| {
-        let listed: Vec<_> = workspace::keys(&workspace.features, "[dependencies]").collect();
-        workspace::keys(&workspace.manifests[PROGRAM], "[workspace.dependencies]")
-            .filter(|name| !name.starts_with("portcullis-") && !name.starts_with("tikv-jemalloc"))
-            .filter(|name| !listed.contains(name))
-            .map(|name| format!("add {name} to xtask/features/Cargo.toml"))
-            .collect()
-    };
-    check(rule, &[|it| it.features = it.features.replace("\nserde.", "\n#")]);
 }

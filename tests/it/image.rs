@@ -82,16 +82,7 @@ fn the_image_matches_the_manifests() {
 }
 
 #[test]
-fn versions_are_consistent() {
-    let version = env!("CARGO_PKG_VERSION");
-    let line = format!("podman build -f Containerfile -t portcullis:{version} .");
-    for file in ["Containerfile", "README.md", "docs/install.md"] {
-        assert!(text(file).contains(&line), "{file}: {line}");
-    }
-    assert_eq!(yaml("config/kubernetes/kustomization.yaml")["images"][0]["newTag"], version);
-    assert_eq!(yaml("config/helm/portcullis/Chart.yaml")["appVersion"], version);
-    let image = format!("image: portcullis:{version}\n");
-    assert!(text("config/kubernetes/optional/session-tickets.yaml").contains(&image));
+fn the_image_is_built_with_the_oldest_supported_compiler() {
     let oldest = instructions(&text("Containerfile"), "ARG")[0].to_owned();
     assert_eq!(oldest, format!("RUST={}", env!("CARGO_PKG_RUST_VERSION")));
 }

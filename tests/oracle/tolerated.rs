@@ -1,4 +1,4 @@
-//! The differences that are intended. Each names a row of `src/cli/migrate/differences.rs`, and counts only where
+//! The differences that are intended. Each names a row of `cli::migrate::differences`, and counts only where
 //! `portcullis migrate` reports that row for the case.
 
 mod annotations;

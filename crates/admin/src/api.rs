@@ -6,6 +6,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_settings::ChangeCounts;
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
+use portcullis_telemetry::version;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use serde::Serialize;
 
@@ -47,6 +48,7 @@ pub fn status(state: &AdminState, now: i64) -> String {
     #[derive(Serialize)]
     struct Answer<'a> {
         version: &'static str,
+        commit: Option<&'static str>,
         pid: u32,
         #[serde(rename = "generation")]
         revision: u64,
@@ -94,7 +96,8 @@ pub fn status(state: &AdminState, now: i64) -> String {
     let not_ready_because = view.unready();
     let [(_, error), (_, warning), (_, info)] = view.counts();
     to_json(&Answer {
-        version: env!("CARGO_PKG_VERSION"),
+        version: version::NUMBER,
+        commit: version::commit(),
         pid: std::process::id(),
         revision: snapshot.revision,
         ready: not_ready_because.is_none(),

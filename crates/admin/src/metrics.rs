@@ -22,6 +22,7 @@ use portcullis_proxy::limit_sharing::{Health, SharingStatus};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::RouteAction;
 use portcullis_store::objects::Kind;
+use portcullis_telemetry::version;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use self::exposition::Exposition;
@@ -298,7 +299,8 @@ impl Issuer {
 }
 
 fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
-    out.family(&family::BUILD_INFO).add(&[env!("CARGO_PKG_VERSION"), "", "portcullis"], 1);
+    out.family(&family::BUILD_INFO)
+        .add(&[version::NUMBER, version::commit().unwrap_or_default(), "portcullis"], 1);
     out.family(&family::CONFIG_HASH).add(&[], settings_hash(snapshot));
     let successful = view.settings.error.is_none() && view.last_restart_error.is_none();
     out.family(&family::RELOAD_SUCCESSFUL).add(&[], u8::from(successful));

@@ -15,4 +15,5 @@ pub mod reasons;
 pub mod route_stats;
 pub mod traces;
 pub mod untrusted_peers;
+pub mod version;
 pub mod worker_stats;

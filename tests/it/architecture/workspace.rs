@@ -4,24 +4,18 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-/// The name of the crate in `src`. The others have the names of their folders in `crates`.
-pub const PROGRAM: &str = "portcullis";
-
 #[derive(Clone)]
 pub struct Workspace {
     /// Code without tests and comments, by a path such as `proxy::upstream::pool`.
     pub modules: BTreeMap<String, String>,
-    /// By crate.
+    /// By the folder in `crates`. The root package is `portcullis`.
     pub manifests: BTreeMap<String, String>,
-    /// The manifest of `xtask/features`.
-    pub features: String,
 }
 
 impl Workspace {
     pub fn read() -> Self {
-        let features = fs::read_to_string("xtask/features/Cargo.toml").unwrap();
-        let mut workspace = Self { modules: BTreeMap::new(), manifests: BTreeMap::new(), features };
-        workspace.read_crate(PROGRAM, Path::new("."));
+        let mut workspace = Self { modules: BTreeMap::new(), manifests: BTreeMap::new() };
+        workspace.read_crate("portcullis", Path::new("."));
         for folder in fs::read_dir("crates").unwrap().map(Result::unwrap) {
             workspace.read_crate(folder.file_name().to_str().unwrap(), &folder.path());
         }
@@ -78,7 +72,7 @@ impl Workspace {
 }
 
 /// Returns the dependencies in a table of a manifest, except optional ones.
-pub fn keys<'a>(manifest: &'a str, table: &'a str) -> impl Iterator<Item = &'a str> {
+fn keys<'a>(manifest: &'a str, table: &'a str) -> impl Iterator<Item = &'a str> {
     let lines = manifest.lines().skip_while(move |line| *line != table).skip(1);
     lines
         .take_while(|line| !line.starts_with('['))

@@ -72,7 +72,7 @@ families! {
 
     // Configuration.
     BUILD_INFO: Gauge "nginx_ingress_controller_build_info" ["release", "build", "repository"]
-        "Always 1; the labels contain the version.";
+        "Always 1; `release` is the version, `build` the commit.";
     CONFIG_HASH: Gauge "nginx_ingress_controller_config_hash" []
         "Hash of the settings, equal on replicas with the same settings.";
     RELOAD_SUCCESSFUL: Gauge "nginx_ingress_controller_config_last_reload_successful" []

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ahash::HashMap;
 use portcullis_settings::Class;
 use portcullis_settings::field::display;
+use portcullis_telemetry::version;
 use serde::{Deserialize, Serialize};
 
 use super::problem::State;
@@ -85,7 +86,7 @@ impl Change {
             kind: ChangeKind::Generation,
             text: text.into(),
             object: format!("Generation {generation}"),
-            detail: concat!("version ", env!("CARGO_PKG_VERSION")).into(),
+            detail: format!("version {}", version::full()),
             ..Self::default()
         }
     }

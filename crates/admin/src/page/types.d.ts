@@ -201,6 +201,7 @@ interface Explanation {
 
 interface Status {
   version: string;
+  commit: string | null;
   generation: number;
   not_ready_because: string | null;
   started: Time;

@@ -21,8 +21,8 @@ const SOURCES: [&str; 9] = [
     "crates/settings/src/load",
     "crates/sources/src",
     "crates/store/src",
-    "src/app",
-    "src/cli/check.rs",
+    "crates/program/src/app",
+    "crates/program/src/cli/check.rs",
 ];
 
 /// Words in CamelCase that are no reasons, such as values of fields and types of conditions.

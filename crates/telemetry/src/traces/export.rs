@@ -133,7 +133,7 @@ impl Exporter {
         let (settings, count) = (self.settings.borrow().clone(), spans.len() as u64);
         let resource = vec![
             KeyValue::text("service.name", &settings.otel_service_name),
-            KeyValue::text("service.version", env!("CARGO_PKG_VERSION")),
+            KeyValue::text("service.version", crate::version::NUMBER),
             KeyValue::text("service.instance.id", &self.instance),
         ];
         let request = ExportRequest::new(resource, spans);

@@ -13,7 +13,7 @@ export async function gatewayView() {
   const problem = (text) => text && h("span", { class: "bad" }, text);
   const list = facts({
     State: problem(status.not_ready_because) ?? "ready",
-    Version: status.version,
+    Version: status.commit ? `${status.version} (${status.commit})` : status.version,
     Serves: commas([
       plural(status.hosts, "host"),
       plural(status.routes, "route"),

@@ -227,9 +227,11 @@ mod tests {
     #[test]
     fn messages_of_older_versions_keep_their_format() {
         assert_compatible::<FromGeneration>(include_str!(
-            "../../tests/golden/supervisor/from-generation.jsonl"
+            "../../../../tests/golden/supervisor/from-generation.jsonl"
         ));
-        assert_compatible::<ToGeneration>(include_str!("../../tests/golden/supervisor/to-generation.jsonl"));
+        assert_compatible::<ToGeneration>(include_str!(
+            "../../../../tests/golden/supervisor/to-generation.jsonl"
+        ));
     }
 
     #[test]

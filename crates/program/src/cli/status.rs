@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use portcullis_telemetry::version;
 use serde_json::Value;
 
 use super::admin::{AdminArgs, Output};
@@ -122,7 +123,7 @@ fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
     let own = list(status, "generations").iter().find(|generation| generation["pid"] == status["pid"]);
     let mut facts = vec![
         ("ready", ready),
-        ("version", string(status, "version").into()),
+        ("version", version::describe(string(status, "version"), status["commit"].as_str()).into()),
         ("generation", own.map_or(0, |own| number(own, "generation")).to_string().into()),
         ("snapshot", count("generation")),
         ("uptime", uptime(number(status, "uptime_seconds")).into()),

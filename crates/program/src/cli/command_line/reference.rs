@@ -10,7 +10,7 @@ use super::Cli;
 
 const INTRODUCTION: &str = "# Commands
 
-<!-- Generated from the definitions in src/cli by `cargo xtask generate pages`. -->
+<!-- Generated from the definitions in crates/program/src/cli by `cargo xtask generate pages`. -->
 
 `portcullis COMMAND --help` prints the same in a terminal. Unless a command says otherwise, it exits with 0 on success, 1 on an error and 2 on wrong usage. Control characters in names, files and responses are printed as escapes, such as `\\u{1b}`.
 
@@ -109,7 +109,7 @@ fn cell(text: Option<&impl ToString>) -> String {
 
 #[test]
 fn documentation_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/commands.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/commands.md");
     let page = markdown();
     let (head, rest) = page.split_at(page.find("| command |").unwrap());
     let expected = wrap_markdown(head) + rest;

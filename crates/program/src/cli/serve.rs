@@ -8,6 +8,7 @@ use clap::Parser;
 use portcullis_base::causes::with_causes;
 use portcullis_settings::flags::ServeArgs;
 use portcullis_telemetry::logging::Logging;
+use portcullis_telemetry::version;
 
 use super::arguments::arguments;
 use super::mistakes;
@@ -15,7 +16,7 @@ use crate::supervisor::{self, Shutdown};
 
 /// Run the gateway
 #[derive(Parser, Clone, Debug)]
-#[command(version)]
+#[command(name = "portcullis", version = version::full())]
 pub struct Serve {
     #[command(flatten)]
     args: ServeArgs,

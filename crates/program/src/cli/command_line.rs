@@ -6,6 +6,7 @@ mod reference;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use portcullis_telemetry::version;
 
 use super::arguments::arguments;
 use super::output::print_error;
@@ -17,7 +18,8 @@ use super::{
 /// A TLS ingress gateway with dynamic certificates
 #[derive(Parser)]
 #[command(
-    version,
+    name = "portcullis",
+    version = version::full(),
     bin_name = "portcullis",
     after_help = "Examples:
   portcullis proxy app.localhost 3000    HTTPS for your server on port 3000

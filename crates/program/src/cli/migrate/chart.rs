@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::controller::{Controller, difference, is_template, string, strings};
 
 /// Values without an effect, each with its alternative. The chart prints the same after the installation.
-const WITHOUT_EFFECT: &str = include_str!("../../../config/helm/portcullis/files/ingress-nginx.yaml");
+const WITHOUT_EFFECT: &str = include_str!("../../../../../config/helm/portcullis/files/ingress-nginx.yaml");
 
 /// Values and the flags that they set.
 const FLAGS: [(&str, &str); 5] = [

@@ -1,0 +1,39 @@
+//! Passes the commit to the program, as `PORTCULLIS_COMMIT`. Builds without a clone, such as that of the image, take
+//! it from the variable of the same name. It is empty if neither exists.
+
+use std::env;
+use std::path::Path;
+use std::process::Command;
+
+const VARIABLE: &str = "PORTCULLIS_COMMIT";
+const DIGITS: usize = 8;
+
+fn main() {
+    println!("cargo::rerun-if-env-changed={VARIABLE}");
+    let given = env::var(VARIABLE).ok().filter(|commit| !commit.is_empty());
+    let commit = given.or_else(commit_of_clone).unwrap_or_default();
+    if commit.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        println!("cargo::rustc-env={VARIABLE}={commit:.DIGITS$}");
+    } else {
+        println!("cargo::error={VARIABLE} is {commit:?}: expected the output of `git rev-parse HEAD`");
+    }
+}
+
+fn commit_of_clone() -> Option<String> {
+    // Git would also find the repository of another project that contains a copy of the sources.
+    if !Path::new(".git").exists() {
+        return None;
+    }
+    for name in ["HEAD", "refs/heads", "reftable"] {
+        // Cargo treats a missing file as always changed.
+        if let Some(path) = rev_parse(&["--git-path", name]).filter(|path| Path::new(path).exists()) {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    rev_parse(&["HEAD"])
+}
+
+fn rev_parse(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").arg("rev-parse").args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
+}

@@ -1,0 +1,7 @@
+//! The commands and processes of Portcullis: the [`supervisor`], and [`app`], the control loop of a generation.
+
+pub mod app;
+pub mod cli;
+pub mod demo;
+mod running;
+pub mod supervisor;

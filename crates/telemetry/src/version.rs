@@ -1,0 +1,29 @@
+//! The version and commit of the running program.
+
+use std::sync::OnceLock;
+
+/// The same in all crates of the workspace.
+pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
+
+static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Called first in `main`, with an empty string if the build did not know the commit. A constant here would make each
+/// commit rebuild most crates.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
+
+pub fn commit() -> Option<&'static str> {
+    COMMIT.get().copied().filter(|commit| !commit.is_empty())
+}
+
+/// This program, as [`describe`] writes it.
+pub fn full() -> &'static str {
+    static FULL: OnceLock<String> = OnceLock::new();
+    FULL.get_or_init(|| describe(NUMBER, commit()))
+}
+
+/// Such as `0.2.0 (1a2b3c4d)`.
+pub fn describe(number: &str, commit: Option<&str>) -> String {
+    commit.map_or_else(|| number.to_owned(), |commit| format!("{number} ({commit})"))
+}
