@@ -3,48 +3,49 @@
 use std::fs;
 
 use portcullis::testing::certificates::Authority;
+use portcullis::testing::eventually;
 use portcullis::testing::pebble::{Pebble, served};
 use serde_json::{Map, json};
 
 use super::chart::{helm, rendered};
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
-use super::rights::{RBAC, kubeconfig};
+use super::required;
+use super::rights::{kubeconfig, rbac_in};
 use super::secrets::ingress;
-use super::{eventually, required};
 
 const ROLE: &str = include_str!("../../config/kubernetes/optional/acme.yaml");
+
+fn role_in(namespace: &str) -> String {
+    ROLE.replace("namespace: portcullis", &format!("namespace: {namespace}"))
+}
 
 #[test]
 #[ignore = "requires a control plane and Pebble: cargo xtask test cluster"]
 fn replicas_order_once_with_the_provided_permissions() {
     let mut pebble = Pebble::new(required::tool_folder("pebble"));
-    let plane = ControlPlane::start();
-    plane.namespace("portcullis");
-    plane.apply(RBAC);
-    let (settings, kubeconfig) = (plane.path().join("acme.yaml"), kubeconfig(&plane, "portcullis"));
+    let plane = ControlPlane::shared();
+    plane.namespace("acme");
+    plane.apply(&rbac_in("acme"));
+    let (settings, kubeconfig) = (plane.path().join("acme.yaml"), kubeconfig(plane, "acme"));
     fs::write(&settings, pebble.settings()).unwrap();
-    let arguments = ["--acme-secret=portcullis/portcullis-acme", "--settings", settings.to_str().unwrap()];
-    let replicas = [(); 2].map(|()| Gateway::start(&kubeconfig, &arguments));
+    let arguments = ["--acme-secret=acme/portcullis-acme", "--settings", settings.to_str().unwrap()];
+    let replicas = [(); 2].map(|()| Gateway::start_in(&kubeconfig, "acme", &arguments));
     pebble.start(replicas[0].http_address(), replicas[0].https_address(), json!({}));
     eventually("the missing permission is not reported", || {
         let problems = format!("{:?}", replicas[0].general_diagnostics());
-        if problems.contains("cannot read Secret portcullis/portcullis-acme") {
-            Ok(())
-        } else {
-            Err(problems)
-        }
+        if problems.contains("cannot read Secret acme/portcullis-acme") { Ok(()) } else { Err(problems) }
     });
 
-    plane.apply(ROLE);
-    plane.apply(&ingress("portcullis", "shop", "shop.example", "null"));
+    plane.apply(&role_in("acme"));
+    plane.apply(&ingress("acme", "shop", "shop.example", "null"));
     let [first, second] = replicas.each_ref().map(|replica| {
         eventually("a certificate", || {
             served(replica.https_address(), "shop.example").ok_or_else(|| replica.log())
         })
     });
     assert_eq!(first, second);
-    let late = Gateway::start(&kubeconfig, &arguments);
+    let late = Gateway::start_in(&kubeconfig, "acme", &arguments);
     assert_eq!(served(late.https_address(), "shop.example"), Some(first));
     assert_eq!(pebble.issued(), 1);
 }
@@ -53,11 +54,12 @@ fn replicas_order_once_with_the_provided_permissions() {
 #[ignore = "requires a control plane and Pebble: cargo xtask test cluster"]
 fn a_full_secret_evicts_deleted_hosts_until_the_role_names_shards() {
     let mut pebble = Pebble::new(required::tool_folder("pebble"));
-    let plane = ControlPlane::start();
-    plane.namespace("portcullis");
-    plane.apply(RBAC);
-    plane.apply(&ROLE.replace("portcullis-acme-", "other-"));
-    let pair = Authority::new("ca").leaf(&["*.deleted.test"]).issue().parse();
+    let plane = ControlPlane::shared();
+    plane.namespace("shards");
+    plane.apply(&rbac_in("shards"));
+    plane.apply(&role_in("shards").replace("portcullis-acme-", "other-"));
+    // About 6 KiB, so that the gateways have fewer keys to load.
+    let pair = Authority::new("ca").leaf(&["*.deleted.test"; 240]).issue().parse();
     let certificate =
         json!({ "pem": pair.to_pem(), "directory": pebble.directory(), "not_after": pair.not_after });
     let host = json!({ "revision": 2, "certificate": certificate });
@@ -65,28 +67,29 @@ fn a_full_secret_evicts_deleted_hosts_until_the_role_names_shards() {
     let hosts: Map<_, _> =
         (0..count).map(|number| (format!("{number:04}.deleted.test"), host.clone())).collect();
     let secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": { "namespace": "portcullis", "name": "portcullis-acme" },
+        "apiVersion": "v1", "kind": "Secret", "metadata": { "namespace": "shards", "name": "portcullis-acme" },
         "stringData": { "state.json": json!({ "hosts": hosts }).to_string() },
     });
-    plane.kubectl_with(&["create", "-f", "-"], &secret.to_string());
+    plane.create(&secret);
 
-    let (settings, kubeconfig) = (plane.path().join("acme.yaml"), kubeconfig(&plane, "portcullis"));
+    let (settings, kubeconfig) = (plane.path().join("shards.yaml"), kubeconfig(plane, "shards"));
     fs::write(&settings, pebble.settings()).unwrap();
-    let arguments = ["--acme-secret=portcullis/portcullis-acme", "--settings", settings.to_str().unwrap()];
+    let arguments = ["--acme-secret=shards/portcullis-acme", "--settings", settings.to_str().unwrap()];
     let issue = |pebble: &mut Pebble, name: &str| {
-        let (gateway, host) = (Gateway::start(&kubeconfig, &arguments), format!("{name}.example"));
+        let (gateway, host) =
+            (Gateway::start_in(&kubeconfig, "shards", &arguments), format!("{name}.example"));
         pebble.stop();
         pebble.start(gateway.http_address(), gateway.https_address(), json!({}));
-        plane.apply(&ingress("portcullis", name, &host, "null"));
+        plane.apply(&ingress("shards", name, &host, "null"));
         eventually("a certificate", || served(gateway.https_address(), &host).ok_or_else(|| gateway.log()))
     };
-    let has_shard = || plane.kubectl(&["-n", "portcullis", "get", "secrets", "-o=name"]).contains("-acme-");
+    let has_shard = || plane.fields("shards", "secret", "", "items/*/metadata/name").contains("-acme-");
     let first = issue(&mut pebble, "first");
     assert!(!has_shard());
-    plane.apply(ROLE);
+    plane.apply(&role_in("shards"));
     let second = issue(&mut pebble, "second");
     assert!(has_shard());
-    let late = Gateway::start(&kubeconfig, &arguments);
+    let late = Gateway::start_in(&kubeconfig, "shards", &arguments);
     let served = ["first.example", "second.example"].map(|host| served(late.https_address(), host));
     assert_eq!(served, [Some(first), Some(second)]);
 }

@@ -31,7 +31,7 @@ fn a_name_of_the_own_machine_is_refused_when_connecting() {
         ingress("plain", &format!("portcullis.dev/mirror-target: 'http://{name}:{port}/'")),
         ingress("login", &format!("portcullis.dev/auth-url: 'http://{name}:{port}/'")),
     ));
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=addresses"]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "addresses", &[]);
     let answer = gateway.http("plain.example").unwrap();
     assert!(answer.status == 502 && answer.body.contains("upstream_address_refused"), "{answer:?}");
     assert_eq!(gateway.http("login.example").unwrap().status, 500);

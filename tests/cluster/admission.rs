@@ -3,15 +3,14 @@
 use std::net::TcpStream;
 
 use portcullis::testing::client::Client;
-use portcullis::testing::ports;
 use portcullis::testing::wire::Wire;
+use portcullis::testing::{eventually, ports};
 use serde_json::{Value, json};
 
 use super::backend::Backend;
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
-use super::rights::{RBAC, kubeconfig};
+use super::rights::{RBAC, kubeconfig, rbac_in};
 use super::secrets::ingress;
 
 /// The provided configuration with another address and failure policy, because there is neither kube-proxy nor DNS.
@@ -29,7 +28,8 @@ fn start(plane: &ControlPlane, port: u16) -> Gateway {
 }
 
 fn expect_applied(plane: &ControlPlane, manifest: &str) -> String {
-    eventually("the webhook does not answer", || plane.try_apply(manifest))
+    eventually("the webhook does not answer", || plane.dry_run(manifest));
+    plane.kubectl_apply(manifest).unwrap()
 }
 
 fn plain(name: &str, host: &str) -> String {
@@ -40,7 +40,7 @@ fn plain(name: &str, host: &str) -> String {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn rejects_conflicts_and_returns_warnings() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     plane.namespace("portcullis");
     plane.apply(RBAC);
     plane.namespace("admission");
@@ -54,7 +54,7 @@ fn rejects_conflicts_and_returns_warnings() {
 
     // With equal creation times, the first one by name is older.
     let conflict = plain("young", "a.example.com");
-    let refused = plane.try_apply(&conflict).unwrap_err();
+    let refused = plane.kubectl_apply(&conflict).unwrap_err();
     assert!(
         refused.contains("admission webhook \"ingresses.portcullis.dev\" denied the request"),
         "{refused}"
@@ -65,24 +65,24 @@ fn rejects_conflicts_and_returns_warnings() {
 
     let annotation = "name: odd, annotations: { portcullis.dev/proxy-body-size: huge }";
     let odd = plain("odd", "odd.example.com").replacen("name: odd", annotation, 1);
-    let refused = plane.try_apply(&odd).unwrap_err();
+    let refused = plane.kubectl_apply(&odd).unwrap_err();
     assert!(refused.contains("proxy-body-size must be"), "{refused}");
 
     let early = ingress("admission", "early", "early.example.com", "late");
-    let warnings = plane.try_apply(&early).unwrap();
+    let warnings = plane.kubectl_apply(&early).unwrap();
     assert!(
         warnings.contains("Warning: spec.tls[0].secretName: the Secret admission/late does not exist"),
         "{warnings}"
     );
     let foreign = conflict.replace("ingressClassName: portcullis", "ingressClassName: other");
-    plane.try_apply(&foreign).unwrap();
+    plane.kubectl_apply(&foreign).unwrap();
 
     // Another replica uses the same root.
     plane.apply(&configuration(other));
     let _second = start(&plane, other);
     gateway.end();
     expect_applied(&plane, &plain("second", "second.example.com"));
-    let refused = plane.try_apply(&plain("third", "a.example.com")).unwrap_err();
+    let refused = plane.kubectl_apply(&plain("third", "a.example.com")).unwrap_err();
     assert!(refused.contains("belongs to the older Ingress admission/web"), "{refused}");
     let secrets = plane.kubectl(&["-n", "portcullis", "get", "secrets", "-o", "name"]);
     assert_eq!(secrets.trim(), "secret/portcullis-admission");
@@ -91,13 +91,14 @@ fn rejects_conflicts_and_returns_warnings() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn open_connections_get_a_decision_after_a_restart_and_after_sigterm() {
-    let plane = ControlPlane::start();
-    plane.namespace("portcullis");
-    plane.apply(RBAC);
+    let plane = ControlPlane::shared();
     plane.namespace("admission");
+    plane.apply(&rbac_in("admission").replace("resourceNames: [portcullis]", "resourceNames: [admission]"));
     let [address] = ports::free_addresses();
-    plane.apply(&configuration(address.port()));
-    let mut gateway = start(&plane, address.port());
+    let selector = "  namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: admission } }\n";
+    plane.apply(&(configuration(address.port()).replace("name: portcullis", "name: admission") + selector));
+    let flags = [&format!("--validating-webhook={address}"), "--validating-webhook-configuration=admission"];
+    let mut gateway = Gateway::start_in(&kubeconfig(plane, "admission"), "admission", &flags);
     let ingress: Value = serde_saphyr::from_str(&plain("web", "a.example.com")).unwrap();
     let review = json!({
         "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview",
@@ -121,8 +122,7 @@ fn open_connections_get_a_decision_after_a_restart_and_after_sigterm() {
         });
         signal(&gateway);
         eventually("the generation does not drain", || {
-            let has_started = gateway.log().matches("draining connections").count() == drains;
-            has_started.then_some(()).ok_or_else(String::new)
+            gateway.log().matches("draining connections").count() == drains
         });
         let late = Client { wire: Wire::client(before_handshake, None, &[]).unwrap() };
         for (mut client, rest) in clients.into_iter().chain([(late, &*request)]) {

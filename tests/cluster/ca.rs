@@ -1,7 +1,7 @@
 //! The workload CA in a cluster, with the permissions in `config/kubernetes/ca-rbac.yaml`.
 //!
-//! The tests have their own control plane, because the CA writes to every namespace. The resync interval is an hour,
-//! so all changes in time come from watches.
+//! Each CA has its own control plane, because it writes to every namespace. The resync interval is an hour, so all
+//! changes in time come from watches.
 
 mod agents;
 mod citadel_state;
@@ -16,16 +16,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use portcullis::testing::certificates::PemPair;
+use portcullis::testing::eventually;
 use serde_json::Value;
 
 use super::backend::Backend;
 use super::certificates::Authority;
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
+use super::rights::kubeconfig_of;
 use super::secrets::{create_secret, ingress};
 
-pub const RBAC: &str = include_str!("../../config/kubernetes/ca-rbac.yaml");
+const RBAC: &str = include_str!("../../config/kubernetes/ca-rbac.yaml");
 
 struct Cluster {
     plane: ControlPlane,
@@ -38,7 +41,7 @@ struct Cluster {
 fn cluster() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     let start = || {
-        let plane = ControlPlane::start();
+        let plane = ControlPlane::start_private();
         plane.namespace("istio-system");
         plane.apply(RBAC);
         let kubeconfig = kubeconfig(&plane);
@@ -50,20 +53,23 @@ fn cluster() -> &'static Cluster {
     CLUSTER.get_or_init(start)
 }
 
+/// A second shared control plane, with a running CA.
+pub fn shared_plane() -> &'static ControlPlane {
+    &cluster().plane
+}
+
+/// Waits until the CA has issued the certificate of a ServiceAccount.
+pub fn identity(plane: &ControlPlane, namespace: &str, account: &str) -> PemPair {
+    let secret = eventually("no certificate", || plane.get(namespace, "secret", &format!("istio.{account}")));
+    let [leaf_pem, key_pem] = ["cert-chain.pem", "key.pem"].map(|key| {
+        String::from_utf8(BASE64_STANDARD.decode(secret["data"][key].as_str().unwrap()).unwrap()).unwrap()
+    });
+    PemPair { leaf_pem, chain_pem: String::new(), key_pem }
+}
+
 /// A kubeconfig for the CA's own ServiceAccount.
-pub fn kubeconfig(plane: &ControlPlane) -> PathBuf {
-    let token = plane.kubectl(&["-n", "istio-system", "create", "token", "portcullis-ca"]);
-    let admin = fs::read_to_string(plane.kubeconfig()).unwrap();
-    let (head, _) = admin.split_once("users:").unwrap();
-    let path = plane.path().join("ca.kubeconfig");
-    let user = format!(
-        "users: [{{ name: ca, user: {{ token: {} }} }}]\n\
-         contexts: [{{ name: test, context: {{ cluster: test, user: ca, namespace: istio-system }} }}]\n\
-         current-context: test\n",
-        token.trim(),
-    );
-    fs::write(&path, head.to_owned() + &user).unwrap();
-    path
+fn kubeconfig(plane: &ControlPlane) -> PathBuf {
+    kubeconfig_of(plane, "istio-system", "portcullis-ca")
 }
 
 /// `portcullis ca` with the Kubernetes API.
@@ -127,22 +133,13 @@ impl Drop for Service {
 }
 
 impl Cluster {
-    fn get(&self, namespace: &str, kind: &str, name: &str) -> Result<Value, String> {
-        let text = self.plane.try_kubectl(&["-n", namespace, "get", kind, name, "-o", "json"], "")?;
-        serde_json::from_str(&text).map_err(|error| error.to_string())
-    }
-
     /// Waits until the object exists and `good` returns true.
     #[track_caller]
     fn expect(&self, namespace: &str, kind: &str, name: &str, good: impl Fn(&Value) -> bool) -> Value {
-        eventually(&format!("{kind} {namespace}/{name}"), || match self.get(namespace, kind, name)? {
+        eventually(&format!("{kind} {namespace}/{name}"), || match self.plane.get(namespace, kind, name)? {
             object if good(&object) => Ok(object),
             other => Err(other.to_string()),
         })
-    }
-
-    fn account(&self, namespace: &str, name: &str) {
-        self.plane.kubectl(&["-n", namespace, "create", "serviceaccount", name]);
     }
 
     /// Writes a token to a file and returns its path.
@@ -164,14 +161,11 @@ impl Cluster {
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn concurrent_starts_get_the_same_root() {
     // In its own control plane, because its root would replace that of other tests in all namespaces.
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     plane.namespace("race");
     let admin = plane.kubeconfig();
     let start = || command(&admin, &["--storage-namespace=race", "init"]).stdout(Stdio::piped()).spawn();
-    let secret = || -> Value {
-        let get = ["-n", "race", "get", "secret", "istio-ca-secret", "-o", "json"];
-        serde_json::from_str(&plane.kubectl(&get)).unwrap()
-    };
+    let secret = || plane.get("race", "secret", "istio-ca-secret").unwrap();
     let starters: Vec<_> = (0..8).map(|_| start().unwrap()).collect();
     let serials: Vec<_> = starters
         .into_iter()
@@ -200,21 +194,21 @@ fn roots_are_distributed_to_all_namespaces_and_manual_edits_reverted() {
     let first = cluster.expect("roots", "configmap", map, good);
     cluster.expect("kube-system", "configmap", map, good);
     let edit = r#"{"data": {"root-cert.pem": "edited", "theirs": "kept"}}"#;
-    cluster.plane.kubectl(&["-n", "roots", "patch", "configmap", map, "--type=merge", "-p", edit]);
+    cluster.plane.patch("roots", "configmap", map, edit);
     let healed = cluster.expect("roots", "configmap", map, good);
     assert_eq!(healed["data"]["root-cert.pem"], first["data"]["root-cert.pem"]);
     assert_eq!(healed["data"]["theirs"], "kept");
-    cluster.plane.kubectl(&["-n", "roots", "delete", "configmap", map]);
+    cluster.plane.delete("roots", "configmap", map);
     cluster.expect("roots", "configmap", map, good);
     for ignored in ["kube-public", "kube-node-lease"] {
-        assert!(cluster.get(ignored, "configmap", map).unwrap_err().contains("NotFound"), "{ignored}");
+        assert!(cluster.plane.is_missing(ignored, "configmap", map), "{ignored}");
     }
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_bundle_of_istiod_stays_if_it_has_the_renewed_root() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     let kubeconfig = plane.kubeconfig();
     let run = |namespace: &str, verb| {
         json(&command(&kubeconfig, &["--storage-namespace", namespace, verb]).output().unwrap());
@@ -229,14 +223,17 @@ fn a_bundle_of_istiod_stays_if_it_has_the_renewed_root() {
     let map = "istio-ca-root-cert";
     for (namespace, bundle) in bundles {
         let patch = serde_json::json!({ "data": { "root-cert.pem": bundle } }).to_string();
-        plane.kubectl(&["-n", namespace, "patch", "configmap", map, "-p", &patch]);
+        plane.patch(namespace, "configmap", map, &patch);
     }
     let service = Service::start(&plane, &kubeconfig, &[]);
     let cluster = Cluster { plane, kubeconfig, address: service.address.clone(), service };
     for (namespace, bundle) in &bundles[1..] {
         cluster.expect(namespace, "configmap", map, |it| it["data"]["root-cert.pem"] != bundle.as_str());
     }
-    assert_eq!(cluster.get("default", "configmap", map).unwrap()["data"]["root-cert.pem"], renewed.as_str());
+    assert_eq!(
+        cluster.plane.get("default", "configmap", map).unwrap()["data"]["root-cert.pem"],
+        renewed.as_str()
+    );
 }
 
 #[test]
@@ -244,29 +241,28 @@ fn a_bundle_of_istiod_stays_if_it_has_the_renewed_root() {
 fn secrets_are_created_and_deleted_with_their_accounts() {
     let cluster = cluster();
     cluster.plane.namespace("accounts");
-    cluster.account("accounts", "web");
+    cluster.plane.account("accounts", "web");
     let first = cluster.expect("accounts", "secret", "istio.web", |_| true);
     assert_eq!(first["type"], "istio.io/key-and-cert");
-    let account = cluster.get("accounts", "serviceaccount", "web").unwrap();
+    let account = cluster.plane.get("accounts", "serviceaccount", "web").unwrap();
     assert_eq!(first["metadata"]["ownerReferences"][0]["uid"], account["metadata"]["uid"]);
 
-    cluster.plane.kubectl(&["-n", "accounts", "delete", "secret", "istio.web"]);
+    cluster.plane.delete("accounts", "secret", "istio.web");
     let again = |secret: &Value| secret["metadata"]["uid"] != first["metadata"]["uid"];
     cluster.expect("accounts", "secret", "istio.web", again);
 
-    cluster.plane.kubectl(&["-n", "accounts", "delete", "serviceaccount", "web"]);
-    eventually("the Secret outlives its account", || match cluster.get("accounts", "secret", "istio.web") {
-        Err(error) if error.contains("NotFound") => Ok(()),
-        other => Err(format!("{:?}", other.is_ok())),
+    cluster.plane.delete("accounts", "serviceaccount", "web");
+    eventually("the Secret outlives its account", || {
+        cluster.plane.is_missing("accounts", "secret", "istio.web")
     });
 
     // An unmanaged Secret with the same name is not changed.
     let theirs = ["-n", "accounts", "create", "secret", "generic", "istio.db", "--from-literal=a=b"];
     cluster.plane.kubectl(&theirs);
-    cluster.account("accounts", "db");
-    cluster.account("accounts", "last");
+    cluster.plane.account("accounts", "db");
+    cluster.plane.account("accounts", "last");
     cluster.expect("accounts", "secret", "istio.last", |_| true);
-    assert_eq!(cluster.get("accounts", "secret", "istio.db").unwrap()["type"], "Opaque");
+    assert_eq!(cluster.plane.get("accounts", "secret", "istio.db").unwrap()["type"], "Opaque");
 }
 
 #[test]
@@ -274,7 +270,7 @@ fn secrets_are_created_and_deleted_with_their_accounts() {
 fn only_tokens_for_the_ca_get_a_certificate() {
     let cluster = cluster();
     cluster.plane.namespace("callers");
-    cluster.account("callers", "web");
+    cluster.plane.account("callers", "web");
     let token = cluster.token("callers", "web", &["--audience=istio-ca"]);
     let got = json(&cluster.csr(&token, &[]));
     assert_eq!(got["certificate"]["uris"][0], "spiffe://cluster.local/ns/callers/sa/web");
@@ -291,8 +287,15 @@ fn only_tokens_for_the_ca_get_a_certificate() {
             log => Err(log),
         }
     });
-    cluster.plane.kubectl(&["-n", "callers", "delete", "serviceaccount", "web"]);
+    cluster.plane.delete("callers", "serviceaccount", "web");
     // The API server caches the result of a TokenReview for some seconds.
+    let review = serde_json::json!({
+        "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview",
+        "spec": { "token": fs::read_to_string(&token).unwrap().trim(), "audiences": ["istio-ca"] },
+    });
+    eventually("the API server accepts the token", || {
+        cluster.plane.create(&review)["status"]["authenticated"] != true
+    });
     eventually("a token outlives its account", || match cluster.csr(&token, &[]).status.code() {
         Some(1) => Ok(()),
         other => Err(format!("{other:?}")),
@@ -312,7 +315,7 @@ fn a_node_agent_gets_certificates_only_for_workloads_on_its_node() {
     for (namespace, account, node) in [("nodes", "agent", "n1"), ("near", "web", "n1"), ("far", "web", "n2")]
     {
         cluster.plane.namespace(namespace);
-        cluster.account(namespace, account);
+        cluster.plane.account(namespace, account);
         pod(namespace, account, node);
     }
     let bound = ["--audience=istio-ca", "--bound-object-kind=Pod", "--bound-object-name=agent"];
@@ -333,13 +336,13 @@ fn a_node_agent_gets_certificates_only_for_workloads_on_its_node() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn another_replica_becomes_leader_when_the_leader_stops() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     plane.namespace("istio-system");
     plane.apply(RBAC);
     let kubeconfig = kubeconfig(&plane);
     let holder = || {
-        let lease = ["-n", "istio-system", "get", "lease", "portcullis-ca-leader", "-o"];
-        plane.try_kubectl(&[&lease[..], &["jsonpath={.spec.holderIdentity}"]].concat(), "")
+        let lease = plane.get("istio-system", "lease", "portcullis-ca-leader");
+        lease.map(|mut lease| lease["spec"]["holderIdentity"].take())
     };
     let first = Service::start(&plane, &kubeconfig, &[]);
     let leader = eventually("there is no leader", holder);
@@ -351,7 +354,7 @@ fn another_replica_becomes_leader_when_the_leader_stops() {
     });
     plane.namespace("after");
     eventually("the new leader does not write", || {
-        plane.try_kubectl(&["-n", "after", "get", "configmap", "istio-ca-root-cert"], "").map(drop)
+        plane.get("after", "configmap", "istio-ca-root-cert").map(drop)
     });
 }
 
@@ -366,7 +369,7 @@ fn a_plugged_in_ca_in_a_secret_signs_and_an_incomplete_one_is_an_error() {
             .output()
             .unwrap()
     };
-    let root = cluster.get("istio-system", "secret", "istio-ca-secret").unwrap();
+    let root = cluster.plane.get("istio-system", "secret", "istio-ca-secret").unwrap();
     let data = |key: &str| root["data"][key].as_str().unwrap().to_owned();
     let (certificate, key) = (data("ca-cert.pem"), data("ca-key.pem"));
 
@@ -382,7 +385,7 @@ fn a_plugged_in_ca_in_a_secret_signs_and_an_incomplete_one_is_an_error() {
     secret("plugged", &whole);
     let from_plugged = json(&issued("plugged"));
     assert_eq!(from_plugged["root_cert"], json(&issued("istio-system"))["root_cert"]);
-    assert!(cluster.get("plugged", "secret", "istio-ca-secret").unwrap_err().contains("NotFound"));
+    assert!(cluster.plane.is_missing("plugged", "secret", "istio-ca-secret"));
 
     secret("partial", &format!("{{ ca-cert.pem: {certificate}, root-cert.pem: {certificate} }}"));
     for command in [&["init"][..], &["issue", "--spiffe", "spiffe://cluster.local/ns/a/sa/b"]] {
@@ -391,13 +394,13 @@ fn a_plugged_in_ca_in_a_secret_signs_and_an_incomplete_one_is_an_error() {
         let message = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(message.contains("ca-key.pem, cert-chain.pem"), "{message}");
     }
-    assert!(cluster.get("partial", "secret", "istio-ca-secret").unwrap_err().contains("NotFound"));
+    assert!(cluster.plane.is_missing("partial", "secret", "istio-ca-secret"));
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_gateway_issues_host_certificates_with_a_plugged_in_ca() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     let authority = Authority::new();
     plane.namespace("istio-system");
     plane.namespace("hosts");
@@ -432,20 +435,14 @@ fn the_gateway_issues_host_certificates_with_a_plugged_in_ca() {
     let first = eventually("the host is not served", served);
     gateway.expect_https(&authority, "theirs.example.com", &theirs.certificate);
 
-    plane.kubectl(&["-n", "hosts", "delete", "secret", "ours"]);
+    plane.delete("hosts", "secret", "ours");
     eventually("the Secret is not re-created", || match served()? {
         now if now != first => Ok(()),
         _ => Err("the old certificate".to_owned()),
     });
-    plane.kubectl(&["-n", "hosts", "delete", "ingress", "ours"]);
-    eventually("the Secret outlives the Ingress", || {
-        match plane.try_kubectl(&["-n", "hosts", "get", "secret", "ours"], "") {
-            Err(error) if error.contains("NotFound") => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    });
-    let own = ["-n", "istio-system", "get", "secret", "istio-ca-secret"];
-    assert!(plane.try_kubectl(&own, "").unwrap_err().contains("NotFound"), "no self-signed root");
+    plane.delete("hosts", "ingress", "ours");
+    eventually("the Secret outlives the Ingress", || plane.is_missing("hosts", "secret", "ours"));
+    assert!(plane.is_missing("istio-system", "secret", "istio-ca-secret"), "no self-signed root");
     let metrics = gateway.admin("/metrics").unwrap().body;
     assert!(metrics.contains("\nportcullis_ca_host_certificate_count 2\n"), "{metrics}");
 }

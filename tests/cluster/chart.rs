@@ -12,6 +12,8 @@ use portcullis::settings::load::{ConfigMapSettings, Notice, report};
 use portcullis::store::objects::ObjectName;
 use serde_json::Value;
 
+use super::control_plane::GOGC;
+
 mod pods;
 mod releases;
 
@@ -37,7 +39,7 @@ fn run_as(release: &str, helm: &Path, command: &[&str], defaults: bool, values: 
         helm.arg("-f").arg(chart.join("ingress-nginx.yaml"));
     }
     // Helm stores caches and settings in the home directory.
-    helm.arg("-f").arg(file).env("HOME", folder.path()).output().unwrap()
+    helm.arg("-f").arg(file).env("HOME", folder.path()).envs([GOGC]).output().unwrap()
 }
 
 fn succeeded(output: Output, values: &str) -> String {

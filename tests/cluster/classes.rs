@@ -45,7 +45,7 @@ fn selects_classes_by_controller() {
     ] {
         plane.apply(&ingress("classes", host, annotations, class));
     }
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=classes"]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "classes", &[]);
     for (host, status) in
         [("ours", 200), ("other", 404), ("old", 200), ("old-other", 404), ("none", 404), ("late", 404)]
     {
@@ -58,9 +58,9 @@ fn selects_classes_by_controller() {
     gateway.expect_http("other.classes.example.com", 200);
     plane.apply(&ingress("classes", "ours.classes.example.com", "", "ingressClassName: classes-other"));
     gateway.expect_http("ours.classes.example.com", 404);
-    plane.kubectl(&["delete", "ingressclass", "classes-late"]);
+    plane.delete("", "ingressclass", "classes-late");
     gateway.expect_http("late.classes.example.com", 404);
-    plane.kubectl(&["-n", "classes", "delete", "ingress", "old"]);
+    plane.delete("classes", "ingress", "old");
     gateway.expect_http("old.classes.example.com", 404);
     plane.apply(&ingress(
         "classes",
@@ -102,12 +102,14 @@ fn watches_only_the_selected_namespace() {
         plane.namespace(namespace);
         plane.apply(&Backend::start("scope").manifest(namespace, "web"));
         let host = format!("{namespace}.example.com");
-        plane.apply(&ingress(namespace, &host, "kubernetes.io/ingress.class: portcullis", ""));
+        plane.apply(&ingress(namespace, &host, "kubernetes.io/ingress.class: scope", ""));
     }
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=scope-in"]);
+    // The second gateway must not write the status and Events of other tests.
+    let class = ["--ingress-class=scope", "--controller-class=example.com/scope"];
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "scope-in", &class);
     gateway.expect_http("scope-in.example.com", 200);
     gateway.expect_http("scope-out.example.com", 404);
-    let everywhere = Gateway::start(&plane.kubeconfig(), &[]);
+    let everywhere = Gateway::start(&plane.kubeconfig(), &class);
     everywhere.expect_http("scope-in.example.com", 200);
     everywhere.expect_http("scope-out.example.com", 200);
 }

@@ -2,10 +2,11 @@
 
 use std::process::Command;
 
+use portcullis::testing::eventually;
+
 use super::backend::Backend;
 use super::certificates::{Authority, Pair};
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::secrets::{create_secret, ingress};
 
@@ -44,15 +45,12 @@ fn watches_secrets_of_other_types_by_name() {
         "name: web, annotations: { nginx.ingress.kubernetes.io/auth-tls-secret: partners/ca } }\nspec",
     );
     plane.apply(&with_client_auth);
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=partners"]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "partners", &[]);
     let files = |name: &str, pair: &Pair| pair.write(plane.path(), name);
     let (first, second) = (files("first", &one.issue("first")), files("second", &two.issue("second")));
     expect(&gateway, Some(&first), "403");
     assert_eq!(gateway.reasons("partners", "web"), ["SecretNotFound"]);
-    eventually("an Event", || {
-        let events = plane.kubectl(&["-n", "partners", "get", "events", "-o", "jsonpath={.items[*].reason}"]);
-        if events.contains("SecretNotFound") { Ok(()) } else { Err(events) }
-    });
+    plane.expect_event("partners", "ingress", "web", "SecretNotFound");
 
     let secret = |authority: &Authority| {
         let file = plane.path().join("partners-ca.crt");
@@ -69,6 +67,6 @@ fn watches_secrets_of_other_types_by_name() {
     secret(&two);
     expect(&gateway, Some(&second), "200");
     assert_eq!(status(&gateway, Some(&first)), "400");
-    plane.kubectl(&["-n", "partners", "delete", "secret", "ca"]);
+    plane.delete("partners", "secret", "ca");
     expect(&gateway, Some(&second), "403");
 }

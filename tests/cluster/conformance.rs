@@ -7,12 +7,12 @@ mod lifecycle;
 mod ocsp;
 mod redirects;
 
+use portcullis::testing::eventually;
 use rustls::pki_types::CertificateDer;
 
 use super::backend::Backend;
 use super::certificates::Authority;
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::secrets;
 
@@ -32,9 +32,9 @@ impl Site {
         let backend = Backend::start(namespace);
         plane.apply(&backend.manifest(namespace, "web"));
         set(plane, namespace, settings);
-        let scope = [format!("--watch-namespace={namespace}"), format!("--configmap={namespace}/settings")];
-        let arguments: Vec<_> = scope.iter().map(String::as_str).chain(arguments.iter().copied()).collect();
-        let gateway = Gateway::start(&plane.kubeconfig(), &arguments);
+        let config_map = format!("--configmap={namespace}/settings");
+        let gateway =
+            Gateway::start_in(&plane.kubeconfig(), namespace, &[&[&*config_map], arguments].concat());
         Self { plane, namespace, authority: Authority::new(), backend, gateway }
     }
 

@@ -1,5 +1,9 @@
 //! kube-apiserver and etcd for tests.
 
+// A benchmark includes this file by its path, which changes the default folder of submodules.
+#[path = "control_plane/objects.rs"]
+pub mod objects;
+
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -7,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
-use portcullis::testing::{ports, process};
+use portcullis::testing::{eventually, ports, process};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::eventually;
+use objects::Connection;
 
 /// Runs a program and prints its process ID. Kills it on a signal or when its input closes, at the latest when the
 /// test process exits. Then removes the folder.
@@ -23,33 +27,46 @@ const WATCHDOG: &str = r#"
     [ "$word" = stop ] || rm -rf "$3"
 "#;
 
+const KUBECONFIG: &str = "admin.kubeconfig";
+
+/// Environment variable for Go programs: more memory for fewer garbage collections.
+pub const GOGC: (&str, &str) = ("GOGC", "400");
+
 /// Lines of each log in the message of a failed start.
 const LOG_LINES: usize = 30;
 
 pub struct ControlPlane {
     dir: TempDir,
     pub api_port: u16,
+    connection: Connection,
     etcd: Option<Daemon>,
     api_server: Option<Daemon>,
     controllers: Option<Daemon>,
 }
 
 impl ControlPlane {
-    /// Shared by all tests.
+    /// The control plane of most tests. Each creates its own namespace, confines its gateways to it
+    /// (`Gateway::start_in`), and gives its files and cluster-scoped objects names that no other test has.
     pub fn shared() -> &'static Self {
         static SHARED: OnceLock<ControlPlane> = OnceLock::new();
-        SHARED.get_or_init(Self::start)
+        SHARED.get_or_init(Self::start_private)
     }
 
-    /// Starts a separate control plane.
-    pub fn start() -> Self {
+    /// Starts a control plane for the caller alone, which takes seconds of CPU time. Only for a test that
+    ///
+    /// - stops the API server or etcd,
+    /// - installs the chart or the manifests under their own cluster-wide names,
+    /// - removes CRDs, or adds some that every gateway watches, or
+    /// - runs a program that must read or write all namespaces, such as the CA.
+    pub fn start_private() -> Self {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let init = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/tools/controlplane/init.sh");
         let ports @ [_, _, api_port] = ports::free();
         let output =
             Command::new(init).arg(dir.path()).args(ports.map(|port| port.to_string())).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let mut plane = Self { dir, api_port, etcd: None, api_server: None, controllers: None };
+        let connection = Connection::new(&dir.path().join(KUBECONFIG));
+        let mut plane = Self { dir, api_port, connection, etcd: None, api_server: None, controllers: None };
         plane.start_etcd();
         plane.start_api_server();
         plane
@@ -62,9 +79,12 @@ impl ControlPlane {
     /// Starts the API server and waits until it is ready.
     pub fn start_api_server(&mut self) {
         self.api_server = Some(Daemon::start(self.path(), "kube-apiserver"));
-        self.wait_for("the API server is not ready", &["get", "--raw", "/readyz"]);
-        // Created with every namespace.
-        self.wait_for("no default namespace", &["get", "namespace", "default"]);
+        // The old connections are closed, and the CA may be another.
+        self.connection = Connection::new(&self.kubeconfig());
+        self.wait_for("/readyz");
+        for namespace in ["default", "kube-node-lease", "kube-public", "kube-system"] {
+            self.wait_for(&format!("/api/v1/namespaces/{namespace}"));
+        }
     }
 
     /// Starts the controllers that `init.sh` lists, such as that for EndpointSlices.
@@ -72,14 +92,12 @@ impl ControlPlane {
         self.controllers = Some(Daemon::start(self.path(), "kube-controller-manager"));
     }
 
-    /// Repeats kubectl until it succeeds. Fails with the logs, immediately if a process has exited.
-    fn wait_for(&self, what: &str, arguments: &[&str]) {
-        // A port that accepts connections but does not answer must not block kubectl.
-        let arguments = [arguments, &["--request-timeout=5s"]].concat();
-        eventually(what, || {
+    /// Repeats a request until it succeeds. Fails with the logs, immediately if a process has exited.
+    fn wait_for(&self, path: &str) {
+        eventually(path, || {
             let has_exited = self.etcd.iter().chain(&self.api_server).any(Daemon::has_exited);
-            assert!(!has_exited, "{what}: a process has exited\n{}", self.logs());
-            self.try_kubectl(&arguments, "").map(drop).map_err(|error| error + &self.logs())
+            assert!(!has_exited, "{path}: a process has exited\n{}", self.logs());
+            self.get_raw(path).map_err(|error| format!("{error}\n{}", self.logs()))
         });
     }
 
@@ -112,7 +130,7 @@ impl ControlPlane {
     }
 
     pub fn kubeconfig(&self) -> PathBuf {
-        self.path().join("admin.kubeconfig")
+        self.path().join(KUBECONFIG)
     }
 
     /// Runs kubectl and returns its output.
@@ -127,27 +145,6 @@ impl ControlPlane {
         self.try_kubectl(arguments, input).unwrap_or_else(|error| panic!("kubectl {arguments:?}: {error}"))
     }
 
-    #[track_caller]
-    pub fn patch_status(&self, namespace: &str, kind: &str, name: &str, patch: &str) {
-        self.kubectl(&[
-            "-n",
-            namespace,
-            "patch",
-            kind,
-            name,
-            "--subresource=status",
-            "--type=merge",
-            "-p",
-            patch,
-        ]);
-    }
-
-    #[track_caller]
-    pub fn apply(&self, manifest: &str) {
-        let applied = self.try_kubectl(&["apply", "-f", "-"], manifest);
-        applied.unwrap_or_else(|error| panic!("kubectl apply: {error}\n{manifest}"));
-    }
-
     /// Returns the output, or the error.
     pub fn try_kubectl(&self, arguments: &[&str], input: &str) -> Result<String, String> {
         let output = self.run_kubectl(arguments, input);
@@ -159,7 +156,7 @@ impl ControlPlane {
     }
 
     /// Runs `kubectl apply`. Returns the warnings of the API server, or the error.
-    pub fn try_apply(&self, manifest: &str) -> Result<String, String> {
+    pub fn kubectl_apply(&self, manifest: &str) -> Result<String, String> {
         let output = self.run_kubectl(&["apply", "-f", "-"], manifest);
         let messages = String::from_utf8_lossy(&output.stderr).into_owned();
         if output.status.success() { Ok(messages) } else { Err(messages) }
@@ -171,6 +168,7 @@ impl ControlPlane {
             .arg(self.kubeconfig())
             .args(arguments)
             .env("HOME", self.path())
+            .envs([GOGC])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -178,10 +176,6 @@ impl ControlPlane {
             .unwrap();
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         child.wait_with_output().unwrap()
-    }
-
-    pub fn namespace(&self, name: &str) {
-        self.kubectl(&["create", "namespace", name]);
     }
 }
 
@@ -210,6 +204,7 @@ impl Daemon {
         let mut watchdog = Command::new("sh")
             .args(["-c", WATCHDOG, "sh"])
             .args([script.as_os_str(), log.as_os_str(), remove])
+            .envs([GOGC])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

@@ -5,17 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::time::Duration;
 
 use fastrand::Rng;
+use portcullis::testing::eventually;
 use serde_json::Value;
 
 use super::backend::{Backend, service_manifest};
 use super::certificates::{Authority, Pair};
 use super::control_plane::ControlPlane;
+use super::control_plane::objects::select;
 use super::gateway::Gateway;
 use super::proxy::Proxy;
-use super::within;
 
 const NAMESPACES: [&str; 2] = ["lot-a", "lot-b"];
 const HOSTS: [&str; 5] =
@@ -123,20 +123,18 @@ spec:
     fn repair(&mut self) {
         for namespace in NAMESPACES {
             let list = |kind: &str, of: &str| {
-                let each = format!("jsonpath={{range .items[*]}}{{.metadata.name}}={{{of}}} {{end}}");
-                let found = self.plane.kubectl(&["-n", namespace, "get", kind, "-o", &each]);
-                let found = found.split_whitespace().filter_map(|it| it.split_once('='));
-                found.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<BTreeMap<_, _>>()
+                let list = self.plane.get(namespace, kind, "").unwrap();
+                let items = list["items"].as_array().unwrap().iter();
+                items.map(|it| (select(it, "metadata/name"), select(it, of))).collect::<BTreeMap<_, _>>()
             };
-            let (secrets, ingresses) =
-                (list("secrets", ".type"), list("ingresses", ".spec.tls[0].secretName"));
+            let (secrets, ingresses) = (list("secret", "type"), list("ingress", "spec/tls/0/secretName"));
             for (name, _) in ingresses.iter().filter(|(_, secret)| !secrets.contains_key(*secret)) {
-                self.plane.kubectl(&["-n", namespace, "delete", "ingress", name]);
+                self.plane.delete(namespace, "ingress", name);
             }
             for (name, kind) in secrets {
                 let pair = self.random.usize(..self.all.len());
                 let manifest = self.all[pair].manifest(namespace, &name).replace("kubernetes.io/tls", &kind);
-                self.plane.kubectl_with(&["replace", "-f", "-"], &manifest);
+                self.plane.apply(&manifest);
             }
         }
     }
@@ -175,7 +173,7 @@ spec:
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn equals_a_newly_started_gateway_in_a_cluster() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     NAMESPACES.iter().for_each(|namespace| plane.namespace(namespace));
     let settings = plane.path().join("settings.yaml");
     fs::write(&settings, "secret-grace-period: 1s\n").unwrap();
@@ -187,7 +185,7 @@ fn equals_a_newly_started_gateway_in_a_cluster() {
     for burst in 0..BURSTS {
         world.burst(&old, &proxy, burst % 2 == 0);
         let new = Gateway::start(&world.plane.kubeconfig(), &flags);
-        within(Duration::from_secs(30), &format!("burst {burst}"), || {
+        eventually(&format!("burst {burst}"), || {
             let (old, new) = (world.view(&old), world.view(&new));
             let [only_old, only_new] = [(&old, &new), (&new, &old)].map(|(one, other)| one - other);
             if only_old.is_empty() && only_new.is_empty() {

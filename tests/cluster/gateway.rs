@@ -6,17 +6,15 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
-use std::time::Duration;
 
 use portcullis::testing::client::Client;
-use portcullis::testing::{ports, process};
+use portcullis::testing::{TEST_TIMEOUT, eventually, ports, process};
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::Value;
 
 use super::certificates::Authority;
-use super::eventually;
 
 pub struct Gateway {
     child: Child,
@@ -42,6 +40,16 @@ impl Gateway {
         let gateway = Self::start_only(kubeconfig, arguments);
         gateway.wait_until_ready();
         gateway
+    }
+
+    /// Starts a gateway that watches only `namespace` and has its Lease there.
+    pub fn start_in(kubeconfig: &Path, namespace: &str, arguments: &[&str]) -> Self {
+        let scope = format!("--watch-namespace={namespace}");
+        Self::start_with_variables(
+            kubeconfig,
+            &[("POD_NAMESPACE", namespace)],
+            &[&[&*scope], arguments].concat(),
+        )
     }
 
     /// Starts the gateway without waiting.
@@ -216,6 +224,10 @@ impl Gateway {
         })
     }
 
+    pub fn is_leader(&self) -> bool {
+        self.status()["leader"] == true
+    }
+
     /// Returns process ID and number of the serving generation.
     pub fn serving(&self) -> (i32, u64) {
         let status = self.until("one generation serves", |status| {
@@ -293,10 +305,7 @@ impl Gateway {
     }
 
     pub fn wait(&mut self) {
-        eventually("the gateway does not exit", || match self.child.try_wait().unwrap() {
-            Some(_) => Ok(()),
-            None => Err("it still runs".into()),
-        });
+        eventually("the gateway does not exit", || self.child.try_wait().unwrap());
     }
 }
 
@@ -311,9 +320,7 @@ impl Drop for Gateway {
 }
 
 fn wait_for_exit(generation: Pid) {
-    eventually("the generation outlives its supervisor", || {
-        if process::has_exited(generation) { Ok(()) } else { Err("it still runs".into()) }
-    });
+    eventually("the generation outlives its supervisor", || process::has_exited(generation));
 }
 
 fn ours([http, _, admin]: [u16; 3], arguments: &[&str]) -> Vec<String> {
@@ -324,7 +331,7 @@ fn ours([http, _, admin]: [u16; 3], arguments: &[&str]) -> Vec<String> {
 
 fn connect(port: u16) -> Result<TcpStream, String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).map_err(|error| error.to_string())?;
-    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     Ok(stream)
 }
 

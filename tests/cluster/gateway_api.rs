@@ -3,39 +3,52 @@
 
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
 use serde_json::{Value, json};
 
 use super::backend::Backend;
 use super::certificates::Authority;
 use super::chart::{helm, rendered};
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::rights::kubeconfig;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const PROGRAMMED: &str = "{.status.conditions[?(@.type=='Programmed')].reason}";
+const PROGRAMMED: &str = "status/conditions/type=Programmed/reason";
+const ALL_KINDS: &[&str] = &[""];
+pub const HTTP_KINDS: &[&str] = &["gatewayclasses", "gateways", "httproutes"];
 
-pub fn apply_crds(plane: &ControlPlane) {
-    let crds = Command::new(format!("{ROOT}/e2e/gatewayapi/crds.sh")).arg("standard").output().unwrap();
-    assert!(crds.status.success(), "{}", String::from_utf8_lossy(&crds.stderr));
-    plane.kubectl_with(&["apply", "--server-side", "-f", "-"], &String::from_utf8(crds.stdout).unwrap());
-    eventually("CRDs", || plane.try_kubectl(&["wait", "--for=condition=Established", "crd", "--all"], ""));
+/// Creates the CRDs whose names start with one of `kinds`. The API server takes seconds to compile the rules of all.
+pub fn apply_crds(plane: &ControlPlane, kinds: &[&str]) {
+    static CRDS: LazyLock<String> = LazyLock::new(|| {
+        let crds = Command::new(format!("{ROOT}/e2e/gatewayapi/crds.sh")).arg("standard").output().unwrap();
+        assert!(crds.status.success(), "{}", String::from_utf8_lossy(&crds.stderr));
+        String::from_utf8(crds.stdout).unwrap()
+    });
+    let is_selected = |crd: &&str| kinds.iter().any(|kind| crd.contains(&format!("\n  name: {kind}")));
+    let crds = CRDS.split("\n---\n").filter(is_selected).collect::<Vec<_>>().join("\n---\n");
+    let created = plane.kubectl_with(&["create", "--validate=false", "-o=name", "-f", "-"], &crds);
+    for name in
+        created.lines().filter_map(|line| line.strip_prefix("customresourcedefinition.apiextensions.k8s.io/"))
+    {
+        plane.expect_kind(name, "v1");
+    }
 }
 
 /// Installs the CRDs, the chart with these settings, and the GatewayClass.
-pub fn plane(settings: &str) -> ControlPlane {
-    let (helm, plane) = (helm(), ControlPlane::start());
-    apply_crds(&plane);
+pub fn private_plane(kinds: &[&str], settings: &str) -> ControlPlane {
+    let (helm, plane) = (helm(), ControlPlane::start_private());
+    apply_crds(&plane, kinds);
     plane.namespace("portcullis");
     let values = format!(
         "controller: {{config: {{{settings}}}, networkPolicy: {{enabled: true}}, admissionWebhooks: {{enabled: false}}}}"
     );
     plane.apply(&rendered(&helm, &values));
     let class = object("GatewayClass", "portcullis", "controllerName: portcullis.dev/gateway-controller");
-    eventually("the class", || plane.try_apply(&class));
+    plane.apply(&class);
     plane
 }
 
@@ -46,22 +59,10 @@ pub fn object(kind: &str, metadata: &str, spec: &str) -> String {
     )
 }
 
-pub fn get(plane: &ControlPlane, objects: &str, path: &str) -> String {
-    let output = format!("-o=jsonpath={path}");
-    plane.kubectl(&["get", &output].into_iter().chain(objects.split(' ')).collect::<Vec<_>>())
-}
-
-pub fn expect(plane: &ControlPlane, objects: &str, path: &str, expected: &str) {
-    eventually(path, || match get(plane, objects, path) {
-        actual if actual == expected => Ok(()),
-        actual => Err(format!("{objects}: {actual:?} instead of {expected:?}")),
-    });
-}
-
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
-    let plane = plane("gateway-addresses: service");
+    let plane = private_plane(HTTP_KINDS, "gateway-addresses: service");
     let backends = ["one", "two"].map(|name| (name, Backend::start(name)));
     let http = "{name: http, protocol: HTTP, port: 80}";
     let gateway = |name, listeners: &str| {
@@ -93,23 +94,27 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
         replica
     };
     let mut leader = start("127.81.0.1");
-    expect(&plane, "gateway one", PROGRAMMED, "AddressNotAssigned");
+    plane.expect("default", "gateway", "one", PROGRAMMED, "AddressNotAssigned");
     let _follower = start("127.81.0.2");
 
-    let service = |name| format!("services -n portcullis -l of={name}");
-    let target = "{.items[0].spec.ports[?(@.port==80)].targetPort}";
+    let service = |name| format!("?labelSelector=of={name}");
+    let target = "items/0/spec/ports/port=80/targetPort";
     for (name, replica) in [("one", 1), ("one", 2), ("two", 1), ("two", 2)] {
-        expect(&plane, &service(name), "{.items[*].spec.ports[*].name}", "tcp-80");
-        let address =
-            SocketAddr::from(([127, 81, 0, replica], get(&plane, &service(name), target).parse().unwrap()));
+        plane.expect("portcullis", "service", &service(name), "items/*/spec/ports/*/name", "tcp-80");
+        let address = SocketAddr::from((
+            [127, 81, 0, replica],
+            plane.fields("portcullis", "service", &service(name), target).parse().unwrap(),
+        ));
         eventually("the target port", || TcpStream::connect(address).map_err(|error| error.to_string()));
         assert_eq!(Client::plain(address).get("a.example", "/").text(), name);
     }
-    let selector = get(&plane, "service portcullis -n portcullis", "{.spec.selector}");
-    expect(&plane, &service("one"), "{.items[0].spec.selector}", &selector);
+    let selector = plane.fields("portcullis", "service", "portcullis", "spec/selector");
+    plane.expect("portcullis", "service", &service("one"), "items/0/spec/selector", &selector);
 
-    let (name, port) =
-        (get(&plane, &service("one"), "{.items[0].metadata.name}"), get(&plane, &service("one"), target));
+    let (name, port) = (
+        plane.fields("portcullis", "service", &service("one"), "items/0/metadata/name"),
+        plane.fields("portcullis", "service", &service("one"), target),
+    );
     plane.patch_status(
         "portcullis",
         "service",
@@ -118,24 +123,29 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
     );
     leader.end();
     plane.apply(&gateway("one", &format!("{http}, {{name: dns, protocol: UDP, port: 53}}")));
-    plane.kubectl(&["delete", "gateway", "two"]);
-    expect(
-        &plane,
-        "gateway one",
-        &format!("{PROGRAMMED} {{.status.addresses[*].value}}"),
+    plane.delete("default", "gateway", "two");
+    plane.expect(
+        "default",
+        "gateway",
+        "one",
+        &format!("{PROGRAMMED} status/addresses/*/value"),
         "Programmed 203.0.113.7",
     );
-    expect(&plane, &service("one"), "{.items[0].spec.ports[*].name}", "tcp-80 udp-53");
-    assert_eq!(get(&plane, &service("one"), target), port, "the next leader keeps the port");
-    expect(&plane, &service("two"), "{.items[*].metadata.name}", "");
+    plane.expect("portcullis", "service", &service("one"), "items/0/spec/ports/*/name", "tcp-80 udp-53");
+    assert_eq!(
+        plane.fields("portcullis", "service", &service("one"), target),
+        port,
+        "the next leader keeps the port"
+    );
+    plane.expect("portcullis", "service", &service("two"), "items/*/metadata/name", "");
 }
 
 /// The test acts as cert-manager: it creates the HTTPRoute of a solver, then the Secret.
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn listeners_get_their_certificates_through_http01_challenges() {
-    let plane = plane("gateway-ports: '5432, 53:5353/udp'");
-    expect(&plane, "service portcullis -n portcullis", "{.spec.ports[*].targetPort}", "http https 5432 5353");
+    let plane = private_plane(ALL_KINDS, "gateway-ports: '5432, 53:5353/udp'");
+    plane.expect("portcullis", "service", "portcullis", "spec/ports/*/targetPort", "http https 5432 5353");
     let (web, solver, authority) = (Backend::start("web"), Backend::start("solver"), Authority::new());
     plane.apply(&web.manifest("default", "web"));
     plane.apply(&solver.manifest("default", "solver"));
@@ -158,41 +168,38 @@ fn listeners_get_their_certificates_through_http01_challenges() {
     plane.apply(&object("HTTPRoute", "web, annotations: {portcullis.dev/ssl-redirect: 'true'}", site));
     let gateway = Gateway::start(&kubeconfig(&plane, "portcullis"), &["--publish-status-address=lb.example"]);
 
-    let listener = "{.status.listeners[?(@.name=='https')].conditions[?(@.type=='Programmed')].status}";
-    for (parent, name) in [("gateway edge", "edge"), ("listenerset team", "team")] {
+    let listener = "status/listeners/name=https/conditions/type=Programmed/status";
+    for (kind, name) in [("gateway", "edge"), ("listenerset", "team")] {
         let (host, path) = (format!("{name}.example"), "/.well-known/acme-challenge/token");
-        expect(&plane, parent, listener, "False");
+        plane.expect("default", kind, name, listener, "False");
         let challenge = format!(
             "parentRefs: [{{name: edge}}], hostnames: [{host}],
              rules: [{{matches: [{{path: {{type: Exact, value: {path}}}}}], backendRefs: [{{name: solver, port: 80}}]}}]"
         );
         plane.apply(&object("HTTPRoute", name, &challenge));
-        expect(
-            &plane,
-            &format!("httproute {name}"),
-            "{.status.parents[0].conditions[*].status}",
-            "True True",
-        );
+        plane.expect("default", "httproute", name, "status/parents/0/conditions/*/status", "True True");
         assert_eq!(gateway.http_path(&host, path).unwrap().body, "solver");
         gateway.expect_http(&host, 308);
         let pair = authority.issue(&host);
         plane.apply(&pair.manifest("default", name));
         gateway.expect_https(&authority, &host, &pair.certificate);
-        expect(&plane, parent, listener, "True");
+        plane.expect("default", kind, name, listener, "True");
     }
-    expect(
-        &plane,
-        "gateway edge",
-        "{.status.attachedListenerSets} {.status.addresses[*].value}",
+    plane.expect(
+        "default",
+        "gateway",
+        "edge",
+        "status/attachedListenerSets status/addresses/*/value",
         "1 lb.example",
     );
-    expect(&plane, "gatewayclass portcullis", "{.status.supportedFeatures[0].name}", "BackendTLSPolicy");
+    plane.expect("", "gatewayclass", "portcullis", "status/supportedFeatures/0/name", "BackendTLSPolicy");
 }
 
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_api_server_accepts_converted_ingresses() {
-    let plane = plane("");
+    let plane = ControlPlane::start_private();
+    apply_crds(&plane, ALL_KINDS);
     let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
     command.args(["migrate", "--to", "gateway-api", &format!("{ROOT}/tests/ingress-nginx/ingresses.yaml")]);
     let converted = String::from_utf8(command.output().unwrap().stdout).unwrap();
@@ -201,6 +208,6 @@ fn the_api_server_accepts_converted_ingresses() {
     let namespaces = objects.iter().map(|object| {
         json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": object["metadata"]["namespace"] } }).to_string()
     });
-    plane.apply(&String::from_iter(namespaces.collect::<std::collections::BTreeSet<_>>()));
+    namespaces.for_each(|namespace| plane.apply(&namespace));
     plane.kubectl_with(&["create", "--validate=strict", "-f", "-"], &converted);
 }

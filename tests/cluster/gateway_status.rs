@@ -1,16 +1,16 @@
 //! The status within the limits of the CRDs and beside other controllers, with the permissions of the Helm chart.
 
-use serde_json::{Value, json};
+use portcullis::testing::eventually;
+use serde_json::json;
 
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
-use super::gateway_api::{expect, get, object, plane};
+use super::gateway_api::{HTTP_KINDS, object, private_plane};
 use super::rights::kubeconfig;
 use super::secrets::ingress;
 
-const OF_GATEWAY: &str = "{.status.addresses[*].value}";
-const OF_INGRESS: &str = "{.status.loadBalancer.ingress[*].ip}";
+const OF_GATEWAY: &str = "status/addresses/*/value";
+const OF_INGRESS: &str = "status/loadBalancer/ingress/*/ip";
 
 /// Makes the CRD of GatewayClasses like those before 1.4.
 fn remove_supported_features(plane: &ControlPlane) {
@@ -26,8 +26,7 @@ fn remove_supported_features(plane: &ControlPlane) {
         &patch.to_string(),
     ]);
     eventually("the published schema", || {
-        let text =
-            plane.try_kubectl(&["get", "--raw", "/openapi/v3/apis/gateway.networking.k8s.io/v1"], "")?;
+        let text = plane.get_raw("/openapi/v3/apis/gateway.networking.k8s.io/v1")?;
         let is_old = text.contains("v1.GatewayClass\"") && !text.contains("\"supportedFeatures\":");
         is_old.then_some(()).ok_or_else(|| "not updated".to_owned())
     });
@@ -36,7 +35,7 @@ fn remove_supported_features(plane: &ControlPlane) {
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_status_fits_the_crds_and_leaves_the_work_of_others() {
-    let plane = plane("");
+    let plane = private_plane(HTTP_KINDS, "");
     remove_supported_features(&plane);
     let edge = |name: &str, class: &str| {
         let listener = format!("{{name: http, protocol: HTTP, port: 80, hostname: {name}.example}}");
@@ -63,40 +62,53 @@ fn the_status_fits_the_crds_and_leaves_the_work_of_others() {
     let addresses: Vec<_> = (10..30).map(|last| format!("203.0.113.{last}")).collect();
     let published = format!("--publish-status-address={}", addresses.join(","));
     let gateway = Gateway::start(&kubeconfig(&plane, "portcullis"), &[&published]);
-    expect(&plane, "gatewayclass portcullis", "{.status.conditions[0].status}", "True");
-    expect(&plane, "gateway leaves", OF_GATEWAY, &addresses[..16].join(" "));
-    expect(&plane, "ingress leaves", OF_INGRESS, &addresses.join(" "));
+    plane.expect("", "gatewayclass", "portcullis", "status/conditions/0/status", "True");
+    plane.expect("default", "gateway", "leaves", OF_GATEWAY, &addresses[..16].join(" "));
+    plane.expect("default", "ingress", "leaves", OF_INGRESS, &addresses.join(" "));
 
-    let conditions = "{.status.parents[0].conditions[*]['type','observedGeneration']}";
-    expect(&plane, "httproute web", conditions, "Accepted ResolvedRefs 1 1");
-    let mut status: Value = serde_json::from_str(&get(&plane, "httproute web", "{.status}")).unwrap();
+    let conditions = "status/parents/0/conditions/*/type status/parents/0/conditions/*/observedGeneration";
+    plane.expect("default", "httproute", "web", conditions, "Accepted ResolvedRefs 1 1");
+    let mut status = plane.get("default", "httproute", "web").unwrap()["status"].take();
     status["parents"][0]["conditions"].as_array_mut().unwrap().push(json!({
         "type": "example.com/Affected", "status": "True", "reason": "Policy", "message": "",
         "observedGeneration": 1, "lastTransitionTime": "2026-01-02T03:04:05Z",
     }));
     plane.patch_status("default", "httproute", "web", &json!({ "status": status }).to_string());
     plane.apply(&route("/b"));
-    expect(&plane, "httproute web", conditions, "Accepted ResolvedRefs example.com/Affected 2 2 1");
+    plane.expect(
+        "default",
+        "httproute",
+        "web",
+        conditions,
+        "Accepted ResolvedRefs example.com/Affected 2 2 1",
+    );
 
     plane.apply(&edge("leaves", "other"));
     plane.apply(&site("leaves", "other"));
-    expect(
-        &plane,
-        "gateway leaves",
-        &format!("{OF_GATEWAY}{{.status.conditions[*].reason}}"),
+    plane.expect(
+        "default",
+        "gateway",
+        "leaves",
+        &format!("{OF_GATEWAY} status/conditions/*/reason"),
         "Pending Pending",
     );
-    expect(&plane, "ingress leaves", OF_INGRESS, "");
+    plane.expect("default", "ingress", "leaves", OF_INGRESS, "");
     plane.patch_status("default", "ingress", "leaves", &shared);
     // A later pass has seen that status.
     plane.apply(&site("late", "portcullis"));
-    expect(&plane, "ingress late", OF_INGRESS, &addresses.join(" "));
+    plane.expect("default", "ingress", "late", OF_INGRESS, &addresses.join(" "));
     plane.apply(&route("/c"));
-    expect(&plane, "httproute web", conditions, "Accepted ResolvedRefs example.com/Affected 3 3 1");
+    plane.expect(
+        "default",
+        "httproute",
+        "web",
+        conditions,
+        "Accepted ResolvedRefs example.com/Affected 3 3 1",
+    );
     for name in ["leaves", "foreign"] {
-        assert_eq!(get(&plane, &format!("ingress {name}"), OF_INGRESS), "203.0.113.10", "{name}");
+        assert_eq!(plane.fields("default", "ingress", name, OF_INGRESS), "203.0.113.10", "{name}");
     }
-    assert_eq!(get(&plane, "gateway stays", OF_GATEWAY), addresses[..16].join(" "));
+    assert_eq!(plane.fields("default", "gateway", "stays", OF_GATEWAY), addresses[..16].join(" "));
     let log = gateway.log();
     assert!(!log.contains("status not written") && !log.contains("status refused"), "{log}");
 }

@@ -3,32 +3,28 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use portcullis::testing::certificates::PemPair;
 use portcullis::testing::hbone::{ConnectResponse, NodeProxy};
-use portcullis::testing::ports;
 use portcullis::testing::tcp::{TcpBackend, echo};
+use portcullis::testing::{eventually, ports};
 use tokio::runtime::{Builder, Runtime};
 
 use super::backend::Backend;
-use super::ca::{RBAC, Service, kubeconfig};
+use super::ca::{identity, shared_plane};
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
-use super::policies::{apply_crds, apply_pod};
+use super::policies::{apply_crds, apply_pod, apply_policy};
 use super::secrets::ingress;
 
 const HOST: &str = "mesh.example.com";
 /// Port of node proxies.
 const HBONE: u16 = 15008;
 
-/// A gateway, a CA and the pod `mesh/web-0`.
+/// A gateway and the pod `web-0`. The gateway watches one namespace, because the pods of all tests have one address.
 struct Mesh {
-    // Dropped before the control plane.
     gateway: Gateway,
-    _ca: Service,
-    plane: ControlPlane,
+    plane: &'static ControlPlane,
+    namespace: &'static str,
     runtime: Runtime,
     tunnels: SocketAddr,
     /// Backend of the Ingress.
@@ -38,49 +34,33 @@ struct Mesh {
 }
 
 impl Mesh {
-    fn start(pod_annotation: &str) -> Self {
-        let plane = ControlPlane::start();
-        for namespace in ["istio-system", "ingress", "mesh"] {
-            plane.namespace(namespace);
-        }
-        apply_crds(&plane);
-        plane.apply(RBAC);
-        let ca = Service::start(&plane, &kubeconfig(&plane), &[]);
-        for (namespace, account) in [("ingress", "gateway"), ("mesh", "web"), ("mesh", "client")] {
-            plane.kubectl(&["-n", namespace, "create", "serviceaccount", account]);
+    fn start(namespace: &'static str, pod_annotation: &str) -> Self {
+        let (plane, of_gateway) = (shared_plane(), format!("{namespace}-ingress"));
+        plane.namespace(namespace);
+        plane.namespace(&of_gateway);
+        apply_crds(plane);
+        for (namespace, account) in [(&*of_gateway, "gateway"), (namespace, "web"), (namespace, "client")] {
+            plane.account(namespace, account);
+            identity(plane, namespace, account);
         }
         let web = Backend::start("through");
         let echo = TcpBackend::serve(TcpListener::bind((web.address(), 0)).unwrap(), echo);
-        plane.apply(&web.manifest("mesh", "web"));
+        plane.apply(&web.manifest(namespace, "web"));
         plane.apply(
-            &ingress("mesh", "web", HOST, "none")
+            &ingress(namespace, "web", HOST, "none")
                 .replace("  tls: [{ hosts: [mesh.example.com], secretName: none }]\n", ""),
         );
-        apply_pod(&plane, pod_annotation, web.address());
+        apply_pod(plane, namespace, pod_annotation, web.address());
         let [port] = ports::free();
-        let gateway =
-            Gateway::start(&plane.kubeconfig(), &[&settings(&plane, port, "ingress/istio.gateway")]);
+        let settings = settings(plane, port, &format!("{of_gateway}/istio.gateway"));
+        let gateway = Gateway::start_in(&plane.kubeconfig(), namespace, &[&settings]);
         let tunnels = (Ipv4Addr::LOCALHOST, port).into();
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        Self { gateway, _ca: ca, plane, runtime, tunnels, web, echo }
+        Self { gateway, plane, namespace, runtime, tunnels, web, echo }
     }
 
-    /// Certificate of an account in namespace `mesh`.
     fn identity(&self, account: &str) -> PemPair {
-        let secret = format!("istio.{account}");
-        let read = |key: &str| {
-            let path = format!("jsonpath={{.data.{}}}", key.replace('.', "\\."));
-            let text = self.plane.try_kubectl(&["-n", "mesh", "get", "secret", &secret, "-o", &path], "")?;
-            let bytes = BASE64_STANDARD.decode(text).map_err(|error| error.to_string())?;
-            String::from_utf8(bytes).map_err(|error| error.to_string())
-        };
-        eventually("the CA makes no certificate", || {
-            Ok(PemPair {
-                leaf_pem: read("cert-chain.pem")?,
-                chain_pem: String::new(),
-                key_pem: read("key.pem")?,
-            })
-        })
+        identity(self.plane, self.namespace, account)
     }
 
     fn connect(
@@ -119,13 +99,11 @@ impl Mesh {
     }
 
     fn policy(&self, kind: &str, spec: &str) {
-        self.plane.apply(&format!(
-            "apiVersion: security.istio.io/v1\nkind: {kind}\nmetadata: {{ namespace: mesh, name: p }}\nspec: {spec}\n"
-        ));
+        apply_policy(self.plane, self.namespace, kind, "p", spec);
     }
 
     fn denies(&self, account: &str) {
-        let principal = format!("cluster.local/ns/mesh/sa/{account}");
+        let principal = format!("cluster.local/ns/{}/sa/{account}", self.namespace);
         let from = format!("from: [{{ source: {{ principals: [\"{principal}\"] }} }}]");
         self.policy("AuthorizationPolicy", &format!("{{ action: DENY, rules: [{{ {from} }}] }}"));
     }
@@ -134,7 +112,7 @@ impl Mesh {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn tunnels_follow_policy_changes() {
-    let mesh = Mesh::start("");
+    let mesh = Mesh::start("tunnels", "");
     let (client, other) = (mesh.identity("client"), mesh.identity("web"));
     let (_connection, mut tunnel) = mesh.expect(&client, 200);
     mesh.echoes(&mut tunnel, "there and back");
@@ -148,7 +126,7 @@ fn tunnels_follow_policy_changes() {
     let before = mesh.accepted(&other);
     mesh.expect(&client, 401);
     assert_eq!(mesh.echo.accepted(), before, "nothing reaches the pod");
-    mesh.plane.kubectl(&["-n", "mesh", "delete", "authorizationpolicy", "p"]);
+    mesh.plane.delete(mesh.namespace, "authorizationpolicy", "p");
     let (_connection, mut tunnel) = mesh.expect(&client, 200);
     mesh.echoes(&mut tunnel, "again");
 
@@ -171,13 +149,13 @@ fn tunnels_follow_policy_changes() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn connects_to_pods_through_their_node_proxy() {
-    let mesh = Mesh::start("ambient.istio.io/redirection: enabled");
+    let mesh = Mesh::start("ambient", "ambient.istio.io/redirection: enabled");
     // Without a node proxy, the pod is not contacted directly.
     mesh.gateway.expect_http(HOST, 502);
     let client = mesh.identity("client");
     mesh.expect(&client, 503);
     assert_eq!(mesh.echo.accepted(), 0);
-    let node = node_proxy(&mesh.plane, mesh.web.address());
+    let node = node_proxy(mesh.plane, mesh.namespace, mesh.web.address());
     let answer = eventually("the pod is not reached", || match mesh.gateway.http(HOST)? {
         answer if answer.status == 200 => Ok(answer),
         answer => Err(format!("{answer:?}")),
@@ -193,7 +171,7 @@ fn connects_to_pods_through_their_node_proxy() {
 
     // The node proxy verifies the gateway, because the client has no identity. The open tunnel closes, and no new one
     // is allowed.
-    let principal = "cluster.local/ns/ingress/sa/gateway";
+    let principal = "cluster.local/ns/ambient-ingress/sa/gateway";
     mesh.policy(
         "AuthorizationPolicy",
         &format!("{{ action: DENY, rules: [{{ from: [{{ source: {{ principals: [{principal}] }} }}] }}] }}"),
@@ -207,7 +185,7 @@ fn connects_to_pods_through_their_node_proxy() {
         log if log.lines().any(opened) => Ok(()),
         log => Err(log),
     });
-    mesh.plane.kubectl(&["-n", "mesh", "delete", "authorizationpolicy", "p"]);
+    mesh.plane.delete(mesh.namespace, "authorizationpolicy", "p");
     mesh.gateway.expect_http(HOST, 200);
 }
 
@@ -219,7 +197,7 @@ fn settings(plane: &ControlPlane, port: u16, certificate: &str) -> String {
 }
 
 /// Another gateway acts as the node proxy, with its address and identity.
-fn node_proxy(plane: &ControlPlane, pod: IpAddr) -> Gateway {
+fn node_proxy(plane: &ControlPlane, namespace: &str, pod: IpAddr) -> Gateway {
     let ports: [u16; 3] = ports::free();
     let [http, https, admin] = ports;
     let arguments = [
@@ -229,7 +207,8 @@ fn node_proxy(plane: &ControlPlane, pod: IpAddr) -> Gateway {
         format!("--http-port={http}"),
         format!("--https-port={https}"),
         format!("--admin-port={admin}"),
-        settings(plane, HBONE, "mesh/istio.web"),
+        settings(plane, HBONE, &format!("{namespace}/istio.web")),
+        format!("--watch-namespace={namespace}"),
     ];
     let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
     let node = Gateway::start_with_exact_arguments(&plane.kubeconfig(), &arguments, ports);

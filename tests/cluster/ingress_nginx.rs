@@ -3,17 +3,16 @@
 use std::fs;
 use std::process::Command;
 
-use portcullis::testing::ports;
+use portcullis::testing::{eventually, ports};
 
 use super::backend::Backend;
 use super::certificates::Authority;
 use super::chart::{helm, rendered};
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::secrets::{create_secret, ingress};
 
-/// The webhook of its Helm chart. `bundle` is the root created by its job.
+/// The webhook of its Helm chart, for one namespace. `bundle` is the root created by its job.
 fn webhook(port: u16, bundle: &str) -> String {
     use base64::Engine;
     let bundle = base64::engine::general_purpose::STANDARD.encode(bundle);
@@ -27,6 +26,7 @@ webhooks:
   admissionReviewVersions: [v1]
   sideEffects: None
   failurePolicy: Fail
+  namespaceSelector: {{ matchLabels: {{ kubernetes.io/metadata.name: ingress-nginx }} }}
   rules:
   - {{ apiGroups: [networking.k8s.io], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [ingresses] }}
   clientConfig: {{ url: "https://127.0.0.1:{port}/networking/v1/ingresses", caBundle: {bundle} }}
@@ -37,12 +37,12 @@ webhooks:
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn starts_with_the_arguments_of_ingress_nginx() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::shared();
     let authority = Authority::new();
     let pair = authority.issue("stock.example.com");
     plane.namespace("ingress-nginx");
     plane.apply(&Backend::start("ingress-nginx").manifest("ingress-nginx", "web"));
-    create_secret(&plane, "ingress-nginx", "tls", &pair);
+    create_secret(plane, "ingress-nginx", "tls", &pair);
     plane.apply(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: { namespace: ingress-nginx, name: ingress-nginx-controller }\n\
          data: { http-redirect-code: '301', client-max-body-size: 8m }\n",
@@ -50,6 +50,10 @@ fn starts_with_the_arguments_of_ingress_nginx() {
     let files = authority.issue("127.0.0.1").write(plane.path(), "webhook");
     let [certificate, key] = files.map(|argument| argument.split_once('=').unwrap().1.to_owned());
     let [http, https, admin, port] = ports::free();
+    let web = ingress("ingress-nginx", "web", "stock.example.com", "tls");
+    let web = web.replace("ingressClassName: portcullis", "ingressClassName: nginx");
+    plane.apply(&webhook(port, &authority.pem()));
+    eventually("the API server does not call the webhook", || plane.dry_run(&web).is_err());
     let gateway = Gateway::start_as_controller(
         &plane.kubeconfig(),
         &[
@@ -61,7 +65,8 @@ fn starts_with_the_arguments_of_ingress_nginx() {
             &format!("--validating-webhook=127.0.0.1:{port}"),
             &format!("--validating-webhook-certificate={certificate}"),
             &format!("--validating-webhook-key={key}"),
-            // Adjusted for this machine.
+            // Adjusted to run beside other tests.
+            "--watch-namespace=ingress-nginx",
             &format!("--http-port={http}"),
             &format!("--https-port={https}"),
             &format!("--healthz-port={admin}"),
@@ -70,21 +75,19 @@ fn starts_with_the_arguments_of_ingress_nginx() {
         [http, https, admin],
     );
     gateway.wait_until_ready();
-    plane.apply(&webhook(port, &authority.pem()));
-    let web = ingress("ingress-nginx", "web", "stock.example.com", "tls");
-    let web = web.replace("ingressClassName: portcullis", "ingressClassName: nginx");
-    eventually("the webhook does not answer", || plane.try_apply(&web));
+    eventually("the webhook does not answer", || plane.dry_run(&web));
+    plane.apply(&web);
     gateway.expect_https(&authority, "stock.example.com", &pair.certificate);
     gateway.expect_http("stock.example.com", 301);
     let taken = web.replace("name: web,", "name: young,").replace("name: web }", "name: young }");
-    let refused = plane.try_apply(&taken).unwrap_err();
+    let refused = plane.kubectl_apply(&taken).unwrap_err();
     assert!(refused.contains("belongs to the older Ingress ingress-nginx/web"), "{refused}");
 }
 
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn migrate_reads_a_cluster_and_writes_values_that_install() {
-    let (plane, helm) = (ControlPlane::start(), helm());
+    let (plane, helm) = (ControlPlane::start_private(), helm());
     plane.namespace("edge");
     plane.apply(include_str!("../ingress-nginx/installation.yaml"));
     let old = "controller: { addHeaders: { X-Frame-Options: DENY } }\n\

@@ -1,6 +1,6 @@
 //! Tests with a real API server and kubectl.
 //!
-//! Tests share one control plane and use separate namespaces, except for those that stop it.
+//! Tests use `ControlPlane::shared`, unless `ControlPlane::start_private` names a reason against it.
 
 mod backend;
 mod balancer;
@@ -38,22 +38,3 @@ mod settings;
 mod shipping;
 mod status;
 mod zones;
-
-use std::time::{Duration, Instant};
-
-/// Repeats `check` until it returns `Ok`. The last error is the panic message.
-fn eventually<T>(what: &str, check: impl FnMut() -> Result<T, String>) -> T {
-    within(Duration::from_secs(60), what, check)
-}
-
-/// With another timeout.
-fn within<T>(timeout: Duration, what: &str, mut check: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + timeout;
-    loop {
-        match check() {
-            Ok(answer) => return answer,
-            Err(reason) if Instant::now() > deadline => panic!("{what}: {reason}"),
-            Err(_) => std::thread::sleep(Duration::from_millis(50)),
-        }
-    }
-}

@@ -4,12 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use portcullis::testing::ports;
+use portcullis::testing::{eventually, ports};
 
 use super::backend::Backend;
 use super::certificates::Authority;
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::rights::{RBAC, kubeconfig};
 use super::secrets::{create_secret, ingress};
@@ -28,22 +27,25 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 
 /// Whether these kinds come from the cache, by status and metric.
 fn stale(gateway: &Gateway) -> [bool; 2] {
-    let status = gateway.status();
-    let sources = status["sources"].as_array().unwrap();
-    let metrics = gateway.admin("/metrics").unwrap().body;
-    ["secrets", "ingresses"].map(|kind| {
-        let source = sources.iter().find(|source| source["name"] == kind).unwrap();
-        let stale = source["stale_since"].is_string();
-        let sample = format!("portcullis_source_stale{{source=\"{kind}\"}} {}", u8::from(stale));
-        assert!(metrics.contains(&sample), "{sample} is not in {metrics}");
-        stale
+    // The state can change between the two requests.
+    eventually("status and metrics differ", || {
+        let status = gateway.status();
+        let sources = status["sources"].as_array().unwrap();
+        let metrics = gateway.admin("/metrics")?.body;
+        let of = |kind: &str| {
+            let source = sources.iter().find(|source| source["name"] == kind).unwrap();
+            let stale = source["stale_since"].is_string();
+            let sample = format!("portcullis_source_stale{{source=\"{kind}\"}} {}", u8::from(stale));
+            if metrics.contains(&sample) { Ok(stale) } else { Err(format!("{sample} is not in {metrics}")) }
+        };
+        Ok::<_, String>([of("secrets")?, of("ingresses")?])
     })
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn starts_from_the_cache_without_an_api_server() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     let authority = Authority::new();
     let hosts = ["typed.example.com", "named.example.com", "later.example.com"];
     let [typed, named, later] = hosts.map(|host| authority.issue(host));
@@ -94,12 +96,20 @@ fn starts_from_the_cache_without_an_api_server() {
     // A planned restart waits for the API server.
     plane.kill_api_server();
     let (_, generation) = gateway.serving();
-    gateway.hang_up();
-    let status =
-        gateway.until("the new generation is abandoned", |status| status["last_restart_error"].is_string());
-    let error = status["last_restart_error"].as_str().unwrap();
-    assert!(error.contains("waiting for the first list of") && error.contains("secrets ("), "{error}");
-    assert_eq!(gateway.serving().1, generation);
+    // On a busy machine, the timeout can expire before the generation has reported a reason.
+    let mut next = generation;
+    eventually("the reason is not reported", || {
+        next += 1;
+        gateway.hang_up();
+        let abandoned = format!("generation {next}: not ready");
+        let status =
+            gateway.until(&abandoned, |status| status["last_restart_error"].to_string().contains(&abandoned));
+        assert_eq!(gateway.serving().1, generation);
+        match status["last_restart_error"].to_string() {
+            error if error.contains("waiting for the first list of") && error.contains("secrets (") => Ok(()),
+            error => Err(error),
+        }
+    });
     serves_both(&gateway);
     assert_eq!(stale(&gateway), [false, false]);
 
@@ -115,7 +125,7 @@ fn starts_from_the_cache_without_an_api_server() {
     assert!(found.contains("StaleObjects"), "{found}");
 
     plane.start_api_server();
-    plane.kubectl(&["-n", "kept", "delete", "ingress", "typed"]);
+    plane.delete("kept", "ingress", "typed");
     create_secret(&plane, "kept", "later", &later);
     plane.apply(&ingress("kept", "later", hosts[2], "later"));
     gateway.expect_https(&authority, hosts[2], &later.certificate);
@@ -125,30 +135,29 @@ fn starts_from_the_cache_without_an_api_server() {
         [false, false] => Ok(()),
         stale => Err(format!("{stale:?}")),
     });
-    eventually("deleted objects are still cached", || {
-        if objects.join("ingresses/kept/typed").exists() { Err("it is there".into()) } else { Ok(()) }
-    });
+    eventually("deleted objects are still cached", || !objects.join("ingresses/kept/typed").exists());
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_cache_can_be_disabled() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::shared();
     let authority = Authority::new();
     let pair = authority.issue("unkept.example.com");
     plane.namespace("unkept");
     plane.apply(&Backend::start("unkept").manifest("unkept", "web"));
-    create_secret(&plane, "unkept", "tls", &pair);
+    create_secret(plane, "unkept", "tls", &pair);
     plane.apply(&ingress("unkept", "web", "unkept.example.com", "tls"));
     let state = tempfile::tempdir_in(plane.path()).unwrap();
-    let settings = plane.path().join("settings.yaml");
+    let settings = plane.path().join("unkept.yaml");
     fs::write(&settings, "keep-objects: true\n").unwrap();
     let flags =
         [format!("--state-dir={}", state.path().display()), format!("--settings={}", settings.display())];
-    let gateway = Gateway::start(&plane.kubeconfig(), &flags.each_ref().map(String::as_str));
+    let flags = ["--watch-namespace=unkept", &flags[0], &flags[1]];
+    let gateway = Gateway::start_in_pod(&plane.kubeconfig(), "unkept", "unkept-0", &flags);
     gateway.expect_https(&authority, "unkept.example.com", &pair.certificate);
-    let secret = state.path().join("objects/secrets/unkept/tls");
-    eventually("it is not cached", || if secret.exists() { Ok(()) } else { Err("not yet".into()) });
+    let secret = state.path().join("objects/secrets@unkept/unkept/tls");
+    eventually("it is not cached", || secret.exists());
 
     let (_, before) = gateway.serving();
     fs::write(&settings, "keep-objects: false\n").unwrap();
@@ -156,7 +165,7 @@ fn the_cache_can_be_disabled() {
         (_, now) if now > before => Ok(()),
         (_, now) => Err(format!("generation {now}")),
     });
-    let events = plane.kubectl(&["get", "events", "--all-namespaces"]);
+    let events = plane.fields("", "event", "", "items/reportingInstance=unkept-0/reason");
     assert!(!events.contains("RestartPending"), "no ConfigMap exists for the Event: {events}");
     eventually("keys stay on disk", || {
         if state.path().join("objects").exists() { Err(format!("{:?}", files(state.path()))) } else { Ok(()) }
@@ -168,14 +177,13 @@ fn the_cache_can_be_disabled() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn unreadable_kinds_do_not_block_a_start_from_the_cache() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     plane.namespace("portcullis");
     plane.apply(RBAC);
-    plane.kubectl(&["delete", "clusterrolebinding", "portcullis"]);
-    plane.namespace("partly");
+    plane.delete("", "clusterrolebinding", "portcullis");
     let account = "--serviceaccount=portcullis:portcullis";
     for namespace in ["partly", "istio-system"] {
-        let _ = plane.try_kubectl(&["create", "namespace", namespace], "");
+        plane.namespace(namespace);
         let bind =
             ["-n", namespace, "create", "rolebinding", "portcullis", "--clusterrole=portcullis", account];
         plane.kubectl(&bind);

@@ -9,10 +9,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use portcullis::testing::eventually;
 use portcullis::tls::ocsp::testing::Ca;
 
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::secrets::ingress;
 use responder::{Manner, Responder};
@@ -28,32 +28,28 @@ fn pem(der: &[u8]) -> String {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn revoked_certificates_cause_an_event() {
-    let plane = ControlPlane::start();
-    plane.namespace("revoked");
+    let plane = ControlPlane::shared();
+    plane.namespace("ocsp");
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, Manner::Revoked, Duration::ZERO);
     let leaf = ca.leaf().names(&["revoked.example.com"]).urls(&[&responder.url]).issue();
     responder.knows(&leaf);
     let encode = |text: String| BASE64_STANDARD.encode(text);
     plane.apply(&format!(
-        "apiVersion: v1\nkind: Secret\nmetadata: {{ namespace: revoked, name: tls }}\ntype: kubernetes.io/tls\n\
+        "apiVersion: v1\nkind: Secret\nmetadata: {{ namespace: ocsp, name: tls }}\ntype: kubernetes.io/tls\n\
          data: {{ tls.crt: {}, tls.key: {} }}\n",
         encode(pem(&leaf.der) + &pem(&ca.der)),
         encode(leaf.key.serialize_pem()),
     ));
-    plane.apply(&ingress("revoked", "web", "revoked.example.com", "tls"));
-    let settings = plane.path().join("settings.yaml");
+    plane.apply(&ingress("ocsp", "web", "revoked.example.com", "tls"));
+    let settings = plane.path().join("ocsp.yaml");
     std::fs::write(&settings, "ocsp-allowed-cidrs: [127.0.0.0/8]\n").unwrap();
-    let gateway = Gateway::start(&plane.kubeconfig(), &[&format!("--settings={}", settings.display())]);
-    eventually("the revocation is not reported", || match gateway.reasons("revoked", "tls") {
+    let gateway =
+        Gateway::start_in(&plane.kubeconfig(), "ocsp", &[&format!("--settings={}", settings.display())]);
+    eventually("the revocation is not reported", || match gateway.reasons("ocsp", "tls") {
         reasons if reasons.iter().any(|reason| reason == "CertificateRevoked") => Ok(()),
         reasons => Err(format!("{reasons:?}")),
     });
-    eventually("no Event", || {
-        let path = "jsonpath={range .items[?(@.reason==\"CertificateRevoked\")]}{.involvedObject.kind}/{.involvedObject.name} {end}";
-        match plane.kubectl(&["-n", "revoked", "get", "events", "-o", path]).trim() {
-            "Secret/tls" => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    });
+    let objects = "items/*/involvedObject/kind items/*/involvedObject/name";
+    plane.expect("ocsp", "event", "?fieldSelector=reason=CertificateRevoked", objects, "Secret tls");
 }

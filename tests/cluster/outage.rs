@@ -1,9 +1,10 @@
-//! Outages of the API server: stopped, hanging, or restored from a backup. Each test has its own control plane.
+//! Outages of the API server: stopped, hanging, or restored from a backup.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+
+use portcullis::testing::eventually;
 
 use super::backend::Backend;
 use super::certificates::Authority;
@@ -11,7 +12,6 @@ use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
 use super::proxy::Proxy;
 use super::secrets::{create_secret, ingress};
-use super::{eventually, within};
 
 /// Whether a watch receives changes.
 fn is_up(gateway: &Gateway, kind: &str) -> bool {
@@ -35,7 +35,7 @@ fn wait_until_up(gateway: &Gateway, up: bool) {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn serves_during_an_api_server_outage() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     let authority = Authority::new();
     let (first, second) = (authority.issue("first.example.com"), authority.issue("second.example.com"));
     plane.namespace("outage");
@@ -56,7 +56,7 @@ fn serves_during_an_api_server_outage() {
     plane.start_api_server();
     create_secret(&plane, "outage", "second", &second);
     plane.apply(&ingress("outage", "second", "second.example.com", "second"));
-    plane.kubectl(&["-n", "outage", "delete", "ingress", "first"]);
+    plane.delete("outage", "ingress", "first");
     gateway.expect_https(&authority, "second.example.com", &second.certificate);
     gateway.expect_http("first.example.com", 404);
     wait_until_up(&gateway, true);
@@ -72,7 +72,7 @@ fn serves_during_an_api_server_outage() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn detects_a_restored_backup() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     plane.namespace("backup");
     let authority = Authority::new();
     let (kept, lost) = (authority.issue("kept.example.com"), authority.issue("lost.example.com"));
@@ -105,7 +105,7 @@ fn detects_a_restored_backup() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn serves_while_the_api_server_hangs() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     plane.namespace("frozen");
     let authority = Authority::new();
     let (before, after) = (authority.issue("before.example.com"), authority.issue("after.example.com"));
@@ -126,7 +126,7 @@ fn serves_while_the_api_server_hangs() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn waits_for_the_api_server_at_the_start() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     plane.namespace("early");
     let authority = Authority::new();
     let pair = authority.issue("early.example.com");
@@ -157,7 +157,7 @@ fn closes_hanging_connections() {
     create_secret(plane, "hung", "before", &before);
     plane.apply(&ingress("hung", "before", "before-hang.example.com", "before"));
     let proxy = Proxy::start(&plane.kubeconfig());
-    let gateway = Gateway::start(&proxy.kubeconfig(&plane.kubeconfig()), &["--watch-namespace=hung"]);
+    let gateway = Gateway::start_in(&proxy.kubeconfig(&plane.kubeconfig()), "hung", &[]);
     gateway.expect_https(&authority, "before-hang.example.com", &before.certificate);
 
     proxy.hang();
@@ -165,12 +165,7 @@ fn closes_hanging_connections() {
     plane.apply(&ingress("hung", "after", "after-hang.example.com", "after"));
     gateway.expect_https(&authority, "before-hang.example.com", &before.certificate);
     // The timeout of a watch is 40 s.
-    within(Duration::from_secs(120), "after-hang.example.com over HTTPS", || {
-        match gateway.https(&authority, "after-hang.example.com")? {
-            answer if answer.certificate.as_ref() == Some(&after.certificate) => Ok(()),
-            answer => Err(format!("{answer:?}")),
-        }
-    });
+    gateway.expect_https(&authority, "after-hang.example.com", &after.certificate);
 }
 
 #[test]
@@ -189,7 +184,7 @@ fn recovers_from_an_expired_watch() {
         )
     };
     plane.kubectl_with(&["create", "-f", "-"], &route("first"));
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=slow"]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "slow", &[]);
     gateway.expect_http("first.slow.example.com", 200);
 
     let workers = gateway.workers();
@@ -211,7 +206,7 @@ fn copy(from: &Path, to: &Path) {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_control_plane_that_cannot_start_fails_with_its_logs() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     plane.kill_api_server();
     let _taken = std::net::TcpListener::bind(("127.0.0.1", plane.api_port)).unwrap();
     let failure = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| plane.start_api_server()));

@@ -1,14 +1,14 @@
 //! Transport policies with pods, policies and roots from the API server, and their status.
 
 use std::net::{IpAddr, Ipv4Addr, TcpStream};
+use std::sync::LazyLock;
 
-use portcullis::testing::ports;
 use portcullis::testing::wire::Wire;
+use portcullis::testing::{eventually, ports};
 
 use super::backend::Backend;
 use super::certificates::{Authority, Pair};
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::secrets::ingress;
 
@@ -16,69 +16,63 @@ const CRDS: &str = include_str!("crds.yaml");
 const HOST: &str = "mesh.example.com";
 const WEB: &str = "spiffe://cluster.local/ns/mesh/sa/web";
 
+/// Only gateways with a mesh port watch these kinds, so the shared control plane can have them.
 pub fn apply_crds(plane: &ControlPlane) {
     plane.apply(CRDS);
     for kind in ["peerauthentications", "authorizationpolicies", "requestauthentications"] {
-        let crd = format!("crd/{kind}.security.istio.io");
-        plane.kubectl(&["wait", "--for=condition=Established", "--timeout=60s", &crd]);
+        plane.expect_kind(&format!("{kind}.security.istio.io"), "v1");
     }
 }
 
-/// Creates the pod `mesh/web-0` with the label `app: web`.
-pub fn apply_pod(plane: &ControlPlane, annotation: &str, address: IpAddr) {
+/// Creates the pod `web-0` with the label `app: web`.
+pub fn apply_pod(plane: &ControlPlane, namespace: &str, annotation: &str, address: IpAddr) {
     plane.apply(&format!(
         "apiVersion: v1\nkind: Pod\n\
-         metadata: {{ namespace: mesh, name: web-0, labels: {{ app: web }}, annotations: {{ {annotation} }} }}\n\
+         metadata: {{ namespace: {namespace}, name: web-0, labels: {{ app: web }}, annotations: {{ {annotation} }} }}\n\
          spec: {{ serviceAccountName: web, containers: [{{ name: web, image: web }}] }}\n"
     ));
     let status =
         format!(r#"{{"status":{{"phase":"Running","podIP":"{address}","podIPs":[{{"ip":"{address}"}}]}}}}"#);
-    plane.patch_status("mesh", "pod", "web-0", &status);
+    plane.patch_status(namespace, "pod", "web-0", &status);
+}
+
+pub fn apply_policy(plane: &ControlPlane, namespace: &str, kind: &str, name: &str, spec: &str) {
+    plane.apply(&format!(
+        "apiVersion: security.istio.io/v1\nkind: {kind}\nmetadata: {{ namespace: {namespace}, name: {name} }}\n\
+         spec: {spec}\n"
+    ));
 }
 
 /// A gateway with a mesh port and one workload.
 struct Mesh {
-    plane: ControlPlane,
     gateway: Gateway,
     port: u16,
     web: Pair,
 }
 
 impl Mesh {
-    fn start() -> Self {
-        let plane = ControlPlane::start();
-        let roots = Authority::new();
+    fn start(plane: &ControlPlane, namespace: &str, flags: &[&str]) -> Self {
+        // All gateways of a control plane read the same ConfigMap.
+        static ROOTS: LazyLock<Authority> = LazyLock::new(Authority::new);
         let backend = Backend::start("mesh");
-        plane.namespace("mesh");
-        plane.namespace("istio-system");
-        let indented: String = roots.pem().lines().map(|line| format!("    {line}\n")).collect();
+        plane.namespace(namespace);
+        plane.apply("{ apiVersion: v1, kind: Namespace, metadata: { name: istio-system } }");
+        let indented: String = ROOTS.pem().lines().map(|line| format!("    {line}\n")).collect();
         plane.apply(&format!(
             "apiVersion: v1\nkind: ConfigMap\nmetadata: {{ namespace: istio-system, name: istio-ca-root-cert }}\n\
              data:\n  root-cert.pem: |\n{indented}"
         ));
-        plane.apply(&backend.manifest("mesh", "web"));
+        plane.apply(&backend.manifest(namespace, "web"));
         plane.apply(
-            &ingress("mesh", "web", HOST, "none")
+            &ingress(namespace, "web", HOST, "none")
                 .replace("  tls: [{ hosts: [mesh.example.com], secretName: none }]\n", ""),
         );
         // Annotations of pods are only used in folders, because any user can annotate their pods.
-        apply_pod(&plane, "portcullis.dev/authorization-policies: mesh/nothing", backend.address());
+        apply_pod(plane, namespace, "portcullis.dev/authorization-policies: mesh/nothing", backend.address());
         let [port] = ports::free();
-        let gateway = Gateway::start(&plane.kubeconfig(), &[&format!("--mesh-port={port}")]);
-        Self { plane, gateway, port, web: roots.issue_workload(WEB) }
-    }
-
-    fn with_policies() -> Self {
-        let mesh = Self::start();
-        apply_crds(&mesh.plane);
-        mesh
-    }
-
-    fn policy(&self, kind: &str, name: &str, spec: &str) {
-        self.plane.apply(&format!(
-            "apiVersion: security.istio.io/v1\nkind: {kind}\nmetadata: {{ namespace: mesh, name: {name} }}\n\
-             spec: {spec}\n"
-        ));
+        let mesh_port = format!("--mesh-port={port}");
+        let gateway = Gateway::start(&plane.kubeconfig(), &[&[&*mesh_port], flags].concat());
+        Self { gateway, port, web: ROOTS.issue_workload(WEB) }
     }
 
     /// Status of a request from a workload in the mesh.
@@ -102,12 +96,32 @@ impl Mesh {
             if found == (anonymous, web) { Ok(()) } else { Err(format!("{found:?}")) }
         });
     }
+}
+
+/// AuthorizationPolicies in a namespace of the shared control plane, and a gateway that writes their status.
+struct Policies {
+    plane: &'static ControlPlane,
+    namespace: &'static str,
+    _mesh: Mesh,
+}
+
+impl Policies {
+    fn start(namespace: &'static str) -> Self {
+        let plane = ControlPlane::shared();
+        apply_crds(plane);
+        let [scope, lease] = ["watch-namespace", "election-id"].map(|flag| format!("--{flag}={namespace}"));
+        Self { plane, namespace, _mesh: Mesh::start(plane, namespace, &[&scope, &lease]) }
+    }
+
+    fn apply(&self, name: &str, spec: &str) {
+        apply_policy(self.plane, self.namespace, "AuthorizationPolicy", name, spec);
+    }
 
     /// Returns status, reason, generation and message of the condition.
     fn condition(&self, name: &str) -> String {
-        let path = "jsonpath={range .status.conditions[?(@.type==\"ZtunnelAccepted\")]}\
-            {.status} {.reason} {.observedGeneration} {.message}{end}";
-        self.plane.kubectl(&["-n", "mesh", "get", "authorizationpolicy", name, "-o", path])
+        let fields = ["status", "reason", "observedGeneration", "message"]
+            .map(|field| format!("status/conditions/type=ZtunnelAccepted/{field}"));
+        self.plane.fields(self.namespace, "authorizationpolicy", name, &fields.join(" "))
     }
 
     #[track_caller]
@@ -122,7 +136,8 @@ impl Mesh {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn enforces_policies_while_their_kinds_exist() {
-    let mut mesh = Mesh::start();
+    let mut plane = ControlPlane::start_private();
+    let mesh = Mesh::start(&plane, "mesh", &[]);
     mesh.expect(200, 200);
     assert_eq!(mesh.gateway.status()["policies"]["dangling"], 0);
     let diagnostics = mesh.gateway.general_diagnostics();
@@ -135,8 +150,10 @@ fn enforces_policies_while_their_kinds_exist() {
     };
     assert!(is_absent(&mesh.gateway, "peerauthentications") && !is_absent(&mesh.gateway, "secrets"));
 
-    apply_crds(&mesh.plane);
-    mesh.policy(
+    apply_crds(&plane);
+    apply_policy(
+        &plane,
+        "mesh",
         "PeerAuthentication",
         "strict",
         "{ selector: { matchLabels: { app: web } }, mtls: { mode: STRICT } }",
@@ -158,13 +175,13 @@ fn enforces_policies_while_their_kinds_exist() {
             "{{ action: ALLOW, rules: [{{ from: [{{ source: {{ principals: [\"{principal}\"] }} }}] }}] }}"
         )
     };
-    mesh.policy("AuthorizationPolicy", "callers", &only("cluster.local/ns/mesh/sa/job"));
+    apply_policy(&plane, "mesh", "AuthorizationPolicy", "callers", &only("cluster.local/ns/mesh/sa/job"));
     mesh.expect(403, 403);
-    mesh.policy("AuthorizationPolicy", "callers", &only("cluster.local/ns/mesh/sa/web"));
+    apply_policy(&plane, "mesh", "AuthorizationPolicy", "callers", &only("cluster.local/ns/mesh/sa/web"));
     mesh.expect(403, 200);
 
     // The last known policies apply during an outage.
-    mesh.plane.kill_api_server();
+    plane.kill_api_server();
     eventually("the watch is not down", || {
         if mesh.gateway.general_diagnostics().iter().any(|(_, reason, _)| reason == "NotWatched") {
             Ok(())
@@ -173,38 +190,29 @@ fn enforces_policies_while_their_kinds_exist() {
         }
     });
     mesh.expect(403, 200);
-    mesh.plane.start_api_server();
+    plane.start_api_server();
 
-    mesh.plane.kubectl(&["-n", "mesh", "label", "pod", "web-0", "app=other", "--overwrite"]);
-    mesh.plane.kubectl(&["-n", "mesh", "delete", "authorizationpolicy", "callers"]);
+    plane.kubectl(&["-n", "mesh", "label", "pod", "web-0", "app=other", "--overwrite"]);
+    plane.delete("mesh", "authorizationpolicy", "callers");
     mesh.expect(200, 200);
-    mesh.plane.kubectl(&["-n", "mesh", "label", "pod", "web-0", "app=web", "--overwrite"]);
+    plane.kubectl(&["-n", "mesh", "label", "pod", "web-0", "app=web", "--overwrite"]);
     mesh.expect(403, 200);
-    mesh.plane.kubectl(&["delete", "crd", "peerauthentications.security.istio.io"]);
+    plane.kubectl(&["delete", "crd", "peerauthentications.security.istio.io"]);
     mesh.expect(200, 200);
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn writes_conditions_of_policies() {
-    let mesh = Mesh::with_policies();
-    mesh.policy("AuthorizationPolicy", "plain", "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }");
-    mesh.policy(
-        "AuthorizationPolicy",
-        "allow",
-        "{ rules: [{ to: [{ operation: { methods: [GET], paths: [/a] } }] }] }",
-    );
-    mesh.policy(
-        "AuthorizationPolicy",
+    let policies = Policies::start("conditions");
+    policies.apply("plain", "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }");
+    policies.apply("allow", "{ rules: [{ to: [{ operation: { methods: [GET], paths: [/a] } }] }] }");
+    policies.apply(
         "deny",
         "{ action: DENY, rules: [{ from: [{ source: { namespaces: [bad] } }], to: [{ operation: { methods: [GET], ports: [\"80\"] } }] }] }",
     );
-    mesh.policy(
-        "AuthorizationPolicy",
-        "inert",
-        "{ action: DENY, rules: [{ to: [{ operation: { methods: [GET] } }] }] }",
-    );
-    mesh.expect_condition("plain", "True Accepted 1 attached to ztunnel");
+    policies.apply("inert", "{ action: DENY, rules: [{ to: [{ operation: { methods: [GET] } }] }] }");
+    policies.expect_condition("plain", "True Accepted 1 attached to ztunnel");
     let http = |attributes: &str| {
         format!(
             "True UnsupportedValue 1 ztunnel does not support HTTP attributes (found: {attributes}). In ambient \
@@ -212,30 +220,29 @@ fn writes_conditions_of_policies() {
         )
     };
     let allow = "Within an ALLOW policy, rules matching HTTP attributes are omitted.";
-    mesh.expect_condition("allow", &(http("methods, paths") + allow));
+    policies.expect_condition("allow", &(http("methods, paths") + allow));
     let deny = "DENY policy with HTTP attributes is enforced without the HTTP rules.";
-    mesh.expect_condition("deny", &(http("methods") + deny));
+    policies.expect_condition("deny", &(http("methods") + deny));
     let inert =
         "After omitting unsupported HTTP attributes, this DENY policy has no enforceable rules at ztunnel";
-    mesh.expect_condition("inert", &(http("methods") + inert));
+    policies.expect_condition("inert", &(http("methods") + inert));
 
-    mesh.policy("AuthorizationPolicy", "allow", "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }");
-    mesh.expect_condition("allow", "True Accepted 2 attached to ztunnel");
-    let managers = "jsonpath={.metadata.managedFields[?(@.subresource==\"status\")].manager}";
-    let get = ["-n", "mesh", "get", "authorizationpolicy", "allow", "--show-managed-fields", "-o", managers];
-    assert_eq!(mesh.plane.kubectl(&get), "portcullis");
+    policies.apply("allow", "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }");
+    policies.expect_condition("allow", "True Accepted 2 attached to ztunnel");
+    let managers = "metadata/managedFields/subresource=status/manager";
+    assert_eq!(policies.plane.fields("conditions", "authorizationpolicy", "allow", managers), "portcullis");
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn keeps_conditions_of_other_controllers() {
-    let mesh = Mesh::with_policies();
-    mesh.policy("AuthorizationPolicy", "theirs", "{ rules: [{}] }");
-    mesh.expect_condition("theirs", "True Accepted 1 attached to ztunnel");
+    let policies = Policies::start("controllers");
+    policies.apply("theirs", "{ rules: [{}] }");
+    policies.expect_condition("theirs", "True Accepted 1 attached to ztunnel");
     let theirs = r#"{"status":{"conditions":[{"type":"ZtunnelAccepted","status":"True","reason":"Accepted","message":"theirs"}]}}"#;
-    mesh.plane.kubectl(&[
+    policies.plane.kubectl(&[
         "-n",
-        "mesh",
+        "controllers",
         "patch",
         "authorizationpolicy",
         "theirs",
@@ -246,7 +253,7 @@ fn keeps_conditions_of_other_controllers() {
         theirs,
     ]);
     // When this condition is written, the other one has been checked again.
-    mesh.policy("AuthorizationPolicy", "ours", "{ rules: [{}] }");
-    mesh.expect_condition("ours", "True Accepted 1 attached to ztunnel");
-    assert_eq!(mesh.condition("theirs"), "True Accepted  theirs");
+    policies.apply("ours", "{ rules: [{}] }");
+    policies.expect_condition("ours", "True Accepted 1 attached to ztunnel");
+    assert_eq!(policies.condition("theirs"), "True Accepted theirs");
 }

@@ -7,31 +7,16 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
 use portcullis::testing::openssl::{Handshake, connect};
 
 use super::backend::Backend;
 use super::balancer::Balancer;
 use super::certificates::Authority;
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::secrets::{create_secret, ingress};
-
-fn is_leader(gateway: &Gateway) -> bool {
-    gateway.admin_json("/api/v1/status")["leader"] == true
-}
-
-fn addresses(plane: &ControlPlane, namespace: &str, name: &str) -> String {
-    let path = "jsonpath={range .status.loadBalancer.ingress[*]}{.ip} {end}";
-    plane.kubectl(&["-n", namespace, "get", "ingress", name, "-o", path]).trim().to_owned()
-}
-
-fn expect_addresses(plane: &ControlPlane, namespace: &str, name: &str, expected: &str) {
-    eventually("status", || match addresses(plane, namespace, name) {
-        found if found == expected => Ok(()),
-        found => Err(format!("{found:?} instead of {expected:?}")),
-    });
-}
+use super::status::{addresses, expect_addresses};
 
 /// Like the CronJob.
 fn rotate_tickets(plane: &ControlPlane, secret: &str) {
@@ -98,8 +83,12 @@ fn sessions_are_resumed_across_replicas_and_rotations() {
     connect(one, host, "tls1_3", None, &old).unwrap();
 
     // After a rotation, both still accept older sessions.
-    thread::sleep(std::time::Duration::from_secs(1)); // Keys are named by the second.
     rotate_tickets(plane, "tickets/session-tickets");
+    for replica in &replicas {
+        eventually("the new key is not used", || {
+            replica.log().matches("using the session ticket keys").count() >= 2
+        });
+    }
     expect_shared();
     for replica in [one, two] {
         assert_eq!(connect(replica, host, "tls1_3", Some(&old), &next).unwrap(), Handshake::Resumed);
@@ -112,31 +101,31 @@ fn sessions_are_resumed_across_replicas_and_rotations() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn another_replica_takes_over_from_a_lost_leader() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::shared();
     plane.namespace("leader");
     plane.apply(&Backend::start("leader").manifest("leader", "web"));
     plane.apply(&ingress("leader", "web", "leader.example.com", "tls"));
     let flags = ["--publish-status-address=203.0.113.7"];
-    let mut first = Gateway::start(&plane.kubeconfig(), &flags);
-    expect_addresses(&plane, "leader", "web", "203.0.113.7");
-    let second = Gateway::start(&plane.kubeconfig(), &flags);
-    assert!(is_leader(&first) && !is_leader(&second));
+    let mut first = Gateway::start_in(&plane.kubeconfig(), "leader", &flags);
+    expect_addresses(plane, "leader", "web", "203.0.113.7");
+    let second = Gateway::start_in(&plane.kubeconfig(), "leader", &flags);
+    assert!(first.is_leader() && !second.is_leader());
 
     first.crash();
     plane.apply(&ingress("leader", "late", "late.example.com", "tls"));
     second.expect_http("late.example.com", 308);
     eventually("no leader", || {
-        assert_eq!(addresses(&plane, "leader", "web"), "203.0.113.7", "the status stays");
-        if is_leader(&second) { Ok(()) } else { Err("not yet".into()) }
+        assert_eq!(addresses(plane, "leader", "web"), "203.0.113.7", "the status stays");
+        second.is_leader()
     });
-    expect_addresses(&plane, "leader", "late", "203.0.113.7");
-    assert_eq!(addresses(&plane, "leader", "web"), "203.0.113.7");
+    expect_addresses(plane, "leader", "late", "203.0.113.7");
+    assert_eq!(addresses(plane, "leader", "web"), "203.0.113.7");
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn replicas_serve_without_an_api_server() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     plane.namespace("away");
     let authority = Authority::new();
     let (pair, late) = (authority.issue("away.example.com"), authority.issue("late.example.com"));
@@ -157,7 +146,11 @@ fn replicas_serve_without_an_api_server() {
     };
     eventually("a leader without an API server", || {
         serve();
-        if replicas.iter().any(is_leader) { Err("a replica still acts as the leader".into()) } else { Ok(()) }
+        if replicas.iter().any(Gateway::is_leader) {
+            Err("a replica still acts as the leader".into())
+        } else {
+            Ok(())
+        }
     });
 
     plane.start_api_server();
@@ -167,7 +160,7 @@ fn replicas_serve_without_an_api_server() {
         replica.expect_https(&authority, "late.example.com", &late.certificate);
     }
     expect_addresses(&plane, "away", "late", "203.0.113.7");
-    assert_eq!(replicas.iter().filter(|replica| is_leader(replica)).count(), 1);
+    assert_eq!(replicas.iter().filter(|replica| replica.is_leader()).count(), 1);
     serve();
 }
 
@@ -185,7 +178,7 @@ fn a_rolling_replacement_of_all_replicas_fails_no_request() {
     create_secret(plane, "rolling", "tls", &pair);
     plane.apply(&ingress("rolling", "web", host, "tls"));
     let start = || {
-        let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=rolling"]);
+        let gateway = Gateway::start_in(&plane.kubeconfig(), "rolling", &[]);
         gateway.expect_https(&authority, host, &pair.certificate);
         gateway
     };
@@ -238,7 +231,7 @@ fn a_rolling_replacement_of_all_replicas_fails_no_request() {
 }
 
 /// Stops the load if the test fails.
-struct StopAtEnd<'a>(&'a AtomicBool);
+pub struct StopAtEnd<'a>(pub &'a AtomicBool);
 
 impl Drop for StopAtEnd<'_> {
     fn drop(&mut self) {

@@ -2,13 +2,13 @@
 
 use std::process::Command;
 
-use portcullis::testing::ports;
-use serde_json::{Value, json};
+use portcullis::testing::{eventually, ports};
+use serde_json::json;
 
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
-use super::rights::{RBAC, kubeconfig};
+use super::policies::apply_crds;
+use super::rights::{apply_edited_rbac, kubeconfig};
 
 /// The file that marks a folder of the on-disk cache as complete.
 const LABEL: &str = ".label";
@@ -23,27 +23,16 @@ const OBJECTS: &str = "---
 
 /// Lets the gateway read only these ConfigMaps.
 fn permit(plane: &ControlPlane, names: &[&str]) {
-    let role = plane.kubectl(&["get", "clusterrole", "portcullis", "-o", "json"]);
-    let mut role: Value = serde_json::from_str(&role).unwrap();
-    let rules = role["rules"].as_array_mut().unwrap();
-    for resources in rules.iter_mut().filter_map(|rule| rule["resources"].as_array_mut()) {
-        resources.retain(|resource| resource != "configmaps");
-    }
-    rules.retain(|rule| rule["resources"] != json!([]));
-    let verbs = ["list", "watch"];
-    rules.push(
-        json!({"apiGroups": [""], "resources": ["configmaps"], "resourceNames": names, "verbs": verbs}),
-    );
-    plane.kubectl_with(&["replace", "-f", "-"], &role.to_string());
-}
-
-fn plane() -> ControlPlane {
-    let plane = ControlPlane::start();
-    plane.namespace("portcullis");
-    plane.namespace("edge");
-    plane.apply(RBAC);
-    plane.apply(OBJECTS);
-    plane
+    apply_edited_rbac(plane, "edge", |rules| {
+        for resources in rules.iter_mut().filter_map(|rule| rule["resources"].as_array_mut()) {
+            resources.retain(|resource| resource != "configmaps");
+        }
+        rules.retain(|rule| rule["resources"] != json!([]));
+        let verbs = ["list", "watch"];
+        rules.push(
+            json!({"apiGroups": [""], "resources": ["configmaps"], "resourceNames": names, "verbs": verbs}),
+        );
+    });
 }
 
 /// Waits until the gateway reports the error of `name`, and has given up on `optional`, an unreadable object that
@@ -67,21 +56,25 @@ fn expect_waiting(gateway: &Gateway, name: &str, optional: Option<&str>) {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_replica_waits_for_each_config_map_that_restricts() {
-    let plane = plane();
-    permit(&plane, &["none"]);
+    let plane = ControlPlane::shared();
+    apply_crds(plane);
+    plane.namespace("edge");
+    plane.apply(OBJECTS);
+    permit(plane, &["none"]);
     let [mesh] = ports::free();
     let mesh = format!("--mesh-port={mesh}");
-    let flags = ["--configmap=edge/settings", "--tcp-services-configmap=edge/tcp", &mesh];
-    let gateway = Gateway::start_only(&kubeconfig(&plane, "portcullis"), &flags);
+    let flags =
+        ["--watch-namespace=edge", "--configmap=edge/settings", "--tcp-services-configmap=edge/tcp", &mesh];
+    let gateway = Gateway::start_only(&kubeconfig(plane, "edge"), &flags);
     expect_waiting(&gateway, "configmaps/edge/settings", None);
     assert_eq!(gateway.status()["ready"], false);
     assert_eq!(gateway.admin("/metrics").unwrap().status, 200);
 
-    permit(&plane, &["settings"]);
+    permit(plane, &["settings"]);
     for name in ["sent", "added", "istio-ca-crl"] {
         expect_waiting(&gateway, &format!("configmaps/edge/{name}"), Some("edge/tcp"));
     }
-    permit(&plane, &["settings", "sent", "added", "istio-ca-crl"]);
+    permit(plane, &["settings", "sent", "added", "istio-ca-crl"]);
     gateway.wait_until_ready();
     assert_eq!(gateway.http("a.example").unwrap().status, 403);
     assert_eq!(gateway.serving().1, 1, "it has started with its settings");
@@ -90,9 +83,11 @@ fn a_replica_waits_for_each_config_map_that_restricts() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_cache_tells_a_missing_config_map_from_an_unread_one() {
-    let mut plane = plane();
+    let mut plane = ControlPlane::start_private();
+    plane.namespace("edge");
+    plane.apply(OBJECTS);
     permit(&plane, &["missing", "tcp"]);
-    let config = kubeconfig(&plane, "portcullis");
+    let config = kubeconfig(&plane, "edge");
     let state = tempfile::tempdir_in(plane.path()).unwrap();
     let start = |name: &str| {
         let flags = [format!("--state-dir={}", state.path().display()), format!("--configmap=edge/{name}")];
@@ -123,7 +118,7 @@ fn the_cache_tells_a_missing_config_map_from_an_unread_one() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn migrate_warns_of_a_policy_of_another_implementation() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     plane.apply(
         "---\n{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
           metadata: {name: securitypolicies.gateway.envoyproxy.io},
@@ -133,7 +128,8 @@ fn migrate_warns_of_a_policy_of_another_implementation() {
     );
     let policy = "---\n{apiVersion: gateway.envoyproxy.io/v1alpha1, kind: SecurityPolicy, \
                   metadata: {namespace: default, name: staff}, spec: {targetRefs: [{kind: HTTPRoute, name: panel}]}}";
-    eventually("the kind is not served", || plane.try_apply(policy));
+    plane.expect_kind("securitypolicies.gateway.envoyproxy.io", "v1alpha1");
+    plane.apply(policy);
     let mut migrate = Command::new(env!("CARGO_BIN_EXE_portcullis"));
     let output =
         migrate.args(["migrate", "--cluster", "--kubeconfig"]).arg(plane.kubeconfig()).output().unwrap();

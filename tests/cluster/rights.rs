@@ -7,14 +7,43 @@ use std::path::PathBuf;
 use super::backend::Backend;
 use super::certificates::Authority;
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::policies::apply_crds;
 use super::secrets::{create_secret, ingress};
-use portcullis::testing::ports;
-use serde_json::Value;
+use super::status::expect_addresses;
+use portcullis::testing::{eventually, ports};
+use serde_json::{Value, json};
 
 pub const RBAC: &str = include_str!("../../config/kubernetes/rbac.yaml");
+
+/// [`RBAC`] for the shared control plane: the ClusterRole and its binding have the name of `namespace`, which contains
+/// the other objects.
+pub fn rbac_in(namespace: &str) -> String {
+    RBAC.replace("namespace: portcullis", &format!("namespace: {namespace}"))
+        .replace("name: portcullis\nrules:", &format!("name: {namespace}\nrules:"))
+        .replace("name: portcullis\nroleRef:", &format!("name: {namespace}\nroleRef:"))
+        .replace("ClusterRole, name: portcullis", &format!("ClusterRole, name: {namespace}"))
+}
+
+/// Applies [`rbac_in`] with other rules in the ClusterRole.
+pub fn apply_edited_rbac(plane: &ControlPlane, namespace: &str, edit: impl Fn(&mut Vec<Value>)) {
+    for mut object in serde_saphyr::from_multiple::<Value>(&rbac_in(namespace)).unwrap() {
+        if object["kind"] == "ClusterRole" {
+            edit(object["rules"].as_array_mut().unwrap());
+        }
+        plane.apply(&object.to_string());
+    }
+}
+
+/// Waits until the API server denies a request to the ServiceAccount `portcullis` of `namespace`.
+#[track_caller]
+pub fn expect_denied(plane: &ControlPlane, namespace: &str, attributes: Value) {
+    let review = json!({
+        "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",
+        "spec": { "user": format!("system:serviceaccount:{namespace}:portcullis"), "resourceAttributes": attributes },
+    });
+    eventually("the permission stays", || plane.create(&review)["status"]["allowed"] == false);
+}
 
 /// A kubeconfig for the ServiceAccount `portcullis`.
 pub fn kubeconfig(plane: &ControlPlane, namespace: &str) -> PathBuf {
@@ -22,15 +51,14 @@ pub fn kubeconfig(plane: &ControlPlane, namespace: &str) -> PathBuf {
 }
 
 pub fn kubeconfig_of(plane: &ControlPlane, namespace: &str, account: &str) -> PathBuf {
-    let token = plane.kubectl(&["-n", namespace, "create", "token", account]);
+    let token = plane.token(namespace, account);
     let admin = fs::read_to_string(plane.kubeconfig()).unwrap();
     let (head, _) = admin.split_once("users:").unwrap();
     let path = plane.path().join(format!("{namespace}-{account}.kubeconfig"));
     let user = format!(
-        "users: [{{ name: gateway, user: {{ token: {} }} }}]\n\
+        "users: [{{ name: gateway, user: {{ token: {token} }} }}]\n\
          contexts: [{{ name: test, context: {{ cluster: test, user: gateway, namespace: {namespace} }} }}]\n\
          current-context: test\n",
-        token.trim(),
     );
     fs::write(&path, head.to_owned() + &user).unwrap();
     path
@@ -39,7 +67,7 @@ pub fn kubeconfig_of(plane: &ControlPlane, namespace: &str, account: &str) -> Pa
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn reloads_credentials_from_disk() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     let authority = Authority::new();
     let pair = authority.issue_for(&["before.example.com", "after.example.com"]);
     plane.namespace("portcullis");
@@ -52,7 +80,7 @@ fn reloads_credentials_from_disk() {
     gateway.expect_https(&authority, "before.example.com", &pair.certificate);
 
     // Tokens become invalid with their ServiceAccount, open watches with the API server.
-    plane.kubectl(&["-n", "portcullis", "delete", "serviceaccount", "portcullis"]);
+    plane.delete("portcullis", "serviceaccount", "portcullis");
     plane.apply(RBAC);
     plane.kill_api_server();
     plane.start_api_server();
@@ -68,7 +96,7 @@ fn reloads_credentials_from_disk() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_provided_permissions_are_sufficient() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     let authority = Authority::new();
     let pair = authority.issue("rights.example.com");
     plane.namespace("portcullis");
@@ -94,42 +122,24 @@ fn the_provided_permissions_are_sufficient() {
         if diagnostics.contains("NotWatched") { Err(diagnostics) } else { Ok(()) }
     });
 
-    eventually("no status, and so no Lease", || {
-        let address = "jsonpath={.status.loadBalancer.ingress[*].ip}";
-        match plane.kubectl(&["-n", "rights", "get", "ingress", "web", "-o", address]).trim() {
-            "203.0.113.7" => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    });
-    eventually("no condition of the policy", || {
-        let reason = "jsonpath={.status.conditions[*].reason}";
-        match plane.kubectl(&["-n", "rights", "get", "authorizationpolicy", "anyone", "-o", reason]).trim() {
-            "Accepted" => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    });
-    eventually("no Event", || match plane.kubectl(&["-n", "rights", "describe", "ingress", "missing"]) {
-        text if text.contains("SecretNotFound") => Ok(()),
-        text => Err(text),
-    });
+    expect_addresses(&plane, "rights", "web", "203.0.113.7");
+    plane.expect("rights", "authorizationpolicy", "anyone", "status/conditions/*/reason", "Accepted");
+    plane.expect_event("rights", "ingress", "missing", "SecretNotFound");
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn uses_permissions_granted_later() {
-    let plane = ControlPlane::start();
-    plane.namespace("portcullis");
-    plane.apply(RBAC);
-    let written = ["ingresses/status", "authorizationpolicies/status", "events"];
-    let role = plane.kubectl(&["get", "clusterrole", "portcullis", "-o", "json"]);
-    let mut role: Value = serde_json::from_str(&role).unwrap();
-    role["rules"].as_array_mut().unwrap().retain(|rule| {
-        let resources = rule["resources"].as_array().unwrap();
-        !resources.iter().any(|resource| written.contains(&resource.as_str().unwrap()))
-    });
-    plane.kubectl_with(&["replace", "-f", "-"], &role.to_string());
-    apply_crds(&plane);
+    let plane = ControlPlane::shared();
     plane.namespace("late");
+    let written = ["ingresses/status", "authorizationpolicies/status", "events"];
+    apply_edited_rbac(plane, "late", |rules| {
+        rules.retain(|rule| {
+            let resources = rule["resources"].as_array().unwrap();
+            !resources.iter().any(|resource| written.contains(&resource.as_str().unwrap()))
+        });
+    });
+    apply_crds(plane);
     plane.apply(&ingress("late", "web", "late.example.com", "nowhere"));
     plane.apply(
         "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n\
@@ -137,7 +147,7 @@ fn uses_permissions_granted_later() {
     );
     let [mesh] = ports::free();
     let flags = ["--publish-status-address=203.0.113.7", &format!("--mesh-port={mesh}")];
-    let gateway = Gateway::start(&kubeconfig(&plane, "portcullis"), &flags);
+    let gateway = Gateway::start_in(&kubeconfig(plane, "late"), "late", &flags);
     let missed = || {
         let diagnostics = gateway.general_diagnostics().into_iter().map(|(_, reason, _)| reason);
         diagnostics.filter(|reason| reason.ends_with("Forbidden")).collect::<BTreeSet<_>>()
@@ -148,25 +158,10 @@ fn uses_permissions_granted_later() {
         reasons => Err(format!("{reasons:?}")),
     });
 
-    plane.apply(RBAC);
-    eventually("no status after the permissions were granted", || {
-        let status =
-            ["-n", "late", "get", "ingress", "web", "-o", "jsonpath={.status.loadBalancer.ingress[*].ip}"];
-        let reason = [
-            "-n",
-            "late",
-            "get",
-            "authorizationpolicy",
-            "anyone",
-            "-o",
-            "jsonpath={.status.conditions[*].reason}",
-        ];
-        let events = plane.kubectl(&["-n", "late", "describe", "ingress", "web"]).contains("SecretNotFound");
-        match (&*plane.kubectl(&status), &*plane.kubectl(&reason), events) {
-            ("203.0.113.7", "Accepted", true) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    });
+    plane.apply(&rbac_in("late"));
+    expect_addresses(plane, "late", "web", "203.0.113.7");
+    plane.expect("late", "authorizationpolicy", "anyone", "status/conditions/*/reason", "Accepted");
+    plane.expect_event("late", "ingress", "web", "SecretNotFound");
     eventually("a missing permission is still reported", || match missed() {
         reasons if reasons.is_empty() => Ok(()),
         reasons => Err(format!("{reasons:?}")),
@@ -176,11 +171,11 @@ fn uses_permissions_granted_later() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn reports_a_missing_permission_for_the_lease() {
-    let plane = ControlPlane::start();
-    plane.namespace("portcullis");
-    plane.apply(RBAC);
-    let config = kubeconfig(&plane, "portcullis");
-    let gateway = Gateway::start(&config, &["--election-id=other-leader"]);
+    let plane = ControlPlane::shared();
+    plane.namespace("lease");
+    plane.apply(&rbac_in("lease"));
+    let config = kubeconfig(plane, "lease");
+    let gateway = Gateway::start_in(&config, "lease", &["--election-id=other-leader"]);
     eventually("the Lease problem is not reported", || {
         match gateway.admin_json("/api/v1/diagnostics").to_string() {
             text if text.contains("NoLease") && text.contains("other-leader") => Ok(()),
@@ -192,34 +187,35 @@ fn reports_a_missing_permission_for_the_lease() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn keeps_serving_after_losing_permissions() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::shared();
     let authority = Authority::new();
     let (pair, renewed) = (authority.issue("revoked.example.com"), authority.issue("revoked.example.com"));
-    plane.namespace("portcullis");
     plane.namespace("revoked");
-    plane.apply(RBAC);
+    plane.apply(&rbac_in("revoked"));
     plane.apply(&Backend::start("revoked").manifest("revoked", "web"));
-    create_secret(&plane, "revoked", "tls", &pair);
+    create_secret(plane, "revoked", "tls", &pair);
     let old = ingress("revoked", "web", "revoked.example.com", "tls");
     let old = old.replace("ingressClassName: portcullis", "");
     let annotation = "name: web, annotations: { kubernetes.io/ingress.class: portcullis }";
     plane.apply(&old.replacen("name: web", annotation, 1));
 
     // Without access to IngressClasses, the annotation still works.
-    plane.kubectl(&["delete", "clusterrolebinding", "portcullis"]);
-    let role = ["--clusterrole=portcullis", "--serviceaccount=portcullis:portcullis"];
-    let bind = || plane.kubectl(&["-n", "revoked", "create", "rolebinding", "portcullis", role[0], role[1]]);
+    plane.delete("", "clusterrolebinding", "revoked");
+    expect_denied(plane, "revoked", json!({ "verb": "list", "resource": "secrets" }));
+    let role = ["--clusterrole=revoked", "--serviceaccount=revoked:portcullis"];
+    let bind = || plane.kubectl(&["-n", "revoked", "create", "rolebinding", "watches", role[0], role[1]]);
     assert!(bind().contains("created"));
-    let config = kubeconfig(&plane, "portcullis");
-    let gateway = Gateway::start(&config, &["--watch-namespace=revoked"]);
+    let config = kubeconfig(plane, "revoked");
+    let gateway = Gateway::start_in(&config, "revoked", &[]);
     gateway.expect_https(&authority, "revoked.example.com", &pair.certificate);
     let diagnostics = gateway.admin_json("/api/v1/diagnostics").to_string();
     assert!(diagnostics.contains("NotWatched") && diagnostics.contains("ingressclasses"), "{diagnostics}");
 
-    plane.kubectl(&["-n", "revoked", "delete", "rolebinding", "portcullis"]);
+    plane.delete("revoked", "rolebinding", "watches");
+    expect_denied(plane, "revoked", json!({ "namespace": "revoked", "verb": "list", "resource": "secrets" }));
     gateway.expect_https(&authority, "revoked.example.com", &pair.certificate);
     bind();
-    plane.kubectl(&["-n", "revoked", "delete", "secret", "tls"]);
-    create_secret(&plane, "revoked", "tls", &renewed);
+    plane.delete("revoked", "secret", "tls");
+    create_secret(plane, "revoked", "tls", &renewed);
     gateway.expect_https(&authority, "revoked.example.com", &renewed.certificate);
 }

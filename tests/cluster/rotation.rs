@@ -1,8 +1,8 @@
 //! Rotation of the gateway's token and of the API server's CA.
 
-use std::fs;
+use std::fs::{self, File};
 use std::process::Command;
-use std::time::Duration;
+use std::time::SystemTime;
 
 use super::backend::Backend;
 use super::certificates::Authority;
@@ -10,12 +10,11 @@ use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
 use super::rights::RBAC;
 use super::secrets::{create_secret, ingress};
-use super::within;
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn reloads_token_and_ca_from_files() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     let authority = Authority::new();
     let (before, after) = (authority.issue("before.example.com"), authority.issue("after.example.com"));
     plane.namespace("portcullis");
@@ -28,8 +27,8 @@ fn reloads_token_and_ca_from_files() {
     let file = |name: &str| plane.path().join(name);
     let (token, ca) = (file("gateway.token"), file("gateway-ca.crt"));
     let write_token = |plane: &ControlPlane| {
-        let fresh = plane.kubectl(&["-n", "portcullis", "create", "token", "portcullis"]);
-        fs::write(&token, fresh.trim()).unwrap();
+        let fresh = plane.token("portcullis", "portcullis");
+        fs::write(&token, fresh).unwrap();
     };
     write_token(&plane);
     fs::copy(file("ca.crt"), &ca).unwrap();
@@ -61,17 +60,16 @@ fn reloads_token_and_ca_from_files() {
     fs::write(plane.path().join("ca.crt"), old + &other.pem()).unwrap();
     fs::write(&ca, other.pem()).unwrap();
     plane.start_api_server();
+    // The gateway reads the CA once a minute, or when the token file is modified.
+    File::open(&token).unwrap().set_modified(SystemTime::now()).unwrap();
+    gateway.until("the old token is still accepted", |status| {
+        status["sources"].to_string().contains("HTTP 401")
+    });
     create_secret(&plane, "rotated", "after", &after);
     plane.apply(&ingress("rotated", "after", "after.example.com", "after"));
     gateway.expect_https(&authority, "before.example.com", &before.certificate);
     assert!(gateway.https(&authority, "after.example.com").is_err(), "the old token is rejected");
 
     write_token(&plane);
-    // Files are read every minute.
-    within(Duration::from_secs(180), "after.example.com over HTTPS", || {
-        match gateway.https(&authority, "after.example.com") {
-            Ok(answer) if answer.status == 200 => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    });
+    gateway.expect_https(&authority, "after.example.com", &after.certificate);
 }

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use portcullis::testing::eventually;
+
 use super::backend::Backend;
 use super::certificates::Authority;
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::secrets::{create_secret, ingress};
 
@@ -53,7 +54,8 @@ fn selects_namespaces_by_label() {
     gateway.expect_http("selected-out.example.com", 200);
     plane.kubectl(&["label", "namespace", "selected-in", "edge-"]);
     gateway.expect_http("selected-in.example.com", 404);
-    assert!(gateway.reasons("selected-in", "broken").is_empty());
+    // Secrets and Ingresses have separate watches.
+    eventually("the Secret is still reported", || gateway.reasons("selected-in", "broken").is_empty());
     plane.apply(&without_tls("selected-in", "late.example.com", OURS));
     plane.apply(&without_tls("selected-out", "shown.example.com", OURS));
     gateway.expect_http("shown.example.com", 200);
@@ -86,7 +88,7 @@ fn can_select_classes_by_name_and_ingresses_without_a_class() {
     let settings = plane.path().join("by-name.yaml");
     fs::write(&settings, "ingress-class: by-name\n").unwrap();
     let file = format!("--settings={}", settings.display());
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=by-name", &file]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "by-name", &[&file]);
     gateway.expect_http("named.by-name.example.com", 404);
     gateway.expect_http("none.by-name.example.com", 404);
 
@@ -115,13 +117,13 @@ fn watches_a_default_certificate_set_later() {
     fs::write(&settings, "default-ssl-certificate: default-certs/first\n").unwrap();
     let file = format!("--settings={}", settings.display());
     // Neither Secret is in the watched namespace.
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=default-web", &file]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "default-web", &[&file]);
     gateway.expect_https(&authority, host, &first.certificate);
 
     fs::write(&settings, "default-ssl-certificate: default-certs/second\n").unwrap();
     create_secret(plane, "default-certs", "second", &second);
     gateway.expect_https(&authority, host, &second.certificate);
-    plane.kubectl(&["-n", "default-certs", "delete", "secret", "second"]);
+    plane.delete("default-certs", "secret", "second");
     create_secret(plane, "default-certs", "second", &renewed);
     gateway.expect_https(&authority, host, &renewed.certificate);
 }

@@ -3,10 +3,13 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
+use portcullis::testing::eventually;
+
 use super::backend::Backend;
 use super::certificates::{Authority, Pair};
 use super::control_plane::ControlPlane;
 use super::gateway::{Answer, Gateway};
+use super::replicas::StopAtEnd;
 
 pub fn ingress(namespace: &str, name: &str, host: &str, secret: &str) -> String {
     format!(
@@ -25,6 +28,10 @@ spec:
 }
 
 pub fn create_secret(plane: &ControlPlane, namespace: &str, name: &str, pair: &Pair) {
+    plane.create(&serde_saphyr::from_str(&pair.manifest(namespace, name)).unwrap());
+}
+
+fn create_with_kubectl(plane: &ControlPlane, namespace: &str, name: &str, pair: &Pair) {
     let files = pair.write(plane.path(), &format!("{namespace}-{name}"));
     plane.kubectl(&["-n", namespace, "create", "secret", "tls", name, &files[0], &files[1]]);
 }
@@ -34,7 +41,7 @@ pub fn rotate_secret(plane: &ControlPlane, namespace: &str, name: &str, pair: &P
     let files = pair.write(plane.path(), &format!("{namespace}-{name}"));
     let dry = ["--dry-run=client", "-o", "yaml"];
     let create = ["-n", namespace, "create", "secret", "tls", name, &files[0], &files[1]];
-    plane.apply(&plane.kubectl(&[&create[..], &dry].concat()));
+    plane.kubectl_apply(&plane.kubectl(&[&create[..], &dry].concat())).unwrap();
 }
 
 #[test]
@@ -44,14 +51,14 @@ fn objects_may_come_in_any_order() {
     plane.namespace("orders");
     let authority = Authority::new();
     let backend = Backend::start("orders");
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=orders"]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "orders", &[]);
     for (index, order) in ["sib", "sbi", "isb", "ibs", "bsi", "bis"].iter().enumerate() {
         let host = format!("order{index}.example.com");
         let name = format!("order{index}");
         let pair = authority.issue(&host);
         for object in order.chars() {
             match object {
-                's' => create_secret(plane, "orders", &name, &pair),
+                's' => create_with_kubectl(plane, "orders", &name, &pair),
                 'i' => plane.apply(
                     &ingress("orders", &name, &host, &name).replace("name: web", &format!("name: {name}")),
                 ),
@@ -77,7 +84,7 @@ fn a_rotation_loses_no_handshake() {
     plane.apply(&Backend::start("rotation").manifest("rotation", "web"));
     create_secret(plane, "rotation", "tls", &pairs[0]);
     plane.apply(&ingress("rotation", "web", host, "tls"));
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=rotation"]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "rotation", &[]);
     gateway.expect_https(&authority, host, &pairs[0].certificate);
 
     let (stop, request_count) = (AtomicBool::new(false), AtomicUsize::new(0));
@@ -93,13 +100,14 @@ fn a_rotation_loses_no_handshake() {
                 }
             });
         }
+        let _stop = StopAtEnd(&stop);
         for pair in &pairs[1..] {
+            let before = request_count.load(Ordering::Relaxed);
             rotate_secret(plane, "rotation", "tls", pair);
             gateway.expect_https(&authority, host, &pair.certificate);
+            eventually("the load has stopped", || request_count.load(Ordering::Relaxed) > before + 1);
         }
-        stop.store(true, Ordering::Relaxed);
     });
-    assert!(request_count.into_inner() > 8, "the load was continuous");
 }
 
 #[test]
@@ -113,18 +121,18 @@ fn a_recreated_secret_is_always_served() {
     plane.apply(&Backend::start("anew").manifest("anew", "web"));
     create_secret(plane, "anew", "tls", &old);
     plane.apply(&ingress("anew", "web", host, "tls"));
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=anew"]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "anew", &[]);
     gateway.expect_https(&authority, host, &old.certificate);
 
-    plane.kubectl(&["-n", "anew", "delete", "secret", "tls"]);
-    super::eventually("the deleted Secret is not reported", || match gateway.reasons("anew", "web") {
+    plane.delete("anew", "secret", "tls");
+    eventually("the deleted Secret is not reported", || match gateway.reasons("anew", "web") {
         reasons if reasons.is_empty() => Err("no diagnostics".into()),
         _ => Ok(()),
     });
     assert_eq!(gateway.https(&authority, host).unwrap().certificate, Some(old.certificate));
     create_secret(plane, "anew", "tls", &new);
     gateway.expect_https(&authority, host, &new.certificate);
-    super::eventually("the diagnostic stays", || match gateway.reasons("anew", "web") {
+    eventually("the diagnostic stays", || match gateway.reasons("anew", "web") {
         reasons if reasons.is_empty() => Ok(()),
         reasons => Err(format!("{reasons:?}")),
     });
@@ -141,7 +149,7 @@ fn an_invalid_secret_does_not_affect_others() {
     plane.apply(&ingress("kinds", "opaque", "opaque.example.com", "opaque"));
     plane.apply(&ingress("kinds", "broken", "broken.example.com", "broken"));
     plane.apply(&ingress("kinds", "fine", "fine.example.com", "fine"));
-    let gateway = Gateway::start(&plane.kubeconfig(), &["--watch-namespace=kinds"]);
+    let gateway = Gateway::start_in(&plane.kubeconfig(), "kinds", &[]);
 
     // The API server does not validate certificates.
     let garbage = "apiVersion: v1\nkind: Secret\nmetadata: { namespace: kinds, name: broken }\n\
@@ -155,7 +163,7 @@ fn an_invalid_secret_does_not_affect_others() {
 
     gateway.expect_https(&authority, "fine.example.com", &neighbour.certificate);
     gateway.expect_https(&authority, "opaque.example.com", &opaque.certificate);
-    super::eventually("the broken pair is not reported", || match gateway.reasons("kinds", "broken") {
+    eventually("the broken pair is not reported", || match gateway.reasons("kinds", "broken") {
         reasons if reasons.is_empty() => Err("no diagnostics".into()),
         _ => Ok(()),
     });
@@ -164,7 +172,7 @@ fn an_invalid_secret_does_not_affect_others() {
     let Answer { status, .. } = gateway.http("broken.example.com").unwrap();
     assert_ne!(status, 404, "its routes are still served");
 
-    plane.kubectl(&["-n", "kinds", "delete", "secret", "opaque"]);
+    plane.delete("kinds", "secret", "opaque");
     let renewed = authority.issue("opaque.example.com");
     create_secret(plane, "kinds", "opaque", &renewed);
     gateway.expect_https(&authority, "opaque.example.com", &renewed.certificate);

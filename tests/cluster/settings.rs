@@ -2,13 +2,13 @@
 
 use std::net::TcpStream;
 
-use portcullis::testing::ports;
+use portcullis::testing::{eventually, ports};
 use serde_json::Value;
 
 use super::backend::Backend;
 use super::certificates::Authority;
 use super::control_plane::ControlPlane;
-use super::eventually;
+use super::control_plane::objects::select;
 use super::gateway::Gateway;
 use super::secrets::{create_secret, ingress};
 
@@ -19,17 +19,15 @@ fn configure(plane: &ControlPlane, data: &str) {
 }
 
 fn events(plane: &ControlPlane, reason: &str) -> Vec<String> {
-    let path = format!(
-        "jsonpath={{range .items[?(@.reason==\"{reason}\")]}}{{.involvedObject.kind}}/{{.involvedObject.name}}: {{.message}}{{\"\\n\"}}{{end}}"
-    );
-    let found = plane.kubectl(&["-n", "settings", "get", "events", "-o", &path]);
-    found.lines().map(str::to_owned).collect()
+    let list = plane.get("settings", "event", &format!("?fieldSelector=reason={reason}")).unwrap();
+    let events = list["items"].as_array().unwrap().iter();
+    events.map(|event| select(event, "involvedObject/kind involvedObject/name message")).collect()
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_config_map_can_change_listeners() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::shared();
     let authority = Authority::new();
     let pair = authority.issue("settings.example.com");
     let expect = |gateway: &Gateway| {
@@ -37,65 +35,59 @@ fn the_config_map_can_change_listeners() {
     };
     plane.namespace("settings");
     plane.apply(&Backend::start("settings").manifest("settings", "web"));
-    create_secret(&plane, "settings", "tls", &pair);
+    create_secret(plane, "settings", "tls", &pair);
     plane.apply(&ingress("settings", "web", "settings.example.com", "tls"));
     let [http, first, second, admin] = ports::free();
-    configure(&plane, &format!("{{ https-port: '{first}' }}"));
+    configure(plane, &format!("{{ https-port: '{first}' }}"));
 
     let config = plane.kubeconfig();
-    let mut gateway = Gateway::start_on(&config, [http, first, admin], &["--configmap=settings/gateway"]);
+    let flags = ["--watch-namespace=settings", "--election-id=settings", "--configmap=settings/gateway"];
+    let mut gateway = Gateway::start_on(&config, [http, first, admin], &flags);
     gateway.wait_until_ready();
     expect(&gateway);
     assert_eq!(gateway.serving().1, 1, "the port was known from the start");
     gateway.until("it is not the leader", |status| status["leader"] == true);
 
-    configure(&plane, &format!("{{ https-port: '{second}' }}"));
+    configure(plane, &format!("{{ https-port: '{second}' }}"));
     gateway.moved_to(second);
     expect(&gateway);
     assert_eq!(gateway.serving().1, 2, "one restart, and no more");
     assert!(TcpStream::connect(("127.0.0.1", first)).is_err(), "the old port is still open");
-    eventually("no Event reports the restart", || match events(&plane, "RestartPending") {
-        found if found.is_empty() => Err("none".into()),
-        found => Ok(found),
-    });
+    plane.expect_event("settings", "configmap", "gateway", "RestartPending");
     let metrics = gateway.admin("/metrics").unwrap().body;
     assert!(metrics.contains("portcullis_config_changes_total{class=\"restart\"} 1\n"), "{metrics}");
     assert!(metrics.contains("portcullis_restart_pending 0\n"), "{metrics}");
 
     gateway.until("the next generation is not the leader", |status| status["leader"] == true);
-    configure(&plane, &format!("{{ https-port: '{second}', hsts: maybe, http-redirect-code: '301' }}"));
+    configure(plane, &format!("{{ https-port: '{second}', hsts: maybe, http-redirect-code: '301' }}"));
     eventually("the other setting does not apply", || match gateway.http("settings.example.com")?.status {
         301 => Ok(()),
         status => Err(status.to_string()),
     });
     assert_eq!(gateway.reasons("settings", "gateway"), ["InvalidSetting"]);
     expect(&gateway);
-    eventually("no Event names the invalid setting", || {
-        // `kubectl describe` finds Events by uid.
-        let text = plane.kubectl(&["-n", "settings", "describe", "configmap", "gateway"]);
-        if text.contains("InvalidSetting") && text.contains("RestartPending") { Ok(()) } else { Err(text) }
-    });
+    plane.expect_event("settings", "configmap", "gateway", "InvalidSetting");
 
-    configure(&plane, &format!("{{ https-port: '{second}', hsts: 'false' }}"));
+    configure(plane, &format!("{{ https-port: '{second}', hsts: 'false' }}"));
     eventually("the repair is not seen", || match gateway.reasons("settings", "gateway") {
         reasons if reasons.is_empty() => Ok(()),
         reasons => Err(reasons.join(" ")),
     });
     assert_eq!(gateway.serving().1, 2);
-    let pending = events(&plane, "RestartPending");
+    let pending = events(plane, "RestartPending");
     let expected = format!(
-        "ConfigMap/gateway: https-port: the change from \"{first}\" to \"{second}\" takes effect with the \
+        "ConfigMap gateway https-port: the change from \"{first}\" to \"{second}\" takes effect with the \
          next generation: listeners are opened before workers start"
     );
     assert_eq!(pending, [expected]);
-    let invalid = "ConfigMap/gateway: hsts: \"maybe\" is not true or false. The last value stays in use.";
-    assert_eq!(events(&plane, "InvalidSetting"), [invalid]);
+    let invalid = "ConfigMap gateway hsts: \"maybe\" is not true or false. The last value stays in use.";
+    assert_eq!(events(plane, "InvalidSetting"), [invalid]);
 }
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn settings_survive_a_crash_without_the_api_server() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     plane.namespace("settings");
     configure(&plane, "{ hsts-max-age: '77', server-tokens: 'true' }");
     let state = tempfile::tempdir_in(plane.path()).unwrap();
@@ -109,7 +101,10 @@ fn settings_survive_a_crash_without_the_api_server() {
     };
     let before = hash(&gateway);
     let kept = state.path().join("objects/configmaps.named/settings/gateway");
-    eventually("it is not cached", || if kept.exists() { Ok(()) } else { Err("not yet".into()) });
+    eventually("it is not cached", || kept.exists());
+    for kind in ["configmaps.named", "ingresses", "services", "endpointslices", "secrets"] {
+        eventually(kind, || state.path().join("objects").join(kind).join(".label").exists());
+    }
     plane.kill_api_server();
     gateway.kill_worker();
     gateway.until("no generation serves", |status| {
@@ -158,22 +153,22 @@ fn expect_generation(gateway: &Gateway, number: u64) {
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn restarts_once_for_a_changed_setting() {
     let plane = ControlPlane::shared();
-    plane.namespace("settings");
-    set(plane, "settings", "pem-namespace: one, log-level: debug");
-    let flags = ["--watch-namespace=settings", "--configmap=settings/settings"];
+    plane.namespace("restarts");
+    set(plane, "restarts", "pem-namespace: one, log-level: debug");
+    let flags = ["--watch-namespace=restarts", "--configmap=restarts/settings"];
     let gateway = Gateway::start(&plane.kubeconfig(), &flags);
     expect_generation(&gateway, 1);
     assert!(!gateway.log().contains("setting changed"), "it has started with them: {}", gateway.log());
 
-    set(plane, "settings", "pem-namespace: two, log-level: debug");
+    set(plane, "restarts", "pem-namespace: two, log-level: debug");
     expect_generation(&gateway, 2);
     // Another change, so that an unnecessary restart would be detected.
-    set(plane, "settings", "pem-namespace: two, log-level: debug, hsts-max-age: '7'");
+    set(plane, "restarts", "pem-namespace: two, log-level: debug, hsts-max-age: '7'");
     eventually("the next change does not arrive", || {
         if gateway.log().contains("hsts-max-age") { Ok(()) } else { Err(gateway.log()) }
     });
     expect_generation(&gateway, 2);
-    plane.kubectl(&["-n", "settings", "delete", "configmap", "settings"]);
+    plane.delete("restarts", "configmap", "settings");
     expect_generation(&gateway, 3);
 }
 

@@ -3,20 +3,19 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
-use std::time::Duration;
 
-use portcullis::testing::ports;
+use portcullis::testing::{eventually, ports};
 use serde_json::Value;
 
 use super::chart::{deployed, helm, rendered};
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
-use super::rights::kubeconfig_of;
+use super::rights::{expect_denied, kubeconfig_of};
 use super::secrets::ingress;
+use super::status::expect_addresses;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const NAMESPACE: &str = include_str!("../../config/kubernetes/namespace.yaml");
 
 /// A CRD for a kind of the Prometheus Operator without validation.
 fn operator_kind(kind: &str) -> String {
@@ -35,17 +34,26 @@ spec:
     served: true
     storage: true
     schema: {{ openAPIV3Schema: {{ type: object, x-kubernetes-preserve-unknown-fields: true }} }}
----"#,
+"#,
         singular = kind.to_lowercase(),
     )
 }
 
-/// Server-side dry runs require the namespace `portcullis`.
-fn plane() -> ControlPlane {
-    let plane = ControlPlane::start();
-    plane.kubectl(&["apply", "-f", &format!("{ROOT}/config/kubernetes/namespace.yaml")]);
-    plane.apply(&["ServiceMonitor", "PrometheusRule"].map(operator_kind).concat());
-    plane.kubectl(&["wait", "--for=condition=Established", "crd", "--all", "--timeout=60s"]);
+/// Only for dry runs, which require the namespace `portcullis` and all kinds.
+fn shared_plane() -> &'static ControlPlane {
+    let plane = ControlPlane::shared();
+    plane.apply(NAMESPACE);
+    for kind in ["ServiceMonitor", "PrometheusRule"] {
+        plane.apply(&operator_kind(kind));
+        plane.expect_kind(&format!("{}s.monitoring.coreos.com", kind.to_lowercase()), "v1");
+    }
+    plane
+}
+
+/// For an installation.
+fn private_plane() -> ControlPlane {
+    let plane = ControlPlane::start_private();
+    plane.apply(NAMESPACE);
     plane
 }
 
@@ -76,12 +84,11 @@ fn expect_restricted(plane: &ControlPlane, template: &Value) {
         "metadata": { "namespace": "portcullis", "name": "of-template", "labels": template["metadata"]["labels"] },
         "spec": template["spec"],
     });
-    let create = ["create", "--dry-run=server", "-f", "-"];
-    plane.try_kubectl(&create, &pod.to_string()).unwrap_or_else(|error| panic!("{error}\n{pod}"));
+    plane.dry_run(&pod.to_string()).unwrap_or_else(|error| panic!("{error}\n{pod}"));
     // Checks that the check can fail.
     let mut root = pod;
     root["spec"]["containers"][0]["securityContext"]["capabilities"]["drop"] = serde_json::json!([]);
-    let refused = plane.try_kubectl(&create, &root.to_string()).unwrap_err();
+    let refused = plane.dry_run(&root.to_string()).unwrap_err();
     assert!(refused.contains("PodSecurity"), "{refused}");
 }
 
@@ -138,7 +145,7 @@ fn rotate_as_shipped(plane: &ControlPlane, job: &Value) {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_kustomization_is_accepted_and_its_arguments_run() {
-    let plane = plane();
+    let plane = private_plane();
     let rendered = plane.kubectl(&["kustomize", &format!("{ROOT}/config/kubernetes")]);
     let objects = dry_run(&plane, &rendered);
     for kind in [
@@ -171,14 +178,14 @@ fn the_kustomization_is_accepted_and_its_arguments_run() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_optional_manifests_are_accepted() {
-    let plane = plane();
+    let plane = shared_plane();
     let folder = Path::new(ROOT).join("config/kubernetes/optional");
     let mut seen = Vec::new();
     for file in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
         if file.extension().is_some_and(|extension| extension == "yaml") {
-            let objects = dry_run(&plane, &fs::read_to_string(&file).unwrap());
+            let objects = dry_run(plane, &fs::read_to_string(&file).unwrap());
             for job in of_kind(&objects, "CronJob") {
-                expect_restricted(&plane, &job["spec"]["jobTemplate"]["spec"]["template"]);
+                expect_restricted(plane, &job["spec"]["jobTemplate"]["spec"]["template"]);
             }
             seen.extend(objects.iter().map(|object| object["kind"].as_str().unwrap().to_owned()));
         }
@@ -198,7 +205,7 @@ const VALUES: &[&str] = &[
     r#"
 controller:
   replicaCount: 3
-  image: { registry: registry.example.com, tag: 0.1.0, digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef" }
+  image: { registry: registry.example.com, tag: custom, digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef" }
   config: { hsts-max-age: 63072000, ssl-protocols: TLSv1.3, use-forwarded-headers: "true" }
   extraArgs: { default-ssl-certificate: portcullis/default, workers: 2 }
   extraEnvs: [{ name: PORTCULLIS_LOG_LEVEL, value: debug }]
@@ -223,29 +230,29 @@ imagePullSecrets: [{ name: registry }]
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_chart_is_accepted_with_the_values_of_ingress_nginx() {
-    let (helm, plane) = (helm(), plane());
+    let (helm, plane) = (helm(), shared_plane());
     for values in VALUES {
-        let objects = dry_run(&plane, &rendered(&helm, values));
+        let objects = dry_run(plane, &rendered(&helm, values));
         let kind = if values.contains("DaemonSet") { "DaemonSet" } else { "Deployment" };
         let pods = &named(&objects, kind, "portcullis")["spec"]["template"];
         // Host ports violate the strictest standard.
         if !values.contains("host") {
-            expect_restricted(&plane, pods);
+            expect_restricted(plane, pods);
         }
     }
-    let all = dry_run(&plane, &rendered(&helm, VALUES[5]));
+    let all = dry_run(plane, &rendered(&helm, VALUES[5]));
     for kind in ["HorizontalPodAutoscaler", "NetworkPolicy", "ServiceMonitor", "CronJob"] {
         assert_eq!(of_kind(&all, kind).len(), 1, "{kind}");
     }
     for job in of_kind(&all, "CronJob") {
-        expect_restricted(&plane, &job["spec"]["jobTemplate"]["spec"]["template"]);
+        expect_restricted(plane, &job["spec"]["jobTemplate"]["spec"]["template"]);
     }
     let data = &named(&all, "ConfigMap", "portcullis")["data"];
     assert_eq!(data["hsts-max-age"], "63072000");
     assert_eq!(data["ssl-session-ticket-secret"], "portcullis/portcullis-session-tickets");
     let rules = &named(&all, "PrometheusRule", "portcullis")["spec"]["groups"][0]["rules"];
     assert!(rules.as_array().unwrap().len() > 5, "{rules}");
-    let low = dry_run(&plane, &rendered(&helm, VALUES[2]));
+    let low = dry_run(plane, &rendered(&helm, VALUES[2]));
     let container = &named(&low, "Deployment", "portcullis")["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(container["securityContext"]["capabilities"]["add"], serde_json::json!(["NET_BIND_SERVICE"]));
 }
@@ -253,14 +260,13 @@ fn the_chart_is_accepted_with_the_values_of_ingress_nginx() {
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn an_upgrade_warns_of_merged_ports_and_the_named_flag_repairs_them() {
-    let (helm, plane) = (helm(), plane());
+    let (helm, plane) = (helm(), private_plane());
     let warned = |flag, values| {
         let output = deployed(&helm, &plane.kubeconfig(), flag, values);
         let (_, warning) = output.split_once("WARNING").unwrap_or_default();
         warning.lines().filter_map(|line| line.strip_prefix("- ")).collect::<Vec<_>>().join("; ")
     };
-    let protocols = "jsonpath={.spec.ports[?(@.port==443)].protocol}";
-    let served = || plane.kubectl(&["-n", "portcullis", "get", "service", "portcullis", "-o", protocols]);
+    let served = || plane.fields("portcullis", "service", "portcullis", "spec/ports/port=443/protocol");
     let (client_side, server_side) = ("--server-side=false", "--server-side=true");
     let http3 = "controller: {config: {use-http3: true}}";
     assert_eq!(warned(client_side, "{}"), "");
@@ -280,9 +286,9 @@ fn an_upgrade_warns_of_merged_ports_and_the_named_flag_repairs_them() {
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_chart_and_the_kustomization_agree() {
-    let (helm, plane) = (helm(), plane());
-    let chart = dry_run(&plane, &rendered(&helm, "{}"));
-    let base = dry_run(&plane, &plane.kubectl(&["kustomize", &format!("{ROOT}/config/kubernetes")]));
+    let (helm, plane) = (helm(), shared_plane());
+    let chart = dry_run(plane, &rendered(&helm, "{}"));
+    let base = dry_run(plane, &plane.kubectl(&["kustomize", &format!("{ROOT}/config/kubernetes")]));
     for kind in ["ClusterRole", "Role"] {
         let [ours, theirs] = [&base, &chart].map(|objects| &named(objects, kind, "portcullis")["rules"]);
         assert!(ours.as_array().is_some_and(|rules| !rules.is_empty()));
@@ -315,7 +321,7 @@ fn the_chart_and_the_kustomization_agree() {
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
-    let (helm, plane) = (helm(), plane());
+    let (helm, plane) = (helm(), private_plane());
     plane.namespace("only");
     let everywhere = ("{ enabled: false }", &[][..]);
     let one_namespace = (
@@ -330,13 +336,14 @@ fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
              sessionTickets: {{ enabled: true }} }}"
         );
         let manifest = rendered(&helm, &values);
-        plane.apply(&manifest);
+        plane.kubectl_apply(&manifest).unwrap();
         let objects = dry_run(&plane, &manifest);
         let deployment = named(&objects, "Deployment", "portcullis");
         let arguments = arguments(deployment);
         assert!(arguments.contains(&"--ingress-class=nginx"), "{arguments:?}");
         if !unwatched.is_empty() {
-            plane.kubectl(&["delete", "clusterrolebinding", "portcullis"]);
+            plane.delete("", "clusterrolebinding", "portcullis");
+            expect_denied(&plane, "portcullis", serde_json::json!({ "verb": "list", "resource": "secrets" }));
         }
         let gateway = run_as_shipped(&plane, deployment, ports, unwatched);
         let missed = || gateway.reasons("portcullis", "portcullis-session-tickets");
@@ -348,14 +355,13 @@ fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
             reasons if reasons.is_empty() && gateway.log().contains("session ticket keys") => Ok(()),
             reasons => Err(format!("{reasons:?}")),
         });
-        thread::sleep(Duration::from_secs(1)); // Keys are named by the second.
     }
 }
 
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn webhook_and_status_work_in_a_single_namespace() {
-    let (helm, plane) = (helm(), plane());
+    let (helm, plane) = (helm(), private_plane());
     plane.namespace("only");
     plane.namespace("edge");
     plane.apply(
@@ -372,23 +378,15 @@ fn webhook_and_status_work_in_a_single_namespace() {
          admissionWebhooks: {{ enabled: true, port: {webhook} }} }}"
     );
     let manifest = rendered(&helm, &values);
-    plane.apply(&manifest);
+    plane.kubectl_apply(&manifest).unwrap();
     let deployment = dry_run(&plane, &manifest);
     let deployment = named(&deployment, "Deployment", "portcullis");
     let unwatched = ["clustertrustbundles", "gatewayclasses", "ingressclasses", "namespaces"];
     let _gateway = run_as_shipped(&plane, deployment, [http, https, admin], &unwatched);
-    let get = |arguments: &[&str]| plane.kubectl(&[&["get"], arguments].concat());
-    eventually("the written status", || {
-        let bundle = [
-            "validatingwebhookconfiguration",
-            "portcullis",
-            "-o",
-            "jsonpath={.webhooks[*].clientConfig.caBundle}",
-        ];
-        let status = ["-n", "only", "ingress", "web", "-o", "jsonpath={.status.loadBalancer.ingress[*].ip}"];
-        match (!get(&bundle).is_empty(), &*get(&status)) {
-            (true, "203.0.113.30") => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
+    eventually("no caBundle", || {
+        !plane
+            .fields("", "validatingwebhookconfiguration", "portcullis", "webhooks/*/clientConfig/caBundle")
+            .is_empty()
     });
+    expect_addresses(&plane, "only", "web", "203.0.113.30");
 }

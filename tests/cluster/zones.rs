@@ -1,11 +1,10 @@
 //! Zone hints that the EndpointSlice controller writes, with the permissions of the manifests.
 
-use portcullis::testing::ports;
+use portcullis::testing::{eventually, ports};
 use serde_json::json;
 
 use super::backend::Backend;
 use super::control_plane::ControlPlane;
-use super::eventually;
 use super::gateway::Gateway;
 use super::rights::{RBAC, kubeconfig};
 
@@ -51,7 +50,7 @@ fn expect(gateway: &Gateway, names: &[&str], state: Option<&str>) {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn requests_stay_in_the_zone_of_the_gateway() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     plane.start_controllers();
     plane.namespace("portcullis");
     plane.apply(RBAC);
@@ -102,6 +101,6 @@ fn requests_stay_in_the_zone_of_the_gateway() {
     expect(&gateway, &["a"], Some("followed"));
 
     let remove = r#"{"spec": {"trafficDistribution": null}}"#;
-    plane.kubectl(&["-n", "portcullis", "patch", "service", "web", "--type=merge", "-p", remove]);
+    plane.patch("portcullis", "service", "web", remove);
     expect(&gateway, &["a", "b"], None);
 }

@@ -9,10 +9,11 @@ use portcullis::ca::certificate::Certificate;
 use portcullis::ca::client::connect;
 use portcullis::ca::csr::PublicKey;
 use portcullis::ca::proto::{IstioCertificateRequest, IstioCertificateResponse};
+use portcullis::testing::eventually;
 use portcullis::testing::recording::{Recording, StreamData};
 use prost::Message;
 
-use super::{cluster, eventually};
+use super::cluster;
 
 /// The compression flag and the length of a message.
 const GRPC_PREFIX: usize = 5;
@@ -35,7 +36,7 @@ fn recorded_calls_of_old_and_new_agents_get_certificates() {
     let cluster = cluster();
     cluster.plane.namespace("mesh");
     let [ztunnel, frontend, ..] = ["ztunnel", "frontend", "web", "other"].map(|account| {
-        cluster.account("mesh", account);
+        cluster.plane.account("mesh", account);
         cluster.plane.apply(&format!(
             "apiVersion: v1\nkind: Pod\nmetadata: {{ namespace: mesh, name: {account} }}\n\
              spec: {{ serviceAccountName: {account}, nodeName: n3, containers: [{{ name: c, image: i }}] }}\n"

@@ -6,20 +6,19 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use portcullis::testing::ports;
+use portcullis::testing::{eventually, ports};
 use serde_json::Value;
 
-use super::{ControlPlane, Gateway, Service, command, eventually, json};
+use super::{ControlPlane, Gateway, Service, command, json};
 use crate::chart::{helm, rendered};
+use crate::control_plane::GOGC;
 use crate::rights::kubeconfig_of;
 
 const CONFIG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/config");
 
 /// Container and kubeconfig.
 pub(super) fn deployment(plane: &ControlPlane, namespace: &str, name: &str) -> (Value, PathBuf) {
-    let pod =
-        plane.kubectl(&["-n", namespace, "get", "deployment", name, "-o=jsonpath={.spec.template.spec}"]);
-    let pod: Value = serde_json::from_str(&pod).unwrap();
+    let pod = plane.get(namespace, "deployment", name).unwrap()["spec"]["template"]["spec"].take();
     let kubeconfig = kubeconfig_of(plane, namespace, pod["serviceAccountName"].as_str().unwrap());
     (pod["containers"][0].clone(), kubeconfig)
 }
@@ -53,10 +52,8 @@ pub(super) fn start_gateway(plane: &ControlPlane) -> (Gateway, String, u16) {
 
 /// A new account gets a Secret, and certificates under each name that agents verify.
 pub(super) fn expect_certificates(plane: &ControlPlane, address: &str, account: &str) {
-    plane.kubectl(&["-n", "default", "create", "serviceaccount", account]);
-    eventually("no Secret", || {
-        plane.try_kubectl(&["-n", "default", "get", "secret", &format!("istio.{account}")], "")
-    });
+    plane.account("default", account);
+    eventually("no Secret", || plane.get("default", "secret", &format!("istio.{account}")));
     let token = plane.path().join("token");
     fs::write(&token, plane.kubectl(&["-n", "default", "create", "token", account, "--audience=istio-ca"]))
         .unwrap();
@@ -82,7 +79,7 @@ fn expect_errors(gateway: &Gateway, expected: &[&str]) {
 /// Saves the next CA the wait for the Lease.
 pub(super) fn stop(plane: &ControlPlane, service: Service) {
     drop(service);
-    plane.kubectl(&["-n", "istio-system", "delete", "lease", "portcullis-ca-leader"]);
+    plane.delete("istio-system", "lease", "portcullis-ca-leader");
 }
 
 pub(super) fn install_chart(helm: &Path, plane: &ControlPlane, values: &str) {
@@ -91,6 +88,7 @@ pub(super) fn install_chart(helm: &Path, plane: &ControlPlane, values: &str) {
         .args(["-n", "portcullis", "--create-namespace", "--set", values])
         .env("KUBECONFIG", plane.kubeconfig())
         .env("HOME", plane.path())
+        .envs([GOGC])
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -99,7 +97,7 @@ pub(super) fn install_chart(helm: &Path, plane: &ControlPlane, values: &str) {
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn the_chart_installs_a_working_ca() {
-    let (helm, plane) = (helm(), ControlPlane::start());
+    let (helm, plane) = (helm(), ControlPlane::start_private());
     let install = |values| install_chart(&helm, &plane, values);
     install("ca.enabled=true,ca.services={istio-ca,istio-citadel}");
     let ca = start_ca(&plane);
@@ -110,7 +108,7 @@ fn the_chart_installs_a_working_ca() {
 
     plane.namespace("forbidden");
     install("ca.enabled=true,ca.listenedNamespaces={default,forbidden},ca.enableNamespacesByDefault=false");
-    plane.kubectl(&["-n", "forbidden", "delete", "rolebinding", "portcullis-ca-accounts"]);
+    plane.delete("forbidden", "rolebinding", "portcullis-ca-accounts");
     let everywhere = ["get", "secrets", "-A", "--as=system:serviceaccount:istio-system:portcullis-ca"];
     assert!(plane.try_kubectl(&everywhere, "").unwrap_err().contains("Forbidden"));
     let ca = start_ca(&plane);
@@ -143,7 +141,7 @@ fn the_chart_has_alerts_and_a_network_policy_for_the_ca() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_components_install_working_cas_that_share_one_lease() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     let overlay = tempfile::tempdir().unwrap();
     symlink(CONFIG, overlay.path().join("config")).unwrap();
     let install = |components: &str| {
@@ -157,23 +155,14 @@ fn the_components_install_working_cas_that_share_one_lease() {
     expect_certificates(&plane, &ca.address, "first");
     stop(&plane, ca);
 
-    plane.kubectl(&["-n", "istio-system", "delete", "service", "istio-ca"]);
+    plane.delete("istio-system", "service", "istio-ca");
     install("config/components/ca-in-gateway, config/components/mesh");
     let (gateway, address, _) = start_gateway(&plane);
     expect_certificates(&plane, &address, "inside");
     expect_errors(&gateway, &[]);
 
     // Another installation, in the namespace `default`, would re-issue every Secret.
-    let secret = || {
-        plane.kubectl(&[
-            "-n",
-            "default",
-            "get",
-            "secret",
-            "istio.first",
-            "-o=jsonpath={.metadata.resourceVersion}",
-        ])
-    };
+    let secret = || plane.fields("default", "secret", "istio.first", "metadata/resourceVersion");
     let before = secret();
     let other = Service::start(&plane, &plane.kubeconfig(), &["--trust-domain=other.example"]);
     expect_certificates(&plane, &address, "beside");
@@ -187,6 +176,6 @@ fn the_components_install_working_cas_that_share_one_lease() {
     assert_eq!((&*plane.kubectl(&leases), secret()), ("istio-system", before));
     drop(other);
 
-    plane.kubectl(&["-n", "istio-system", "delete", "rolebinding", "portcullis-ca"]);
+    plane.delete("istio-system", "rolebinding", "portcullis-ca");
     expect_errors(&gateway, &["WorkloadCaLeaseUnavailable"]);
 }

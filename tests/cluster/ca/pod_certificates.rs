@@ -8,14 +8,16 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use portcullis::ca::authority::verify;
 use portcullis::ca::bundle::RootBundle;
 use portcullis::ca::certificate::Certificate;
-use portcullis::testing::ports;
+use portcullis::testing::{eventually, ports};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::installing::{deployment, expect_certificates, install_chart, start_ca, stop};
-use super::{ControlPlane, Gateway, Service, command, eventually};
+use super::{ControlPlane, Gateway, Service, command};
 use crate::chart::helm;
+use crate::control_plane::objects::select;
+use crate::rights::expect_denied;
 
 const SIGNER: &str = "portcullis.dev/workload";
 const BUNDLE: &str = "portcullis.dev:workload:roots";
@@ -40,17 +42,16 @@ fn request(plane: &ControlPlane, namespace: &str, name: &str, key: &str, changes
         "apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest",
         "metadata": { "namespace": namespace, "name": name }, "spec": spec,
     });
-    plane.kubectl_with(&["create", "--validate=false", "-f", "-"], &object.to_string());
+    plane.create(&object);
 }
 
 fn status(plane: &ControlPlane, namespace: &str, name: &str) -> Value {
-    let text = plane.kubectl(&["-n", namespace, "get", "podcertificaterequest", name, "-o=json"]);
-    serde_json::from_str::<Value>(&text).unwrap()["status"].take()
+    plane.get(namespace, "podcertificaterequest", name).unwrap()["status"].take()
 }
 
 fn answer(plane: &ControlPlane, namespace: &str, name: &str) -> Value {
     eventually(&format!("no answer for {name}"), || {
-        Some(status(plane, namespace, name)).filter(|it| it["conditions"].is_array()).ok_or_else(String::new)
+        Some(status(plane, namespace, name)).filter(|it| it["conditions"].is_array())
     })
 }
 
@@ -65,8 +66,7 @@ fn leaf(plane: &ControlPlane, name: &str) -> Certificate {
 /// Waits until the ClusterTrustBundle has `count` roots.
 fn roots(plane: &ControlPlane, count: usize) -> RootBundle {
     eventually("other roots", || {
-        let pem = plane
-            .try_kubectl(&["get", "clustertrustbundle", BUNDLE, "-o=jsonpath={.spec.trustBundle}"], "")?;
+        let pem = select(&plane.get("", "clustertrustbundle", BUNDLE)?, "spec/trustBundle");
         Some(RootBundle::from_pem(pem.as_bytes()).unwrap()).filter(|roots| roots.len() == count).ok_or(pem)
     })
 }
@@ -88,7 +88,7 @@ fn expect_text(expected: &str, text: impl Fn() -> String) {
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
-    let (helm, mut plane) = (helm(), ControlPlane::start());
+    let (helm, mut plane) = (helm(), ControlPlane::start_private());
     let install = |plane: &ControlPlane, values: &str| {
         install_chart(&helm, plane, &format!("ca.enabled=true,ca.podCertificates.enabled=true,{values}"));
     };
@@ -142,7 +142,7 @@ fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
     let other = Service::start(&plane, &plane.kubeconfig(), &flags);
     expect_text("belongs to another installation", || fs::read_to_string(&other.log).unwrap());
     eventually("the other installation has no leader", || {
-        plane.try_kubectl(&["-n", "default", "get", "configmap", "istio-security"], "")
+        plane.get("default", "configmap", "istio-security")
     });
     assert!(roots(&plane, 1).same_as(&old_roots));
     assert!(status(&plane, "kube-public", "contested")["conditions"].is_null());
@@ -200,17 +200,14 @@ fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
 
     // A missing permission is reported, and the request waits for it.
     let diagnostics = || format!("{:?}", gateway.general_diagnostics());
-    let binding = plane.kubectl(&["get", "clusterrolebinding", "portcullis-ca-signer", "-o=json"]);
-    plane.kubectl(&["delete", "clusterrolebinding", "portcullis-ca-signer"]);
-    let account = "--as=system:serviceaccount:portcullis:portcullis";
-    eventually("the permission stays", || {
-        let check = plane.try_kubectl(&["auth", "can-i", "create", "clustertrustbundles", account], "");
-        check.map_or(Ok(()), Err)
-    });
+    let mut binding = plane.get("", "clusterrolebinding", "portcullis-ca-signer").unwrap();
+    plane.delete("", "clusterrolebinding", "portcullis-ca-signer");
+    let create =
+        json!({ "verb": "create", "group": "certificates.k8s.io", "resource": "clustertrustbundles" });
+    expect_denied(&plane, "portcullis", create);
     request(&plane, "shop", "forbidden", P256, json!({}));
     expect_text("is not permitted to", diagnostics);
     expect_text("portcullis_ca_pod_certificate_requests_waiting 1\n", metrics);
-    let mut binding: Value = serde_json::from_str(&binding).unwrap();
     binding["metadata"] = json!({ "name": "portcullis-ca-signer" });
     plane.apply(&binding.to_string());
     leaf(&plane, "forbidden");

@@ -31,7 +31,7 @@ fn versions(plane: &ControlPlane) -> [String; 2] {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn the_takeover_changes_no_valid_secret() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     let state = CitadelState::load();
     let root = plane.path().join("root.pem");
     std::fs::write(&root, state.root_pem).unwrap();
@@ -47,14 +47,14 @@ fn the_takeover_changes_no_valid_secret() {
     let mut cluster = Cluster { plane, kubeconfig, address: service.address.clone(), service };
     // The second Secret comes from a later reconciliation, so the first one is complete.
     for account in ["first", "second"] {
-        cluster.account("default", account);
+        cluster.plane.account("default", account);
         cluster.expect("default", "secret", &format!("istio.{account}"), |_| true);
     }
     assert_eq!(versions(&cluster.plane), before);
 
     let recreated = |name| {
-        let before = cluster.get("istio-system", "secret", name).unwrap();
-        cluster.plane.kubectl(&["-n", "istio-system", "delete", "secret", name]);
+        let before = cluster.plane.get("istio-system", "secret", name).unwrap();
+        cluster.plane.delete("istio-system", "secret", name);
         (before, cluster.expect("istio-system", "secret", name, |_| true))
     };
     let (deleted, restored) = recreated("istio-ca-secret");
@@ -63,7 +63,7 @@ fn the_takeover_changes_no_valid_secret() {
     assert_eq!(leaf(&own).dns_names, leaf(&of_citadel).dns_names);
 
     let without_key = r#"{"data": {"key.pem": ""}}"#;
-    cluster.plane.kubectl(&["-n", "shop", "patch", "secret", "istio.db", "-p", without_key]);
+    cluster.plane.patch("shop", "secret", "istio.db", without_key);
     let reissued = cluster.expect("shop", "secret", "istio.db", |secret| secret["data"]["key.pem"] != "");
     assert_eq!(leaf(&reissued).dns_names, ["db.shop"]);
 

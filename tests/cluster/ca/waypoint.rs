@@ -4,37 +4,23 @@
 use std::net::Ipv4Addr;
 
 use portcullis::testing::certificates::PemPair;
+use portcullis::testing::eventually;
 use portcullis::testing::hbone::NodeProxy;
 
 use super::installing::{install_chart, start_gateway};
-use super::{ControlPlane, eventually};
+use super::{ControlPlane, identity};
 use crate::backend::Backend;
 use crate::chart::helm;
 use crate::policies::{apply_crds, apply_pod};
 
 const PAGE: &str = include_str!("../../../docs/waypoint.md");
-const STATUS: &str = "{.status.conditions[?(@.type=='Programmed')].reason} {.status.addresses[*].value}";
-
-fn get(plane: &ControlPlane, namespace: &str, object: &str, path: &str) -> String {
-    plane.kubectl(&["-n", namespace, "get", object, &format!("-o=jsonpath={path}")]).trim().to_owned()
-}
+const STATUS: &str = "status/conditions/type=Programmed/reason status/addresses/*/value";
 
 fn expect(expected: &str, actual: impl Fn() -> String) {
     eventually(expected, || match actual() {
         actual if actual == expected => Ok(()),
         actual => Err(actual),
     });
-}
-
-fn identity(plane: &ControlPlane, account: &str) -> PemPair {
-    plane.kubectl(&["-n", "mesh", "create", "serviceaccount", account]);
-    let [leaf_pem, key_pem] = ["cert-chain.pem", "key.pem"].map(|key| {
-        let output = format!("-o=go-template={{{{index .data {key:?} | base64decode}}}}");
-        eventually(key, || {
-            plane.try_kubectl(&["-n", "mesh", "get", &format!("secret/istio.{account}"), &output], "")
-        })
-    });
-    PemPair { leaf_pem, chain_pem: String::new(), key_pem }
 }
 
 /// The start of the response, or the status of a refused tunnel.
@@ -51,28 +37,29 @@ async fn send(port: u16, pair: &PemPair, service: &str, request: &str) -> Option
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn a_gateway_and_a_label_make_a_waypoint() {
-    let (helm, plane) = (helm(), ControlPlane::start());
+    let (helm, plane) = (helm(), ControlPlane::start_private());
     apply_crds(&plane);
-    crate::gateway_api::apply_crds(&plane);
+    crate::gateway_api::apply_crds(&plane, &["gatewayclasses", "gateways"]);
     install_chart(&helm, &plane, "ca.enabled=true,ca.mode=Gateway,mesh.enabled=true");
     let (_gateway, _, port) = start_gateway(&plane);
     plane.namespace("mesh");
-    let (frontend, web) = (identity(&plane, "frontend"), identity(&plane, "web"));
+    let [frontend, web] = ["frontend", "web"].map(|account| {
+        plane.account("mesh", account);
+        identity(&plane, "mesh", account)
+    });
     let backend = Backend::start("web");
     plane.apply(&backend.manifest("mesh", "web"));
-    apply_pod(&plane, "", backend.address());
+    apply_pod(&plane, "mesh", "", backend.address());
 
     for manifest in PAGE.split("```").filter_map(|block| block.strip_prefix("yaml\n")) {
         plane.apply(manifest);
     }
     plane.kubectl(&["label", "namespace", "mesh", "istio.io/use-waypoint=waypoint"]);
-    let address = get(&plane, "portcullis", "service/portcullis-mesh", "{.spec.clusterIP}");
-    expect(&format!("Programmed {address}"), || get(&plane, "mesh", "gateway/waypoint", STATUS));
-    expect("True", || {
-        get(&plane, "mesh", "gatewayclass/portcullis-waypoint", "{.status.conditions[0].status}")
-    });
+    let address = plane.fields("portcullis", "service", "portcullis-mesh", "spec/clusterIP");
+    plane.expect("mesh", "gateway", "waypoint", STATUS, &format!("Programmed {address}"));
+    plane.expect("", "gatewayclass", "portcullis-waypoint", "status/conditions/0/status", "True");
 
-    let service = get(&plane, "mesh", "service/web", "{.spec.clusterIP}:80");
+    let service = plane.fields("mesh", "service", "web", "spec/clusterIP") + ":80";
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let answer = |pair, request| runtime.block_on(send(port, pair, &service, request)).unwrap_or_default();
     expect("HTTP/1.1 403", || answer(&frontend, "DELETE /items/1"));
@@ -80,6 +67,6 @@ fn a_gateway_and_a_label_make_a_waypoint() {
     expect("HTTP/1.1 403", || answer(&web, "GET /items/1"));
 
     plane.kubectl(&["-n", "mesh", "label", "gateway", "waypoint", "istio.io/waypoint-for=workload"]);
-    expect("Invalid", || get(&plane, "mesh", "gateway/waypoint", STATUS));
+    plane.expect("mesh", "gateway", "waypoint", STATUS, "Invalid");
     expect("401", || answer(&frontend, "GET /items/1"));
 }

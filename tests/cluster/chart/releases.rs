@@ -53,8 +53,8 @@ fn each_release_has_its_own_controller_names() {
 #[test]
 #[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
 fn an_upgrade_keeps_controller_names_and_warns_if_they_are_shared() {
-    let (helm, plane) = (helm(), ControlPlane::start());
-    apply_crds(&plane);
+    let (helm, plane) = (helm(), ControlPlane::start_private());
+    apply_crds(&plane, &["gatewayclasses"]);
     plane.namespace("portcullis");
     let kubeconfig = plane.kubeconfig();
     let deploy = |release: &str, controller: &str| {

@@ -4,9 +4,11 @@ use std::fs;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use portcullis::testing::eventually;
+
 use super::super::certificates::Authority;
 use super::super::secrets::{create_secret, rotate_secret};
-use super::{Site, eventually, plain};
+use super::{Site, plain};
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
@@ -234,7 +236,10 @@ fn e20_deleted_hosts_leave_nothing_behind() {
         for (host, pair) in pairs.iter().enumerate() {
             site.expect_https(&format!("h{host}.e20.example.com"), &pair.certificate);
         }
-        site.plane.try_kubectl(&["delete", "--wait=false", "-f", "-"], &manifest).unwrap();
+        for name in (0..HOSTS).map(|host| format!("h{host}")) {
+            site.plane.delete("e20", "ingress", &name);
+            site.plane.delete("e20", "secret", &name);
+        }
         eventually("something is left", || {
             let certificates = site.gateway.admin_json("/api/v1/certificates");
             let certificates = certificates["certificates"].as_array().unwrap().len();

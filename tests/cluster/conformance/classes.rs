@@ -55,7 +55,7 @@ subjects: [{ kind: ServiceAccount, name: gateway, namespace: l09 }]
     let annotation = "kubernetes.io/ingress.class: portcullis";
     let annotated = plain("l09", "annotated", "annotated.l09.example.com", "web", annotation);
     plane.apply(&annotated.replace("  ingressClassName: portcullis\n", ""));
-    let gateway = Gateway::start(&kubeconfig_of(plane, "l09", "gateway"), &["--watch-namespace=l09"]);
+    let gateway = Gateway::start_in(&kubeconfig_of(plane, "l09", "gateway"), "l09", &[]);
     for (host, status) in [("field", 200), ("annotated", 200), ("other", 404)] {
         gateway.expect_http(&format!("{host}.l09.example.com"), status);
     }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
 
 use super::super::backend::{Backend, service_manifest};
-use super::{Site, eventually, plain};
+use super::{Site, plain};
 
 /// Waits until exactly these endpoints respond.
 fn expect_answers(site: &Site, host: &str, names: &[&str]) {

@@ -2,11 +2,14 @@
 
 use std::thread;
 
+use portcullis::testing::eventually;
+
 use super::super::backend::Backend;
 use super::super::control_plane::ControlPlane;
 use super::super::gateway::Gateway;
 use super::super::secrets::ingress;
-use super::{Site, eventually};
+use super::super::status::expect_addresses;
+use super::Site;
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
@@ -17,10 +20,7 @@ fn l06_health_checks_fail_while_draining_and_l08_slow_requests_finish() {
     assert_eq!(site.gateway.admin("/healthz").unwrap().status, 200);
     thread::scope(|scope| {
         let slow = scope.spawn(|| site.gateway.http_path("l06.example.com", "/slow"));
-        eventually("the request does not arrive", || match site.backend.waiting() {
-            0 => Err("nothing".into()),
-            _ => Ok(()),
-        });
+        eventually("the request does not arrive", || site.backend.waiting() > 0);
         site.gateway.terminate();
         for path in ["/healthz", "/readyz"] {
             eventually("the gateway does not report draining", || match site.gateway.admin(path)? {
@@ -39,24 +39,15 @@ fn l06_health_checks_fail_while_draining_and_l08_slow_requests_finish() {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn l14_updates_the_status_after_an_api_server_outage() {
-    let mut plane = ControlPlane::start();
+    let mut plane = ControlPlane::start_private();
     plane.namespace("l14");
     plane.apply(&Backend::start("l14").manifest("l14", "web"));
     plane.apply(&ingress("l14", "web", "l14.example.com", "tls"));
     let _gateway = Gateway::start(&plane.kubeconfig(), &["--publish-status-address=203.0.113.7"]);
-    let expect_status = |plane: &ControlPlane| {
-        eventually("no status", || {
-            let path = "jsonpath={.status.loadBalancer.ingress[*].ip}";
-            match plane.kubectl(&["-n", "l14", "get", "ingress", "web", "-o", path]).trim() {
-                "203.0.113.7" => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        });
-    };
-    expect_status(&plane);
+    expect_addresses(&plane, "l14", "web", "203.0.113.7");
     plane.kill_api_server();
     plane.start_api_server();
     let none = r#"{"status":{"loadBalancer":{"ingress":[]}}}"#;
     plane.patch_status("l14", "ingress", "web", none);
-    expect_status(&plane);
+    expect_addresses(&plane, "l14", "web", "203.0.113.7");
 }

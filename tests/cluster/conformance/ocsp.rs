@@ -3,10 +3,11 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use portcullis::testing::eventually;
 use portcullis::testing::openssl::{Responder, certificate_pem};
 use portcullis::tls::ocsp::testing::Ca;
 
-use super::{Site, eventually};
+use super::Site;
 
 /// Returns the OCSP status printed by openssl.
 fn status(site: &Site, host: &str) -> String {

@@ -1,6 +1,8 @@
 //! Rows E15 and R1 to R8: redirects.
 
-use super::{Site, eventually, plain, secrets};
+use portcullis::testing::eventually;
+
+use super::{Site, plain, secrets};
 
 fn expect_redirect(site: &Site, host: &str, path: &str, location: &str) {
     expect_status(site, 308, host, path, location);
