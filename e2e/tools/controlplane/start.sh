@@ -29,11 +29,12 @@ run() { "$dir/$1.sh" > "$dir/$1.log" 2>&1 & pids+=($!); }
 
 run etcd
 run kube-apiserver
-kubectl() { "$dir/bin/kubectl" --kubeconfig "$dir/admin.kubeconfig" "$@"; }
-for attempt in $(seq 600); do
-    kubectl get --raw /readyz >/dev/null 2>&1 && break
+# Each start of kubectl would take CPU time from the API server.
+server=$(grep -o 'https://[0-9.:]*' "$dir/admin.kubeconfig")
+until curl -sf -o /dev/null --max-time 5 --noproxy '*' \
+    --cacert "$dir/ca.crt" --cert "$dir/admin.crt" --key "$dir/admin.key" "$server/readyz"; do
     for pid in "${pids[@]}"; do kill -0 "$pid" 2>/dev/null || fail "a part of the control plane exited"; done
-    [ "$attempt" -lt 600 ] || fail "not ready after a minute"
+    [ "$SECONDS" -lt 120 ] || fail "not ready after two minutes"
     sleep 0.1
 done
 [ ! -x "$dir/kube-controller-manager.sh" ] || run kube-controller-manager
