@@ -98,13 +98,14 @@ impl Gateway {
         variables: &[(&str, &str)],
     ) -> Self {
         let log = kubeconfig.with_file_name(format!("gateway-{admin}.log"));
+        let file = File::create(&log).unwrap();
         let child = Command::new(env!("CARGO_BIN_EXE_portcullis"))
             .arg(command)
             .arg(format!("--kubeconfig={}", kubeconfig.display()))
             .args(arguments)
             .envs(variables.iter().copied())
-            .stdout(File::create(&log).unwrap())
-            .stderr(File::options().append(true).open(&log).unwrap())
+            .stdout(file.try_clone().unwrap())
+            .stderr(file)
             .spawn()
             .unwrap();
         Self { child, http, https, admin, log }
