@@ -276,15 +276,15 @@ fn a_secret_of_another_type_is_fetched_by_name_for_as_long_as_it_is_named() {
             return Some(list(7, &[secret("opaque", 3)]));
         }
         if is_watch_of(path, "ingresses") && count == 0 {
-            // Some time after the first list, so that the test sees both.
             let gone = line("MODIFIED", ingress("web", "other", 9));
-            return Some(Reply::stream([gone]).after(Duration::from_millis(300)).open());
+            return Some(Reply::stream([gone]).held().open());
         }
         is_list_of(path, "ingresses").then(|| list(5, &[ingress("web", "opaque", 4)]))
     };
-    run(script, |mut seen, _| async move {
+    run(script, |mut seen, server| async move {
         seen.until(|seen, _| seen.has_secret("opaque")).await;
         seen.until(|seen, _| seen.synced).await;
+        server.release();
         seen.until(|seen, _| !seen.has_secret("opaque")).await;
     });
 }

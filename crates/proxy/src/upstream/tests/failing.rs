@@ -54,7 +54,7 @@ async fn skips_an_endpoint_after_a_connect_timeout() {
     let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
     let cluster = cluster(&[lost.address(), address]);
     let waited = async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        settle().await;
         deadlines.advance(60);
     };
     let (answer, ()) = tokio::join!(get(&upstream, &cluster), waited);
@@ -79,7 +79,7 @@ async fn skips_a_silent_http2_endpoint() {
     let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
     let (cluster, policy) = (cluster(&[silent]), policy(BackendProtocol::H2c));
     let waited = async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        settle().await;
         deadlines.advance(60);
     };
     let ask = upstream.forward_plainly(&cluster, &policy, request(Method::GET, ""));
@@ -97,7 +97,7 @@ async fn a_client_timeout_marks_the_endpoint_as_unreachable() {
         let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
         let cluster = cluster(&[lost.address()]);
         let leave = async {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            settle().await;
             deadlines.advance(ticks);
         };
         tokio::select! {

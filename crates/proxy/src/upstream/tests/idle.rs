@@ -102,7 +102,7 @@ async fn an_unsent_post_is_retried_on_another_connection() {
     let mut forward = pin!(upstream.forward_plainly(&cluster, &policy, post));
     assert!(poll_fn(|cx| Poll::Ready(forward.as_mut().poll(cx).is_pending())).await);
     close.notify_one();
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    settle().await;
     go.send(()).unwrap();
     assert_eq!(forward.await.unwrap().status(), StatusCode::OK);
     assert_eq!(*requests.borrow(), [(1, "GET".to_owned()), (2, "POST".to_owned())]);

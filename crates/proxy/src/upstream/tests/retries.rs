@@ -122,7 +122,7 @@ async fn discards_connections_with_unexpected_data() {
     assert_eq!(upstream.idle(), 1);
     poison.notify_one();
     // Time for the runtime to notice the data, because a GET does not ask the kernel.
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    settle().await;
     assert_eq!(collect(get(&upstream, &cluster).await.unwrap()).await.unwrap().0, "2");
 }
 

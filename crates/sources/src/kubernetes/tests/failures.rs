@@ -178,12 +178,14 @@ fn a_required_kind_without_permission_delays_the_start() {
 fn an_unresponsive_watch_is_restarted_within_45_seconds() {
     let script = |path: &str, _| is_watch_of(path, "services").then(|| Reply::stream([""]).open());
     run(script, |mut seen, server| async move {
-        let started = tokio::time::Instant::now();
         seen.until(|seen, _| seen.synced).await;
         server.wait_for("/services?watch=1").await;
-        // From here on nothing but timers is left to run.
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        // After these turns of the runtime, nothing but timers is left to run.
+        for _ in 0..100 {
+            sleep(Duration::from_millis(1)).await;
+        }
         tokio::time::pause();
+        let started = tokio::time::Instant::now();
         let failed = |state: &crate::WatchState| state.last_error.is_some();
         let batch = loop {
             let batch = seen.batches.recv().await.unwrap();

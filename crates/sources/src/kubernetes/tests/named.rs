@@ -45,12 +45,13 @@ fn missing_secrets_do_not_displace_existing_ones() {
         }
         if is_watch_of(path, "ingresses") && count == 0 {
             let flood = ingresses(300).into_iter().map(|ingress| line("ADDED", ingress));
-            return Some(Reply::stream([flood.collect::<String>()]).after(Duration::from_millis(300)).open());
+            return Some(Reply::stream([flood.collect::<String>()]).held().open());
         }
         is_list_of(path, "ingresses").then(|| list(5, &[ingress("web", "real", 4)]))
     };
-    run(script, |mut seen, _| async move {
+    run(script, |mut seen, server| async move {
         seen.until(|seen, _| seen.synced && seen.has_secret("real")).await;
+        server.release();
         // All are read, including the polled ones.
         seen.until(|seen, _| {
             assert!(seen.has_secret("real"), "it is there");

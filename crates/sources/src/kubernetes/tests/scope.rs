@@ -151,17 +151,18 @@ fn only_selected_namespaces_are_used() {
         }
         _ if is_watch_of(path, "namespaces") && count == 0 => {
             let lines = [line("ADDED", namespace("two")), line("DELETED", namespace("one"))].concat();
-            Some(Reply::stream([lines]).after(Duration::from_millis(300)).open())
+            Some(Reply::stream([lines]).held().open())
         }
         _ if is_list_of(path, "services") => Some(list(5, &[of("one", 2), of("two", 3), of("three", 4)])),
         _ => None,
     };
     let selecting = |_| Settings { watch_namespace_selector: Some("edge=yes".into()), ..Settings::default() };
-    run_with(selecting, script, |mut seen, _| async move {
+    run_with(selecting, script, |mut seen, server| async move {
         let has =
             |seen: &Seen, namespace: &str| seen.store.service(&ObjectName::new(namespace, "web")).is_some();
         seen.until(|seen, _| seen.synced).await;
         assert!(has(&seen, "one") && !has(&seen, "two") && !has(&seen, "three"));
+        server.release();
         seen.until(|seen, _| has(seen, "two") && !has(seen, "one")).await;
         assert!(!has(&seen, "three"));
     });

@@ -8,12 +8,13 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 pub struct Reply {
     status: u16,
     pieces: Vec<String>,
-    after: Duration,
+    held: bool,
     /// An additional header line.
     header: Option<&'static str>,
     /// The response stays open without further data.
@@ -28,16 +29,16 @@ impl Reply {
     /// A response in several writes.
     pub fn stream<T: Into<String>>(pieces: impl IntoIterator<Item = T>) -> Self {
         let pieces = pieces.into_iter().map(Into::into).collect();
-        Self { status: 200, pieces, after: Duration::ZERO, header: None, open: false }
+        Self { status: 200, pieces, held: false, header: None, open: false }
     }
 
     pub fn open(self) -> Self {
         Self { open: true, ..self }
     }
 
-    /// Waits before the first piece.
-    pub fn after(self, after: Duration) -> Self {
-        Self { after, ..self }
+    /// Waits for [`Server::release`] before the first piece.
+    pub fn held(self) -> Self {
+        Self { held: true, ..self }
     }
 
     pub fn with_header(self, header: &'static str) -> Self {
@@ -58,13 +59,19 @@ pub struct Server {
     port: u16,
     script: Rc<RefCell<Box<Script>>>,
     requested: Rc<RefCell<HashMap<String, usize>>>,
+    released: Rc<Notify>,
 }
 
 impl Server {
     pub async fn start(script: impl Fn(&str, usize) -> Option<Reply> + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let server = Self { port, script: Rc::new(RefCell::new(Box::new(script))), requested: Rc::default() };
+        let server = Self {
+            port,
+            script: Rc::new(RefCell::new(Box::new(script))),
+            requested: Rc::default(),
+            released: Rc::default(),
+        };
         let this = server.clone();
         tokio::task::spawn_local(async move {
             loop {
@@ -78,6 +85,11 @@ impl Server {
 
     pub fn set_script(&self, script: impl Fn(&str, usize) -> Option<Reply> + 'static) {
         *self.script.borrow_mut() = Box::new(script);
+    }
+
+    /// Continues one held reply.
+    pub fn release(&self) {
+        self.released.notify_one();
     }
 
     pub fn url(&self) -> String {
@@ -133,7 +145,9 @@ impl Server {
         let header = reply.header.map(|header| format!("{header}\r\n")).unwrap_or_default();
         let head = format!("HTTP/1.1 {} Reason\r\n{header}transfer-encoding: chunked\r\n\r\n", reply.status);
         stream.write_all(head.as_bytes()).await?;
-        sleep(reply.after).await;
+        if reply.held {
+            self.released.notified().await;
+        }
         for piece in reply.pieces.iter().filter(|piece| !piece.is_empty()) {
             stream.write_all(format!("{:x}\r\n{piece}\r\n", piece.len()).as_bytes()).await?;
             stream.flush().await?;

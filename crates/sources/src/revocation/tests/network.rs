@@ -26,7 +26,10 @@ fn request(listener: &TcpListener, trusted: bool, timeout: Duration) -> Get {
 async fn a_private_address_is_refused_and_a_silent_server_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let timeout = Duration::from_millis(10);
-    assert!(matches!(get(request(&listener, false, timeout)).await, Err(HttpError::AddressRefused)));
+    assert!(matches!(
+        get(request(&listener, false, Duration::from_secs(60))).await,
+        Err(HttpError::AddressRefused)
+    ));
     assert!(matches!(get(request(&listener, true, timeout)).await, Err(HttpError::Timeout)));
 }
 
