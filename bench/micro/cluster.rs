@@ -33,7 +33,7 @@ fn main() {
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::start_private();
     plane.namespace("bench");
     plane.apply(&Backend::start("bench").manifest("bench", "web"));
     let all: Vec<_> = (0..INGRESSES).map(ingress).collect();
@@ -106,15 +106,4 @@ fn cpu(gateway: &Gateway) -> f64 {
     let metrics = gateway.admin("/metrics").expect("metrics").body;
     let line = metrics.lines().find(|line| line.starts_with("process_cpu_seconds_total "));
     line.and_then(|line| line.split(' ').nth(1)?.parse().ok()).expect("a number")
-}
-
-fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(300);
-    loop {
-        match ask() {
-            Ok(answer) => return answer,
-            Err(reason) if Instant::now() > deadline => panic!("{what}: {reason}"),
-            Err(_) => std::thread::sleep(Duration::from_millis(50)),
-        }
-    }
 }

@@ -9,6 +9,9 @@ mod backend;
 #[path = "../../tests/it/restart/gateway.rs"]
 mod gateway;
 #[allow(dead_code)]
+#[path = "../../tests/it/launcher.rs"]
+mod launcher;
+#[allow(dead_code)]
 #[path = "../../tests/it/restart/load.rs"]
 mod load;
 
@@ -24,7 +27,7 @@ type Seen = (u64, u64, usize);
 
 fn main() {
     let clients = std::env::var("RESTART_CLIENTS").ok().and_then(|text| text.parse().ok()).unwrap_or(2);
-    let mut gateway = Plan::new(backend::start()).start();
+    let gateway = Plan::new(backend::start()).start();
     let mut serving = gateway.serving();
     let (ends, threads): (Vec<mpsc::Sender<()>>, Vec<JoinHandle<Seen>>) = (0..clients)
         .map(|_| {
@@ -42,7 +45,7 @@ fn main() {
     let started_at = Instant::now();
     sleep(Duration::from_secs(1));
     for restart in 0..10 {
-        gateway.set("workers", if restart % 2 == 0 { "3" } else { "2" });
+        gateway.set(if restart % 2 == 0 { "workers: 3" } else { "workers: 2" });
         serving = gateway.until_after(serving);
         sleep(Duration::from_millis(500));
     }

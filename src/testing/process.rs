@@ -1,10 +1,63 @@
-//! States of other processes. A signal takes effect in one thread after the other, later than `kill` returns.
+//! Child processes and their states. A signal takes effect in one thread after the other, later than `kill` returns.
 
 use std::fs;
-use std::process::Child;
+use std::process::{Child, Command, ExitStatus};
 
 use portcullis_net::testing::eventually;
 use rustix::process::{Pid, Signal, kill_process};
+
+/// A child process that exits with its test, also if the test fails.
+pub struct Process {
+    pub child: Child,
+    on_drop: Signal,
+}
+
+impl Process {
+    pub fn spawn(command: &mut Command) -> Self {
+        let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        Self { child, on_drop: Signal::KILL }
+    }
+
+    /// Replaces SIGKILL on drop, for a program that has to clean up.
+    pub fn stopped_by(mut self, signal: Signal) -> Self {
+        self.on_drop = signal;
+        self
+    }
+
+    pub fn pid(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(self.pid(), signal).expect("a process");
+    }
+
+    #[track_caller]
+    pub fn wait(&mut self) -> ExitStatus {
+        eventually("the process exits", || self.child.try_wait().expect("a child"))
+    }
+
+    #[track_caller]
+    pub fn stop(&mut self, signal: Signal) -> ExitStatus {
+        if self.is_running() {
+            self.signal(signal);
+        }
+        self.wait()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if self.is_running() {
+            self.signal(self.on_drop);
+            _ = self.child.wait();
+        }
+    }
+}
 
 /// Sends SIGSTOP and waits until no thread can accept a connection or read a datagram.
 pub fn freeze(process: Pid) {

@@ -7,6 +7,9 @@
 #[allow(dead_code)]
 #[path = "../it/restart/gateway.rs"]
 mod gateway;
+#[allow(dead_code)]
+#[path = "../it/launcher.rs"]
+mod launcher;
 
 mod backend;
 mod programs;

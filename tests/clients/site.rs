@@ -21,6 +21,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::backend::Backend;
 use super::gateway::{Gateway, Plan};
+use super::launcher::Folder;
 
 const NAME: &str = "localhost";
 /// Two hosts with one certificate and address, whose connections a browser coalesces.
@@ -64,8 +65,9 @@ impl Site {
         fs::write(folder.path().join("tls.key"), &pair.key_pem).unwrap();
         let backend = Backend::start(folder.path());
         // A client that starts all scenarios at once can take longer than the default to send its `Finished`.
-        let plan = settings(Plan::new(backend.http).with("tls-handshake-timeout", "60s"));
-        write_secret(&plan.folder, &pair);
+        let plan = Plan::new(backend.http).with("tls-handshake-timeout", "60s");
+        let plan = settings(plan.with("worker-shutdown-timeout", "60s"));
+        write_secret(&plan.launcher.folder, &pair);
         let services = [
             service("web", "/", backend.http, "HTTP"),
             service("impatient", "/impatient", backend.impatient, "HTTP"),
@@ -75,7 +77,7 @@ impl Site {
                 .replace(&format!("host: {NAME}"), &format!("host: {TERMINATED}")),
             passthrough(backend.tls),
         ];
-        fs::write(plan.folder.path().join("manifests/services.yaml"), services.concat()).unwrap();
+        plan.launcher.folder.write("manifests/services.yaml", &services.concat());
         let mut command = plan.command();
         command.stdout(File::create(folder.path().join("access.log")).unwrap());
         Self { gateway: plan.start_as(command), backend, issuer, folder }
@@ -138,7 +140,7 @@ impl Site {
     }
 
     /// Replaces certificates and starts new generations, which clients must not notice.
-    fn change(&mut self) {
+    fn change(&self) {
         let mut generation = self.gateway.serving();
         for workers in ["3", "2"] {
             let pair = self.issuer.leaf(&[NAME, TERMINATED, PASSED_THROUGH]).issue();
@@ -149,23 +151,21 @@ impl Site {
                 Wire::client(connection, Some(NAME), &["http/1.1"]).unwrap().certificate() == leaf
             });
             sleep(Duration::from_millis(500));
-            self.gateway.set("workers", workers);
+            self.gateway.set(&format!("workers: {workers}"));
             generation = self.gateway.until_after(generation);
             sleep(Duration::from_millis(500));
         }
     }
 }
 
-fn write_secret(gateway: &TempDir, pair: &PemPair) {
+fn write_secret(folder: &Folder, pair: &PemPair) {
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": { "name": NAME, "namespace": "default" },
         "stringData": { "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem },
     });
-    let staged = gateway.path().join("staged-secret");
-    fs::write(&staged, secret.to_string()).unwrap();
-    fs::rename(staged, gateway.path().join("manifests/secret.json")).unwrap();
+    folder.write("manifests/secret.json", &secret.to_string());
 }
 
 fn passthrough(endpoint: SocketAddr) -> String {

@@ -23,9 +23,8 @@ use crate::tokens::Issuer;
 
 const DROPPED: &str = "portcullis_access_log_dropped_lines_total";
 
-/// Only requests for other paths than `/` have a line.
 fn writing_to(out: impl Into<Stdio>) -> Gateway {
-    Setup::new().setting("skip-access-log-urls: /").standard_output(out.into()).start()
+    Setup::new().standard_output(out.into()).start()
 }
 
 #[test]
@@ -84,11 +83,7 @@ fn numbers_in(log: &str) -> Vec<usize> {
 }
 
 fn writing_json_to(out: PipeWriter) -> Gateway {
-    Setup::new()
-        .setting("skip-access-log-urls: /")
-        .setting("log-format: json")
-        .standard_output(out.into())
-        .start()
+    Setup::new().setting("log-format: json").standard_output(out.into()).start()
 }
 
 #[test]

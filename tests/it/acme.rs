@@ -3,10 +3,9 @@
 mod names;
 mod scripted_ca;
 
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use portcullis::testing::backend::{After, Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
@@ -40,23 +39,9 @@ fn add(gateway: &Gateway, host: &str) {
     gateway.write(&format!("{host}.yaml"), &ingress(host).yaml());
 }
 
-/// Waits long enough for two retries.
-fn patiently(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !condition() {
-        assert!(Instant::now() < deadline, "timeout: {what}");
-        thread::sleep(Duration::from_millis(100));
-    }
-}
-
 /// Waits for a certificate other than `old`.
 fn replacement(gateway: &Gateway, host: &str, old: &[u8]) -> Vec<u8> {
-    let mut new = None;
-    patiently(host, || {
-        new = served(gateway.https, host).filter(|new| new != old);
-        new.is_some()
-    });
-    new.unwrap()
+    eventually(host, || served(gateway.https, host).filter(|new| new != old))
 }
 
 fn certificate(gateway: &Gateway, host: &str) -> Vec<u8> {

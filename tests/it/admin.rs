@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -18,6 +18,8 @@ use portcullis::telemetry::histogram::{APPLY_BOUNDS, Histogram};
 use portcullis::tls::tickets::Tickets;
 use serde_json::{Value, json};
 use tokio::sync::watch;
+
+use crate::launcher::portcullis;
 
 /// Serves the admin port in a separate thread.
 fn start() -> SocketAddr {
@@ -60,8 +62,8 @@ fn now() -> i64 {
     i64::try_from(since.as_secs()).unwrap()
 }
 
-fn portcullis(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_portcullis")).args(arguments).output().unwrap()
+fn output_of(arguments: &[&str]) -> Output {
+    portcullis().args(arguments).output().unwrap()
 }
 
 fn text(bytes: &[u8]) -> &str {
@@ -69,7 +71,7 @@ fn text(bytes: &[u8]) -> &str {
 }
 
 fn answer(arguments: &[&str]) -> String {
-    let output = portcullis(arguments);
+    let output = output_of(arguments);
     assert!(output.status.success(), "{}", text(&output.stderr));
     text(&output.stdout).to_owned()
 }
@@ -106,7 +108,7 @@ fn prints_the_status_as_table_and_json() {
 fn explains_a_refused_connection() {
     let [address] = portcullis::testing::ports::free_addresses().map(|address| address.to_string());
     for command in ["certs", "status"] {
-        let output = portcullis(&[command, "--admin", &address]);
+        let output = output_of(&[command, "--admin", &address]);
         assert_eq!((output.status.code(), text(&output.stdout)), (Some(1), ""));
         let error = text(&output.stderr);
         assert!(error.contains(&format!("cannot connect to the admin port at {address}: ")), "{error}");
@@ -124,7 +126,7 @@ fn explains_an_unexpected_response() {
             let _ = stream.read(&mut [0; 1024]);
             let _ = stream.write_all(reply.as_bytes());
         });
-        let output = portcullis(&["status", "--admin", &address]);
+        let output = output_of(&["status", "--admin", &address]);
         assert_eq!(output.status.code(), Some(1));
         let error = text(&output.stderr);
         assert!(error.contains("unexpected response from"), "{error}");

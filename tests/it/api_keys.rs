@@ -6,7 +6,6 @@ use portcullis::testing::message::Response;
 
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
-use crate::verdicts::api;
 
 const KEY: &str = "0123456789-of-ann";
 
@@ -57,7 +56,7 @@ fn the_name_replaces_the_key_until_that_is_removed_from_the_secret() {
     assert_eq!(web.connections(), 0);
     assert_eq!(ask(&gateway, "api", &format!("{valid}X-API-Key-Name: root\r\n")).status, 200);
     assert_eq!(received(&web), ["x-api-key-name: ann"]);
-    let explained = api(&gateway, "explain?url=http://api.example/");
+    let explained = gateway.api("explain?url=http://api.example/");
     assert!(
         explained["status"] == 401 && explained.to_string().contains("Secret default/keys"),
         "{explained:#}"

@@ -81,10 +81,13 @@ async fn forwards_bidirectional_grpc_streams() {
 #[tokio::test]
 async fn failing_grpc_backends_result_in_a_grpc_status() {
     let backend = Grpc::plain();
-    let annotations = [("backend-protocol", "GRPC"), ("proxy-read-timeout", "1"), ("proxy-body-size", "1k")];
-    let gateway = Gateway::in_front_of(backend.address(), &annotations, &[]);
-    let mut client = gateway.http2("a.example").await;
-    for (path, body, status) in [("/e.E/Die", 1, "14"), ("/e.E/Hang", 1, "4"), ("/e.E/Unary", 5000, "8")] {
+    for (path, body, timeout, status) in
+        [("/e.E/Die", 1, "600", "14"), ("/e.E/Hang", 1, "1", "4"), ("/e.E/Unary", 5000, "600", "8")]
+    {
+        let annotations =
+            [("backend-protocol", "GRPC"), ("proxy-read-timeout", timeout), ("proxy-body-size", "1k")];
+        let gateway = Gateway::in_front_of(backend.address(), &annotations, &[]);
+        let mut client = gateway.http2("a.example").await;
         let answer = client.ask(grpc(path), message_of(&vec![b'x'; body]), None).await.unwrap();
         assert_eq!((answer.status, answer.field("grpc-status")), (200, Some(status)), "{path}");
         assert_eq!(answer.field("content-type"), Some("application/grpc"));

@@ -201,7 +201,7 @@ async fn clients_log_in_over_http2_and_http3() {
     assert_eq!(http3.get(HOST, "/").await.status, 200);
     http2.driver.abort();
     http3.quic.close(0u32.into(), b"");
-    eventually_async("the end of both logins", || backend.open_connections() == 1).await;
+    eventually_async("the end of both logins", async || backend.open_connections() == 1).await;
 }
 
 #[tokio::test]

@@ -5,14 +5,15 @@ mod citadel;
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
 
 use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
+use portcullis::testing::process::Process;
 use serde_json::Value;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_portcullis");
+use crate::launcher::portcullis;
 
 /// A state directory for `portcullis ca`.
 struct State {
@@ -29,7 +30,7 @@ impl State {
     }
 
     fn run(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(BINARY);
+        let mut command = portcullis();
         command.args(["ca", "--state-dir"]).arg(self.path("state")).args(arguments);
         command.current_dir(self.folder.path()).output().unwrap()
     }
@@ -48,17 +49,9 @@ impl State {
     /// Writes the trusted roots to a file and returns its path.
     fn export_roots(&self) -> PathBuf {
         let path = self.path("state/configmaps/istio-system/istio-security.json");
-        wait_for(|| path.exists());
+        eventually("the file", || path.exists());
         self.json(&["issue", "--spiffe", "spiffe://cluster.local/ns/a/sa/b", "--out", "export"]);
         self.path("export/root-cert.pem")
-    }
-}
-
-fn wait_for(mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out");
-        std::thread::sleep(Duration::from_millis(50));
     }
 }
 
@@ -146,33 +139,26 @@ fn an_invalid_secret_is_reported_and_not_changed() {
 
 /// A running `ca serve`, stopped on drop.
 struct Service {
-    child: Child,
+    _process: Process,
     address: String,
 }
 
 impl Service {
     fn start(state: &State, arguments: &[&str]) -> Self {
-        let mut child = Command::new(BINARY)
+        let mut command = portcullis();
+        command
             .args(["ca", "--state-dir"])
             .arg(state.path("state"))
             .args(["serve", "--grpc-address", "127.0.0.1:0", "--resync", "1s"])
             .args(arguments)
             .current_dir(state.folder.path())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
+            .stderr(Stdio::null());
+        let mut process = Process::spawn(&mut command);
         let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        BufReader::new(process.child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         let port = line.trim().rsplit(':').next().unwrap().to_owned();
-        Self { child, address: format!("localhost:{port}") }
-    }
-}
-
-impl Drop for Service {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        Self { _process: process, address: format!("localhost:{port}") }
     }
 }
 
@@ -184,17 +170,17 @@ fn serve_updates_secrets_after_changes_of_accounts_and_root() {
     std::fs::write(state.path("manifests/web.yaml"), account("web")).unwrap();
     let _service = Service::start(&state, &["--manifests", "manifests"]);
     let secret = |name: &str| state.path(&format!("state/secrets/shop/istio.{name}.json"));
-    wait_for(|| secret("web").exists());
-    wait_for(|| state.path("state/configmaps/shop/istio-ca-root-cert.json").exists());
+    eventually("the Secret", || secret("web").exists());
+    eventually("the ConfigMap", || state.path("state/configmaps/shop/istio-ca-root-cert.json").exists());
 
     std::fs::write(state.path("manifests/db.yaml"), account("db")).unwrap();
-    wait_for(|| secret("db").exists());
+    eventually("the Secret of a new account", || secret("db").exists());
     std::fs::remove_file(state.path("manifests/db.yaml")).unwrap();
-    wait_for(|| !secret("db").exists());
+    eventually("its removal", || !secret("db").exists());
 
     let before = std::fs::read(secret("web")).unwrap();
     state.json(&["rotate"]);
-    wait_for(|| std::fs::read(secret("web")).is_ok_and(|now| now != before));
+    eventually("the rotation", || std::fs::read(secret("web")).is_ok_and(|now| now != before));
 }
 
 #[test]
@@ -212,13 +198,13 @@ fn an_invalid_file_does_not_affect_others() {
             .is_ok_and(|text| serde_json::from_slice::<Value>(&text).is_ok_and(|it| it["data"].is_object()))
     };
     let service = Service::start(&state, &["--manifests", "manifests"]);
-    wait_for(|| good(&secret("web")) && good(&secret("db")) && good(&map));
+    eventually("all files", || good(&secret("web")) && good(&secret("db")) && good(&map));
 
     // The CA re-creates its own files.
     for path in [secret("web"), map.clone()] {
         std::fs::write(path, "{").unwrap();
     }
-    wait_for(|| good(&secret("web")) && good(&map));
+    eventually("the re-created files", || good(&secret("web")) && good(&map));
 
     // An invalid manifest keeps its last valid content.
     // Renamed, because a file that was just truncated is valid and has no account.
@@ -226,17 +212,17 @@ fn an_invalid_file_does_not_affect_others() {
     std::fs::rename(state.path("staged"), state.path("manifests/db.yaml")).unwrap();
     std::fs::write(state.path("manifests/api.yaml"), account("api")).unwrap();
     std::fs::remove_file(secret("web")).unwrap();
-    wait_for(|| good(&secret("web")) && good(&secret("api")));
+    eventually("the other Secrets", || good(&secret("web")) && good(&secret("api")));
     assert!(good(&secret("db")));
 
     // After a restart with an invalid manifest, its account does not count as deleted.
     drop(service);
     std::fs::remove_file(secret("web")).unwrap();
     let _service = Service::start(&state, &["--manifests", "manifests"]);
-    wait_for(|| good(&secret("web")));
+    eventually("the re-created Secret", || good(&secret("web")));
     assert!(good(&secret("db")));
     std::fs::remove_file(state.path("manifests/db.yaml")).unwrap();
-    wait_for(|| !secret("db").exists());
+    eventually("the removal", || !secret("db").exists());
 }
 
 #[test]
@@ -325,18 +311,17 @@ fn a_generated_python_client_gets_certificates() {
 fn the_admin_port_serves_metrics_that_follow_a_rotation() {
     let state = State::new();
     state.json(&["init", "--ca-ttl", "100d"]);
-    let mut child = Command::new(BINARY)
+    let mut command = portcullis();
+    command
         .args(["ca", "--state-dir"])
         .arg(state.path("state"))
         .args(["serve", "--grpc-address", "127.0.0.1:0", "--admin-address", "127.0.0.1:0"])
         .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
+        .stderr(Stdio::null());
+    let mut process = Process::spawn(&mut command);
     let mut line = String::new();
-    BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    BufReader::new(process.child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
     let address = line.trim().rsplit(' ').next().unwrap().to_owned();
-    let _service = Service { child, address: String::new() };
     let get = |path: &str| {
         let mut client = Client::plain(address.parse().unwrap());
         let answer = client.get("localhost", path);
@@ -350,7 +335,7 @@ fn the_admin_port_serves_metrics_that_follow_a_rotation() {
     };
     let before = end();
     state.json(&["rotate", "--ca-ttl", "200d"]);
-    wait_for(|| end() > before + 90 * 86_400);
+    eventually("the expiry of the new root", || end() > before + 90 * 86_400);
     assert_eq!(get("/healthz"), (200, "ok\n".to_owned()));
     assert_eq!(get("/elsewhere").0, 404);
     let refused =

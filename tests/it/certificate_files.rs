@@ -1,7 +1,6 @@
 //! Certificate and key files that are paired by their content.
 
 use std::fs;
-use std::process::Command;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::{Authority, PemPair};
@@ -9,6 +8,7 @@ use portcullis::testing::client::Client;
 use portcullis::testing::eventually;
 
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::Ingress;
 
 fn pair(name: &str) -> PemPair {
@@ -27,7 +27,7 @@ fn reports(gateway: &Gateway, text: &str) -> bool {
 pub fn check(files: &[(&str, &str)], paths: &[&str]) -> String {
     let folder = tempfile::tempdir().unwrap();
     files.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     String::from_utf8(command.arg("check").args(paths).current_dir(&folder).output().unwrap().stdout).unwrap()
 }
 

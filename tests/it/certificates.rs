@@ -7,10 +7,11 @@ use std::thread::sleep;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::eventually;
 use portcullis::tls::keys::Algorithm;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::site::{Answer, Hello, Plan, Site, bound, eventually, ingress, pair, secret};
+use crate::site::{Answer, Hello, Plan, Site, bound, ingress, pair, secret};
 
 #[test]
 fn certificates_follow_ingresses_and_secrets() {
@@ -68,7 +69,7 @@ fn last_good_certificates_survive_a_restart() {
         site.reasons().iter().filter(|reason| *reason == "SecretNotFound").count() == 2
     });
 
-    let supervisor = site.status()["supervisor"].as_u64().unwrap();
+    let supervisor = site.api("status")["supervisor"].as_u64().unwrap();
     let replaced = |signal: Signal, process: Option<u64>| {
         let before = site.generation_pid().expect("a generation serves");
         let process = process.unwrap_or(before).try_into().unwrap();
@@ -262,11 +263,13 @@ fn the_default_certificate_can_be_a_secret() {
     assert_eq!(site.served("unknown.test"), Some(0x22));
     site.remove("default.yaml");
     eventually("the end of the mismatch", || !site.reasons().contains(&"KeyMismatch".into()));
+    // Outlasts the grace period. A later change shows that the gateway has noticed.
     sleep(Duration::from_millis(1500));
+    site.until_applied(|| site.write("later.yaml", ingress("later", "later.test", &[])));
     assert_eq!(site.served("unknown.test"), Some(0x22), "the certificate outlives the grace period");
 
     write_as(&site, "second.yaml", "second", &pair(0x25, &["default.test"]));
-    site.set("default-ssl-certificate", "default/second");
+    site.set("default-ssl-certificate: default/second");
     site.until_served("unknown.test", 0x25);
 }
 
@@ -329,7 +332,7 @@ fn accepts_common_pem_and_explains_invalid_pem() {
         });
         let found = found.unwrap_or_else(|| panic!("nothing about {name}: {diagnostics:#}"));
         assert_eq!(found["reason"], *reason, "{name}");
-        let file = site.path(&format!("{name}.yaml"));
+        let file = site.manifest(&format!("{name}.yaml"));
         assert_eq!(found["file"], file.to_str().unwrap(), "{name}");
     }
     let everything = site.log() + &diagnostics.to_string();
@@ -410,7 +413,7 @@ fn pem_files_can_be_replaced_in_any_way() {
     let site = Plan::new().start();
     // The layout of certbot.
     let write_pair = |folder: &str, certificate: &str, key: &str, pair: &PemPair| {
-        fs::create_dir_all(site.path(folder)).unwrap();
+        fs::create_dir_all(site.manifest(folder)).unwrap();
         site.write(&format!("{folder}/{certificate}"), pair.certificates_pem());
         site.write(&format!("{folder}/{key}"), &pair.key_pem);
     };
@@ -422,16 +425,16 @@ fn pem_files_can_be_replaced_in_any_way() {
     site.until_served("flat.test", 0x53);
     site.until_served("x.flat.test", 0x53);
     let in_place = pair(0x54, &["flat.test"]);
-    fs::write(site.path("flat.crt"), in_place.certificates_pem()).unwrap();
-    fs::write(site.path("flat.key"), in_place.key_pem).unwrap();
+    fs::write(site.manifest("flat.crt"), in_place.certificates_pem()).unwrap();
+    fs::write(site.manifest("flat.key"), in_place.key_pem).unwrap();
     site.until_served("flat.test", 0x54);
 
     // A key pair is a Secret with the name of its folder.
-    site.set("default-ssl-certificate", "default/certbot");
+    site.set("default-ssl-certificate: default/certbot");
     site.until_served("unknown.test", 0x52);
 
     // A mounted Secret: the kubelet replaces the target of `..data`.
-    let volume = site.path("volume");
+    let volume = site.manifest("volume");
     fs::create_dir(&volume).unwrap();
     for round in 0x60..0x66 {
         let pair = pair(round, &["volume.test"]);
@@ -532,7 +535,7 @@ fn rules_without_a_host_use_the_default_certificate() {
 fn irrelevant_changes_create_no_snapshot() {
     let site = Plan::new().file("a.yaml", bound("a", "a.test")).secret("a", &pair(1, &["a.test"])).start();
     let before = site.revision();
-    let text = fs::read_to_string(site.path("a.yaml")).unwrap();
+    let text = fs::read_to_string(site.manifest("a.yaml")).unwrap();
     site.write("a.yaml", text + "# a comment\n");
     site.write("note.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: note}\ndata: {a: b}\n");
     site.write_secret("a", &pair(2, &["a.test"]));

@@ -3,7 +3,9 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
+
+use crate::launcher::portcullis;
 
 fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/check")
@@ -11,7 +13,7 @@ fn golden() -> PathBuf {
 
 fn check(folder: &Path, more: &[&str]) -> Output {
     let manifests = folder.join("manifests");
-    Command::new(env!("CARGO_BIN_EXE_portcullis")).arg("check").arg(manifests).args(more).output().unwrap()
+    portcullis().arg("check").arg(manifests).args(more).output().unwrap()
 }
 
 #[test]

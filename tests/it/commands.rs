@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use portcullis::testing::backend::{Backend, refusing_address};
 use portcullis::testing::eventually;
@@ -10,14 +10,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::gateway::Gateway;
+use crate::launcher::portcullis;
 
 fn run(folder: &Path, arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_portcullis"))
-        .current_dir(folder)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
+    portcullis().current_dir(folder).args(arguments).stdin(Stdio::null()).output().unwrap()
 }
 
 fn stderr(output: &Output) -> String {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
@@ -10,6 +10,7 @@ use portcullis::text::is_unprintable;
 use serde_json::{Value, json};
 
 use crate::gateway::Setup;
+use crate::launcher::portcullis;
 
 const RAW: &str = "x\x1b[2J\x7f\u{9b}\u{202e}\r\nFORGED";
 
@@ -24,7 +25,7 @@ fn assert_escaped(what: &str, text: &str) {
 /// Runs `line` with [`RAW`] in place of `@`, and returns standard output.
 #[track_caller]
 fn run(folder: &Path, line: &str) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     command.env_clear().env("HOME", folder).current_dir(folder).stdin(Stdio::null());
     let output = command.args(line.split(' ').map(|word| word.replace('@', RAW))).output().unwrap();
     let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
@@ -41,7 +42,7 @@ fn quoted() -> String {
 fn arguments_and_file_names_are_escaped() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("settings"), format!("{}: 1\nother: 2\n", quoted())).unwrap();
-    let mut init = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut init = portcullis();
     assert!(init.env_clear().args(["ca", "init"]).current_dir(&folder).output().unwrap().status.success());
     for line in [
         "@",

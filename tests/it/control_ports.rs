@@ -1,17 +1,18 @@
 //! Connections to the admin ports and the CSR service across a restart and a shutdown. The webhook requires a cluster.
 
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use portcullis::testing::client::Client;
 use portcullis::testing::frames::{Frames, GOAWAY, HEADERS, PREFACE, SETTINGS};
+use portcullis::testing::process::Process;
 use portcullis::testing::wire::Wire;
 use portcullis::testing::{eventually, ports};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::gateway::{Gateway, Setup};
-use crate::verdicts::api;
+use crate::launcher::portcullis;
 
 /// Returns clients that are connected, idle after a response, or within a request head, each with the rest of `request`.
 fn probes(address: SocketAddr, request: &str) -> [(Client, &str); 4] {
@@ -37,7 +38,7 @@ fn probes_succeed_across_a_restart_and_silent_clients_do_not_prevent_it() {
     let probes = requests.each_ref().map(|request| probes(gateway.admin, request));
     gateway.hang_up();
     // A generation logs its drain before its admin port knows, and reports its connections after that.
-    eventually("the drain", || api(&gateway, "status")["generations"][0]["connections"].is_number());
+    eventually("the drain", || gateway.api("status")["generations"][0]["connections"].is_number());
     for (mut client, rest) in probes.into_iter().flatten() {
         let response = client.ask(rest);
         assert_eq!((response.status, response.fields.get("connection")), (200, Some("close")));
@@ -90,7 +91,7 @@ impl Callers {
 }
 
 fn ca(state: &TempDir) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     command.args(["ca", "--state-dir"]).arg(state.path()).stdout(Stdio::null()).stderr(Stdio::null());
     command
 }
@@ -109,29 +110,20 @@ fn calls_to_the_ca_of_a_gateway_are_answered_during_a_drain() {
     }
 }
 
-struct KilledOnDrop(Child);
-
-impl Drop for KilledOnDrop {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn ca_serve_answers_on_both_ports_after_sigterm() {
     let (state, [grpc, admin]) = (TempDir::new().unwrap(), ports::free_addresses());
     assert!(ca(&state).arg("init").status().unwrap().success());
     let arguments = ["serve".into(), format!("--grpc-address={grpc}"), format!("--admin-address={admin}")];
-    let mut service = KilledOnDrop(ca(&state).args(arguments).spawn().unwrap());
+    let mut service = Process::spawn(ca(&state).args(arguments));
     eventually("the admin port", || TcpStream::connect(admin).is_ok());
     let request = get("/healthz");
     let (callers, probes) = (Callers::connect(grpc), probes(admin, &request));
-    kill_process(Pid::from_child(&service.0), Signal::TERM).unwrap();
+    service.signal(Signal::TERM);
     eventually("the drain", || TcpStream::connect(admin).is_err());
     for (mut client, rest) in probes {
         assert_eq!(client.ask(rest).status, 200);
     }
     callers.assert_answered();
-    assert!(service.0.wait().unwrap().success());
+    assert!(service.wait().success());
 }

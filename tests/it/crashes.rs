@@ -12,7 +12,7 @@ use portcullis::testing::eventually;
 use portcullis::testing::process::{freeze, has_exited};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
-use crate::gateway::{Gateway, Setup, eventually_compiled};
+use crate::gateway::{Gateway, Setup};
 use crate::manifests::{Ingress, service};
 
 const REFUSED: &str = "RefusedAfterCrash";
@@ -61,7 +61,7 @@ fn the_next_generation_refuses_the_object_until_it_changes() {
     let gateway = Setup::new().manifest(site(&backend)).start();
     limit_memory(gateway.processes()[1]);
     gateway.write("large.yaml", &large());
-    eventually_compiled("the refusal in the log", || gateway.log().contains(REFUSED));
+    eventually("the refusal in the log", || gateway.log().contains(REFUSED));
     assert_eq!(statuses(&gateway, ["/", "/large/1"]), [200, 503]);
     eventually("the problem", || gateway.admin("/api/v1/problems").contains(REFUSED));
     gateway.restart();
@@ -79,7 +79,7 @@ fn a_recent_crash_is_a_problem() {
     assert!(!gateway.admin("/api/v1/problems").contains("GenerationCrashed"));
     kill_process(gateway.processes()[1], Signal::KILL).unwrap();
     eventually("the crash", || gateway.log().contains("a generation crashed"));
-    eventually_compiled("the problem", || {
+    eventually("the problem", || {
         let problems = gateway.admin("/api/v1/problems");
         problems.contains("GenerationCrashed") && problems.contains("killed by signal 9")
     });
@@ -95,11 +95,11 @@ fn the_state_directory_keeps_the_mark_if_the_supervisor_dies_too() {
     limit_memory(generation);
     fs::write(folder.path().join("staged"), large()).unwrap();
     fs::rename(folder.path().join("staged"), folder.path().join("manifests/large.yaml")).unwrap();
-    eventually_compiled("the crash", || has_exited(generation));
+    eventually("the crash", || has_exited(generation));
     drop(gateway);
 
     let gateway = start_with_state(folder.path());
-    eventually_compiled("the refusal in the log", || gateway.log().contains(REFUSED));
+    eventually("the refusal in the log", || gateway.log().contains(REFUSED));
     assert_eq!(statuses(&gateway, ["/"]), [200]);
     assert_eq!(fs::read_dir(folder.path().join("state/crash-marks")).unwrap().count(), 1);
 }

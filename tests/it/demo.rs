@@ -4,19 +4,19 @@ use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
 
 use portcullis::testing::backend::refusing_address;
-use rustix::process::{Pid, Signal, kill_process};
+use portcullis::testing::process::Process;
+use rustix::process::Signal;
+
+use crate::launcher::portcullis;
 
 #[test]
 fn printed_commands_work_during_rotations() {
     let state_dir = tempfile::tempdir().unwrap();
-    let mut demo = Command::new(env!("CARGO_BIN_EXE_portcullis"))
-        .args(["demo", "--rotate-every", "1", "--duration", "60"])
-        .env("PORTCULLIS_STATE_DIR", state_dir.path())
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(demo.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut command = portcullis();
+    command.args(["demo", "--rotate-every", "1", "--duration", "600"]);
+    command.env("PORTCULLIS_STATE_DIR", state_dir.path()).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut demo = Process::spawn(&mut command).stopped_by(Signal::INT);
+    let mut lines = BufReader::new(demo.child.stdout.take().unwrap()).lines().map(Result::unwrap);
     let printed: Vec<_> = lines.by_ref().take_while(|line| !line.starts_with("Replacing")).collect();
     let commands: Vec<_> = printed
         .iter()
@@ -43,7 +43,7 @@ fn printed_commands_work_during_rotations() {
         assert!(answers.contains(expected), "{expected} is not in\n{answers}");
     }
 
-    let hosts = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+    let hosts = portcullis()
         .arg("hosts")
         .env("PORTCULLIS_STATE_DIR", state_dir.path())
         .env("PORTCULLIS_ADMIN_PORT", refusing_address().port().to_string())
@@ -62,9 +62,9 @@ fn printed_commands_work_during_rotations() {
     assert!(serials.windows(2).all(|pair| pair[0] < pair[1]), "{rotation_lines:#?}");
 
     // Like Ctrl-C, but only for this process.
-    kill_process(Pid::from_child(&demo), Signal::INT).unwrap();
+    demo.signal(Signal::INT);
     let rest: Vec<_> = lines.collect();
-    assert!(demo.wait().unwrap().success(), "{rest:#?}");
+    assert!(demo.wait().success(), "{rest:#?}");
     let summary = rest.join("\n");
     assert!(summary.contains("Done in") && summary.contains(", 0 failed;"), "{summary}");
     assert!(summary.contains("connections  0 lost"), "{summary}");
@@ -78,7 +78,7 @@ fn printed_commands_work_during_rotations() {
 fn reports_a_port_in_use() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
-    let mut demo = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+    let mut demo = portcullis()
         .args(["demo", "--duration", "1", "--https-port", &port])
         .stdout(Stdio::null())
         .stderr(Stdio::piped())

@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use tempfile::TempDir;
+
+use crate::launcher::portcullis;
 
 struct Versions(TempDir);
 
@@ -37,11 +39,7 @@ impl Versions {
     }
 
     fn diff(&self, old: &str, new: &str, more: &[&str]) -> Answer {
-        let command = Command::new(env!("CARGO_BIN_EXE_portcullis"))
-            .current_dir(self.0.path())
-            .args(["diff", old, new])
-            .args(more)
-            .output();
+        let command = portcullis().current_dir(self.0.path()).args(["diff", old, new]).args(more).output();
         Answer(command.unwrap())
     }
 
@@ -145,7 +143,7 @@ fn bad_settings_are_an_error_with_file_and_line() {
 fn ignores_environment_variables() {
     let versions =
         Versions::new().old("settings.yaml", "http-port: 80").new_version("settings.yaml", "http-port: 81");
-    let status = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+    let status = portcullis()
         .current_dir(versions.0.path())
         .env("PORTCULLIS_HTTP_PORT", "82")
         .args(["diff", "old/settings.yaml", "new/settings.yaml"])

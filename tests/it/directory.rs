@@ -6,7 +6,6 @@ use std::fs;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::eventually;
-use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
@@ -44,7 +43,7 @@ fn waits_for_further_missing_folders() {
     let folders = format!("{},later", first.path().display());
     let gateway = setup(&backend).manifest(route("a.example")).manifests_at(folders).start();
     let last_error = || {
-        let status: Value = serde_json::from_str(&gateway.admin("/api/v1/status")).unwrap();
+        let status = gateway.api("status");
         status["sources"][0]["last_error"].as_str().map(str::to_owned)
     };
     let warnings = || {

@@ -52,16 +52,21 @@ fn finishes_in_flight_requests() {
 #[test]
 fn a_restart_keeps_idle_connections_longer_than_a_shutdown() {
     let backend = Backend::echo();
-    let gateway = Gateway::before(&backend);
-    let (mut used, mut unused) = (gateway.client(), gateway.client());
-    for client in [&mut used, &mut unused] {
-        client.get("a.example", "/");
-    }
-    gateway.hang_up();
-    eventually("the drain", || gateway.log().contains("draining connections"));
-    thread::sleep(Duration::from_secs(3));
-    assert_eq!(used.get("a.example", "/").field("connection"), Some("close"));
-    unused.assert_closed();
+    // A shutdown keeps them for 2 s, a restart for 6 s. An attempt that oversleeps both is repeated.
+    eventually("a response after 3 s", || {
+        let gateway = Gateway::before(&backend);
+        let (mut used, mut unused) = (gateway.client(), gateway.client());
+        for client in [&mut used, &mut unused] {
+            client.get("a.example", "/");
+        }
+        gateway.hang_up();
+        eventually("the drain", || gateway.log().contains("draining connections"));
+        thread::sleep(Duration::from_secs(3));
+        used.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
+        assert_eq!(used.next_response()?.field("connection"), Some("close"));
+        unused.assert_closed();
+        Some(())
+    });
 }
 
 #[tokio::test]
@@ -73,7 +78,7 @@ async fn sends_goaway_and_finishes_streams() {
     for n in 0..10 {
         answers.push(client.begin(get("a.example", &format!("/{n}")), true).await.unwrap().0);
     }
-    eventually_async("the requests", || backend.requests().len() == 10).await;
+    eventually_async("the requests", async || backend.requests().len() == 10).await;
     gateway.terminate();
     for _ in 0..10 {
         open.send(()).unwrap();

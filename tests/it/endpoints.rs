@@ -4,16 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use portcullis::testing::backend::{After, Backend};
+use portcullis::testing::client::Client;
 use portcullis::testing::eventually;
 use portcullis::testing::unreachable::Unreachable;
 use serde_json::{Value, json};
 
-use crate::explain::portcullis;
+use crate::explain::run_against;
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::{Ingress, service};
 
 fn unhealthy(gateway: &Gateway) -> Value {
-    let hosts: Value = serde_json::from_str(&gateway.admin("/api/v1/hosts")).unwrap();
+    let hosts = gateway.api("hosts");
     hosts["hosts"][0]["routes"][0]["unhealthy"].clone()
 }
 
@@ -39,7 +40,7 @@ fn an_unreachable_endpoint_is_skipped_by_all_workers() {
     let reported = unhealthy(&gateway);
     assert_eq!(reported[0]["endpoint"], lost.address().to_string());
     assert_eq!((&reported[0]["reason"], reported.as_array().unwrap().len()), (&json!("connect"), 1));
-    let status: Value = serde_json::from_str(&gateway.admin("/api/v1/status")).unwrap();
+    let status = gateway.api("status");
     assert_eq!((&status["endpoints"], &status["endpoints_unhealthy"]), (&json!(2), &json!(1)));
     eventually("the log line", || gateway.log().contains("endpoint is unreachable"));
     assert_eq!(gateway.log().matches("endpoint is unreachable").count(), 1);
@@ -80,8 +81,8 @@ fn an_endpoint_that_accepts_and_fails_is_ejected() {
     });
     assert_eq!(gateway.metric("portcullis_endpoint_unhealthy"), 1.0);
     let message = format!("Endpoint {} of Service default/web is ejected", broken.address());
-    eventually("the problem", || portcullis(&gateway, &["problems"]).1.contains(&message));
-    assert!(portcullis(&gateway, &["explain", "http://a.example/"]).1.contains(&message));
+    eventually("the problem", || run_against(&gateway, &["problems"]).1.contains(&message));
+    assert!(run_against(&gateway, &["explain", "http://a.example/"]).1.contains(&message));
     assert!(gateway.admin("/api/v1/host?name=a.example").contains(r#""state":"ejected""#));
     gateway.restart();
     assert_eq!(unhealthy(&gateway)[0]["endpoint"], broken.address().to_string());
@@ -147,7 +148,9 @@ fn respects_the_keep_alive_timeout_of_backends() {
 #[test]
 fn an_endpoint_whose_clients_give_up_is_reported_until_it_responds() {
     let backend = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let gateway = Setup::new().service("web", &[backend.local_addr().unwrap()]);
+    let gateway = Setup::new()
+        .setting("tls-handshake-timeout: 2500ms")
+        .service("web", &[backend.local_addr().unwrap()]);
     let gateway = gateway.ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web")).start();
     let ask = || {
         let mut client = gateway.client();
@@ -156,7 +159,8 @@ fn an_endpoint_whose_clients_give_up_is_reported_until_it_responds() {
     };
     let is_reported = || gateway.admin("/api/v1/explain?url=http://a.example/").contains("does not respond");
     let (clients, _accepted): (Vec<_>, Vec<_>) = (0..5).map(|_| ask()).unzip();
-    std::thread::sleep(std::time::Duration::from_secs(3));
+    // The clients must wait for 2 s by the clock of the worker, which also times this handshake.
+    Client::plain(gateway.https).assert_closed();
     assert!(!is_reported());
     drop(clients);
     eventually("the report", is_reported);

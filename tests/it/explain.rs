@@ -1,19 +1,18 @@
 //! `explain` predicts what real requests get, and has no effect on them.
 
-use std::process::Command;
-
 use portcullis::testing::backend::{Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::grpc::Grpc;
 use serde_json::{Value, json};
 
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::Ingress;
-use crate::verdicts::{GATEWAY_API, api, site};
+use crate::verdicts::{GATEWAY_API, site};
 
 /// Returns exit code, standard output and standard error.
-pub fn portcullis(gateway: &Gateway, arguments: &[&str]) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+pub fn run_against(gateway: &Gateway, arguments: &[&str]) -> (i32, String, String) {
+    let mut command = portcullis();
     let output = command.args(arguments).args(["--admin", &gateway.admin.to_string()]).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
@@ -64,19 +63,19 @@ fn predicts_the_status_of_real_requests() {
         let host = format!("{name}.test.example");
         let mut client = if scheme == "https" { gateway.tls_client(&host) } else { gateway.client() };
         assert_eq!(client.get(&host, path).status, status, "{host}");
-        let explained = api(&gateway, &format!("explain?client=127.0.0.1&url={scheme}://{host}{path}"));
+        let explained = gateway.api(&format!("explain?client=127.0.0.1&url={scheme}://{host}{path}"));
         assert_eq!(explained["status"], json!(Some(status).filter(|status| *status != 200)), "{explained:#}");
         assert!(explained.to_string().contains(words), "{explained:#}");
     }
 
     let (code, table, _) =
-        portcullis(&gateway, &["explain", "route.test.example", "-X", "PUT", "-H", "X-Key: k3y"]);
+        run_against(&gateway, &["explain", "route.test.example", "-X", "PUT", "-H", "X-Key: k3y"]);
     assert!(code == 0 && table.contains("(Prefix, method PUT, header x-key) matches"), "{table}");
-    assert!(!api(&gateway, "host?name=route.test.example").to_string().contains("k3y"));
+    assert!(!gateway.api("host?name=route.test.example").to_string().contains("k3y"));
     let office = ["explain", "http://office.test.example", "--output=json", "--client=10.1.2.3"];
-    assert_eq!(portcullis(&gateway, &office[..3]).0, 1);
-    assert_eq!(serde_json::from_str::<Value>(&portcullis(&gateway, &office).1).unwrap()["state"], "works");
-    let (code, _, error) = portcullis(&gateway, &["explain", "ftp://office.test.example"]);
+    assert_eq!(run_against(&gateway, &office[..3]).0, 1);
+    assert_eq!(serde_json::from_str::<Value>(&run_against(&gateway, &office).1).unwrap()["state"], "works");
+    let (code, _, error) = run_against(&gateway, &["explain", "ftp://office.test.example"]);
     assert!(code == 2 && error.contains("expected a URL such as"), "{error}");
 }
 
@@ -93,11 +92,11 @@ fn opens_no_connection_and_uses_up_no_limit() {
         .ingress(&site("passed", "web").annotation("ssl-passthrough", "true"))
         .start();
     for url in ["http://limited.test.example/explained", "https://passed.test.example/"].repeat(10) {
-        let explained = api(&gateway, &format!("explain?client=127.0.0.1&url={url}"));
+        let explained = gateway.api(&format!("explain?client=127.0.0.1&url={url}"));
         assert_eq!(explained["state"], "works", "{explained:#}");
     }
     assert_eq!(backend.connections(), 0);
-    assert_eq!(api(&gateway, "hosts")["hosts"][0]["routes"][0]["requests"], 0);
+    assert_eq!(gateway.api("hosts")["hosts"][0]["routes"][0]["requests"], 0);
     assert_eq!(gateway.client().get("limited.test.example", "/sent").status, 200);
     gateway.terminate();
     gateway.wait();
@@ -114,7 +113,7 @@ fn names_the_right_url_for_the_port_of_the_other_scheme() {
     for (url, status) in
         [(format!("https://a.example:{http}"), None), (format!("http://a.example:{https}"), Some(400))]
     {
-        let explained = api(&gateway, &format!("explain?url={url}"));
+        let explained = gateway.api(&format!("explain?url={url}"));
         assert_eq!((explained["state"].as_str(), explained["status"].as_u64()), (Some("fails"), status));
         assert!(explained.to_string().contains(&format!("Use https://a.example:{https}/.")), "{explained}");
     }

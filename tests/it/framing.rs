@@ -19,7 +19,7 @@ struct Target {
 impl Target {
     fn new() -> Self {
         let backend = Backend::echo();
-        Self { gateway: Gateway::with(&backend, &["client-header-timeout: 2s"]), backend }
+        Self { gateway: Gateway::before(&backend), backend }
     }
 
     /// Sends `bytes` on a new connection and returns the status codes until it closes. Checks that the backend

@@ -20,7 +20,6 @@ use portcullis::testing::wire::Wire;
 use portcullis::testing::{eventually, ports};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
@@ -97,7 +96,7 @@ fn get(client: &mut Client, host: &str, path: &str) -> String {
 
 /// Reason and message of each diagnostic about an object.
 fn diagnostics(gateway: &Gateway, object: &str) -> Vec<String> {
-    let found: Value = serde_json::from_str(&gateway.admin("/api/v1/diagnostics")).unwrap();
+    let found = gateway.api("diagnostics");
     let found = found["diagnostics"].as_array().unwrap().iter().filter(|it| it["object"]["name"] == object);
     found
         .map(|it| format!("{}: {}", it["reason"].as_str().unwrap(), it["message"].as_str().unwrap()))

@@ -1,14 +1,14 @@
 //! HTTP/1.1 clients.
 
 use std::io::Write;
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
 
 use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
 use portcullis::testing::message::Request;
 use portcullis::testing::wire::Wire;
+use portcullis::testing::{TEST_TIMEOUT, eventually};
 
 use crate::gateway::Gateway;
 
@@ -240,8 +240,10 @@ fn forwards_data_sent_with_an_upgrade() {
 fn closes_idle_tunnels() {
     let backend = Backend::on_request(shout);
     let gateway = Gateway::in_front_of(backend.address(), &[("proxy-read-timeout", "1")], &[]);
-    let mut client = gateway.client();
-    assert_eq!(client.ask(WEBSOCKET).status, 101);
+    let _client = eventually("an upgrade within the timeout", || {
+        let mut client = gateway.client();
+        (client.ask(WEBSOCKET).status == 101).then_some(client)
+    });
     eventually("the end of the tunnel", || backend.open_connections() == 0);
 }
 
@@ -258,6 +260,15 @@ fn handles_rejected_and_unsolicited_upgrades() {
     let response = gateway.client().get("a.example", "/");
     assert_eq!(response.status, 502);
     assert!(response.text().contains("unexpected 101"), "{}", response.text());
+}
+
+/// Waits until a transfer has started, and `sent` stays the same while the worker answers other requests.
+fn until_stalled(gateway: &Gateway, sent: &AtomicUsize) -> usize {
+    eventually("the transfer stalls", || {
+        let (before, mut other) = (sent.load(Ordering::Relaxed), gateway.client());
+        (0..30).for_each(|_| assert_eq!(other.get("unknown.example", "/").status, 404));
+        (before > 0 && sent.load(Ordering::Relaxed) == before).then_some(before)
+    })
 }
 
 #[test]
@@ -279,19 +290,21 @@ fn uploads_have_backpressure() {
     const SIZE: usize = 64 * 1024 * 1024;
     let mut client = gateway.client();
     client.send("POST / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
-    head_arrived.recv_timeout(Duration::from_secs(20)).expect("the head goes ahead of the body");
+    head_arrived.recv_timeout(TEST_TIMEOUT).expect("the head goes ahead of the body");
     let piece = vec![b'x'; 64 * 1024];
     let mut sender = client.wire.tcp().try_clone().unwrap();
+    let sent = Arc::new(AtomicUsize::new(0));
+    let count = sent.clone();
     let upload = thread::spawn(move || {
         for _ in 0..SIZE / piece.len() {
             write!(sender, "{:x}\r\n", piece.len()).unwrap();
             sender.write_all(&piece).unwrap();
+            count.fetch_add(piece.len(), Ordering::Relaxed);
             sender.write_all(b"\r\n").unwrap();
         }
         sender.write_all(b"0\r\n\r\n").unwrap();
     });
-    thread::sleep(Duration::from_millis(300));
-    assert!(!upload.is_finished(), "64 MiB are held back while the backend reads nothing");
+    assert!(until_stalled(&gateway, &sent) < SIZE, "64 MiB are held back while the backend reads nothing");
     let held = gateway.resident().saturating_sub(before);
     assert!(held < 8 * 1024, "{held} KiB more than before");
     go_on.send(()).unwrap();
@@ -328,21 +341,22 @@ fn uploads_continue_while_the_response_is_not_read() {
 #[test]
 fn downloads_have_backpressure() {
     const SIZE: usize = 64 * 1024 * 1024;
-    let (done, sent) = mpsc::channel::<()>();
+    let sent = Arc::new(AtomicUsize::new(0));
+    let count = sent.clone();
     let backend = Backend::on_request(move |_, wire| {
         let piece = vec![b'x'; 64 * 1024];
         let _ = wire.send(format!("HTTP/1.1 200 OK\r\nContent-Length: {SIZE}\r\n\r\n"));
         for _ in 0..SIZE / piece.len() {
             let _ = wire.send(&piece);
+            count.fetch_add(piece.len(), Ordering::Relaxed);
         }
-        let _ = done.send(());
         After::KeepAlive
     });
     let gateway = Gateway::before(&backend);
     let before = gateway.resident();
     let mut client = gateway.tls_client("a.example");
     client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
-    assert!(sent.recv_timeout(Duration::from_millis(300)).is_err(), "64 MiB are held back");
+    assert!(until_stalled(&gateway, &sent) < SIZE, "64 MiB are held back");
     let held = gateway.resident().saturating_sub(before);
     assert!(held < 8 * 1024, "{held} KiB more than before");
     assert_eq!(client.response().body.len(), SIZE);

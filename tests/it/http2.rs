@@ -10,7 +10,7 @@ use portcullis::testing::frames::{self, ACK, CONTINUATION, DATA, END_HEADERS, EN
 use portcullis::testing::frames::{HEADERS, PING, RST_STREAM, StreamOutcome, WINDOW_UPDATE};
 use portcullis::testing::http2::{Http2, get, post, receive};
 use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually, eventually_async};
+use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async};
 
 use crate::gateway::Gateway;
 
@@ -403,7 +403,7 @@ async fn uploads_continue_while_the_response_is_not_read() {
     let (response, mut upload) = client.begin(post("a.example", "/"), false).await.unwrap();
     upload.send_data(Bytes::from(vec![b'y'; UPLOAD]), true).unwrap();
     let response = response.await.unwrap();
-    let length = tokio::time::timeout(std::time::Duration::from_secs(30), taken.recv()).await;
+    let length = tokio::time::timeout(TEST_TIMEOUT, taken.recv()).await;
     assert_eq!(length.expect("the whole upload while nothing of the response is read"), Some(UPLOAD));
     assert_eq!(response.status(), 200);
 }
@@ -428,13 +428,10 @@ fn times_out_clients_without_a_window() {
     // Reading one byte at a time is too slow as well.
     client.get(41, "a.example", "/");
     eventually("the request", || backend.requests().len() == 21);
-    let mut drips = 0;
-    while backend.open_connections() > 0 && drips < 600 {
+    eventually("the stream to be reset", || {
         client.send(WINDOW_UPDATE, 0, 41, 1u32.to_be_bytes());
-        std::thread::sleep(std::time::Duration::from_millis(25));
-        drips += 1;
-    }
-    assert!(drips < 600, "still held after {drips} bytes");
+        backend.open_connections() == 0
+    });
     // Also with a small response.
     let backend = Backend::echo();
     let gateway = Gateway::with(&backend, &["client-body-timeout: 500ms"]);
@@ -509,8 +506,8 @@ async fn cancels_requests_of_reset_streams() {
     let mut client: Http2 = gateway.http2("a.example").await;
     let (response, mut stream) = client.begin(post("a.example", "/"), false).await.unwrap();
     stream.send_data(Bytes::new(), true).unwrap();
-    eventually_async("the request", || backend.open_connections() == 1).await;
+    eventually_async("the request", async || backend.open_connections() == 1).await;
     stream.send_reset(h2::Reason::CANCEL);
     drop(response);
-    eventually_async("the end of the request", || backend.open_connections() == 0).await;
+    eventually_async("the end of the request", async || backend.open_connections() == 0).await;
 }

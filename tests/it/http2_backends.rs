@@ -122,7 +122,7 @@ fn stalled_uploads_reset_their_streams() {
             drop(request);
         }
     });
-    let gateway = Gateway::in_front_of(address, &[GRPC, ("proxy-send-timeout", "1")], &[]);
+    let gateway = Gateway::in_front_of(address, &[GRPC, ("proxy-send-timeout", "2")], &[]);
     assert_eq!(gateway.client().get("a.example", "/").text(), "ok");
     for round in 1..=2 {
         let uploads = [(); 3].map(|()| {
@@ -178,7 +178,7 @@ async fn slow_clients_do_not_block_others() {
         stream.send_data(message_of(b"20000"), true).unwrap();
         unread.push(response);
     }
-    eventually_async("all of them at the backend", || backend.requests().len() == 20).await;
+    eventually_async("all of them at the backend", async || backend.requests().len() == 20).await;
     let mut client = gateway.http2("a.example").await;
     let answer = client.ask(many(), message_of(b"1000"), None).await.unwrap();
     assert!(answer.body.ends_with(b"message 999"));

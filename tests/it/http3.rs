@@ -9,7 +9,6 @@ mod priorities;
 mod rules;
 
 use std::net::{SocketAddr, UdpSocket};
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use portcullis::testing::backend::{After, Backend};
@@ -44,7 +43,7 @@ async fn forwards_and_logs_requests() {
 
     let response = client.ask(&head("HEAD", HOST, "/", &[])).await.unwrap();
     assert_eq!((response.field("content-length"), response.body.len()), (Some("6"), 0));
-    eventually_async("the access log", || gateway.log().contains("HTTP/3.0")).await;
+    eventually_async("the access log", async || gateway.log().contains("HTTP/3.0")).await;
     assert_eq!(gateway.metric("portcullis_tls_handshakes_total{result=\"full\"}"), 1.0);
 }
 
@@ -81,7 +80,8 @@ async fn a_get_that_ends_in_a_later_packet_has_no_body() {
     let gateway = start(&backend, &[]);
     let client = connect(&gateway).await;
     let (request, response) = client.begin(&head("GET", HOST, "/", &[])).await;
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    // The gateway has read the head when it answers a later request.
+    assert_eq!(client.ask(&head("TRACE", HOST, "/", &[])).await.unwrap().status, 405);
     drop(request);
     assert_eq!(receive(response).await.unwrap().status, 200);
     assert_eq!(backend.only_request().field("transfer-encoding"), None);
@@ -121,11 +121,11 @@ async fn cancelling_or_closing_ends_the_request_at_the_backend() {
     let client = connect(&gateway).await;
     let (_, first) = client.begin(&head("GET", HOST, "/", &[])).await;
     let (_, _second) = client.begin(&head("GET", HOST, "/", &[])).await;
-    eventually_async("both arrive", || backend.lines().len() == 2).await;
+    eventually_async("both arrive", async || backend.lines().len() == 2).await;
     drop(first);
-    eventually_async("one is cancelled", || backend.open_connections() == 1).await;
+    eventually_async("one is cancelled", async || backend.open_connections() == 1).await;
     drop(client);
-    eventually_async("the other is cancelled", || backend.open_connections() == 0).await;
+    eventually_async("the other is cancelled", async || backend.open_connections() == 0).await;
 }
 
 #[tokio::test]
@@ -135,7 +135,7 @@ async fn a_drain_finishes_open_requests_and_rejects_later_ones() {
     let mut client = connect(&gateway).await;
     let (request, response) =
         client.begin(&[head("POST", HOST, "/", &[]), frame(DATA, b"open")].concat()).await;
-    eventually_async("it arrives", || backend.requests().len() == 1).await;
+    eventually_async("it arrives", async || backend.requests().len() == 1).await;
     gateway.terminate();
     assert_eq!((client.goaway(0).await, client.goaway(1).await), ((1 << 62) - 4, 4));
     assert_eq!(client.ask(&head("GET", HOST, "/", &[])).await.unwrap_err(), reset(REQUEST_REJECTED));
@@ -152,7 +152,7 @@ async fn the_shutdown_timeout_closes_connections() {
     let gateway = start(&backend, &["worker-shutdown-timeout: 1s"]);
     let client = connect(&gateway).await;
     let (_, _response) = client.begin(&head("GET", HOST, "/", &[])).await;
-    eventually_async("it arrives", || backend.requests().len() == 1).await;
+    eventually_async("it arrives", async || backend.requests().len() == 1).await;
     gateway.terminate();
     assert_eq!(client.closed().await, NO_ERROR);
 }

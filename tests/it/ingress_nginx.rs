@@ -3,13 +3,13 @@
 
 use std::fmt::Write;
 use std::fs;
-use std::process::Command;
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
 use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::Ingress;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ingress-nginx");
@@ -30,7 +30,7 @@ fn differences(config_map: &str) -> Vec<(String, String)> {
             format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{namespace: {namespace}, name: {name}}}");
         fs::write(manifests.join("headers.yaml"), headers).unwrap();
     }
-    let mut check = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut check = portcullis();
     check.arg("check").arg(manifests).arg("--settings").arg(&settings).args(["--output", "json"]);
     let output = check.output().unwrap();
     let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));

@@ -4,26 +4,25 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
 use portcullis::testing::hbone::NodeProxy;
-use portcullis::testing::ports;
 use portcullis::testing::tcp::TcpBackend;
+use portcullis::testing::{TEST_TIMEOUT, ports};
 use portcullis::testing::{eventually, eventually_async};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 
-use crate::gateway::{Gateway, Setup};
+use crate::gateway::Setup;
+use crate::launcher::portcullis;
 use crate::manifests::{Ingress, secret};
 
 /// The state directory of a gateway.
@@ -41,7 +40,7 @@ impl State {
     }
 
     fn run(&self, arguments: &[&str]) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        let mut command = portcullis();
         command.args(["ca", "--state-dir"]).arg(self.path("state")).args(arguments);
         let output = command.current_dir(self.0.path()).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -102,7 +101,7 @@ impl Strict {
         let name = ServerName::try_from(host).unwrap();
         let connection = ClientConnection::new(Arc::new(config), name).unwrap();
         let tcp = TcpStream::connect(address).map_err(|error| error.to_string())?;
-        tcp.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        tcp.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let mut stream = StreamOwned::new(connection, tcp);
         let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).map_err(|error| error.to_string())?;
@@ -184,11 +183,7 @@ fn issued_certificates_are_used_for_clients_and_backends() {
     let account = "kind: ServiceAccount\nmetadata: {name: web, namespace: default}\n";
     let gateway = host(workload.address, &state, port).manifest(account).start();
     let client = Strict::new(&identity.join("root-cert.pem"));
-    let mut answer = Err("no request".to_owned());
-    eventually("the host is served", || {
-        answer = client.get(gateway.https, "a.example");
-        matches!(answer, Ok((200, _)))
-    });
+    eventually("the host is served", || matches!(client.get(gateway.https, "a.example"), Ok((200, _))));
     let certificate = workload.client_certificates().pop_last().unwrap();
     let (_, certificate) = x509_parser::parse_x509_certificate(&certificate).unwrap();
     let names = format!("{:?}", certificate.subject_alternative_name().unwrap().unwrap().value.general_names);
@@ -232,12 +227,8 @@ fn a_backend_without_a_certificate_of_the_ca_gets_no_request() {
     let gateway = host(stranger.address(), &state, free_port()).start();
     let identity = state.issue("spiffe://cluster.local/ns/default/sa/web", "web");
     let client = Strict::new(&identity.join("root-cert.pem"));
-    let mut answer = Err("no request".to_owned());
-    eventually("the host is served", || {
-        answer = client.get(gateway.https, "a.example");
-        answer.is_ok()
-    });
-    assert_eq!(answer.unwrap().0, 502);
+    let (status, _) = eventually("the host is served", || client.get(gateway.https, "a.example"));
+    assert_eq!(status, 502);
     assert!(stranger.requests().is_empty());
 }
 
@@ -259,9 +250,9 @@ fn a_ca_that_cannot_start_is_reported_and_the_gateway_serves() {
     });
 }
 
-/// The root, the host certificate and the gateway's client certificate change every second.
+/// The root, the host certificate and the gateway's client certificate change eight times.
 #[test]
-fn rotation_every_second_under_load_fails_no_handshake() {
+fn rotations_under_load_fail_no_handshake() {
     let state = State::new();
     let identity = state.issue("spiffe://cluster.local/ns/default/sa/web", "web");
     let workload = Workload::start(&identity);
@@ -269,42 +260,36 @@ fn rotation_every_second_under_load_fails_no_handshake() {
     // The first root verifies all later certificates, because its key stays the same.
     let client = Strict::new(&identity.join("root-cert.pem"));
     eventually("the host is served", || matches!(client.get(gateway.https, "a.example"), Ok((200, _))));
-    let (served, handshakes) = load(&gateway, &client, &state);
-    assert!(handshakes > 20, "too little load: {handshakes} handshakes");
-    assert!(served > 1, "{served} certificates of the host in {handshakes} handshakes");
-    let presented = workload.client_certificates().len();
-    assert!(presented > 1, "{presented} certificates of the gateway in {handshakes} handshakes");
-}
-
-/// Rotates every second for eight seconds. Returns the numbers of served certificates and of handshakes.
-fn load(gateway: &Gateway, client: &Strict, state: &State) -> (usize, usize) {
-    let (stop, handshakes) = (AtomicBool::new(false), AtomicUsize::new(0));
-    let served = Mutex::new(BTreeSet::new());
-    thread::scope(|scope| {
-        for _ in 0..2 {
-            scope.spawn(|| {
-                while !stop.load(Ordering::Relaxed) {
-                    let answer = client.get(gateway.https, "a.example");
-                    let Ok((200, certificate)) = answer else {
-                        stop.store(true, Ordering::Relaxed);
-                        panic!("{answer:?}");
-                    };
-                    served.lock().unwrap().insert(certificate.to_vec());
-                    handshakes.fetch_add(1, Ordering::Relaxed);
-                }
-            });
-        }
-        let end = Instant::now() + Duration::from_secs(8);
-        while Instant::now() < end && !stop.load(Ordering::Relaxed) {
-            let next = Instant::now() + Duration::from_secs(1);
+    let (served, handshakes) = (Mutex::new(BTreeSet::new()), AtomicUsize::new(0));
+    let certificates = || served.lock().unwrap().len();
+    let rotate = || {
+        eventually("a first handshake", || certificates() > 0);
+        for round in 1..=8 {
+            let before = certificates();
             state.run(&["rotate"]);
             // The CA re-creates the Secret with a new key.
             let _ = std::fs::remove_file(state.path("state/secrets/default/a-tls.json"));
-            thread::sleep(next.saturating_duration_since(Instant::now()));
+            eventually("another certificate of the host", || certificates() > before);
+            eventually("enough load", || handshakes.load(Ordering::Relaxed) > 10 * round);
         }
-        stop.store(true, Ordering::Relaxed);
+        eventually("another certificate of the gateway", || workload.client_certificates().len() > 1);
+    };
+    thread::scope(|scope| {
+        let rotations = Arc::new(scope.spawn(rotate));
+        let request = || {
+            let (status, certificate) = client.get(gateway.https, "a.example").unwrap();
+            assert_eq!(status, 200);
+            served.lock().unwrap().insert(certificate.to_vec());
+            handshakes.fetch_add(1, Ordering::Relaxed);
+        };
+        for rotations in [rotations.clone(), rotations] {
+            scope.spawn(move || {
+                while !rotations.is_finished() {
+                    request();
+                }
+            });
+        }
     });
-    (served.into_inner().unwrap().len(), handshakes.into_inner())
 }
 
 /// Changes of `tls.crt` with and without changes of `ca.crt` in the same Secret.
@@ -366,17 +351,9 @@ async fn tunnels_require_certificates_of_the_integrated_ca() {
         .start();
     let job = issued(&state, "batch", "job").await;
     // The first snapshot may have no certificates yet.
-    let mut proxy = None;
-    for _ in 0..1000 {
-        match NodeProxy::connect(hbone, Some(&job)).await {
-            Ok(connected) => {
-                proxy = Some(connected);
-                break;
-            }
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
-    let mut tunnel = proxy.expect("the node proxy is accepted").tunnel(backend.address).await;
+    let connect = async || NodeProxy::connect(hbone, Some(&job)).await.ok();
+    let mut proxy = eventually_async("the node proxy is accepted", connect).await;
+    let mut tunnel = proxy.tunnel(backend.address).await;
     assert_eq!(tunnel.status, 200);
     tunnel.echo("through the tunnel").await.unwrap();
 
@@ -396,7 +373,7 @@ async fn tunnels_require_certificates_of_the_integrated_ca() {
 /// Waits for the Secret of a ServiceAccount and returns its content.
 async fn issued(state: &State, namespace: &str, account: &str) -> PemPair {
     let file = state.path(&format!("state/secrets/{namespace}/istio.{account}.json"));
-    eventually_async("the Secret of an account", || file.exists()).await;
+    eventually_async("the Secret of an account", async || file.exists()).await;
     let secret: serde_json::Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     let read = |key: &str| {
         let bytes = base64::prelude::BASE64_STANDARD.decode(secret["data"][key].as_str().unwrap()).unwrap();

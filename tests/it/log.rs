@@ -1,8 +1,9 @@
 //! Log lines about objects and settings.
 
 use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::eventually;
 
-use crate::site::{Plan, Site, bound, eventually, pair};
+use crate::site::{Plan, Site, bound, pair};
 
 fn lines(site: &Site, words: &[&str]) -> Vec<String> {
     let log = site.log();
@@ -59,20 +60,20 @@ fn logs_changes_of_the_settings_file() {
         .start();
     until_logged(&site, &["WARN", "UnknownSetting", "field=\"PORTCULLIS_BOGUS\""]);
 
-    site.set("hsts-max-age", "100");
+    site.set("hsts-max-age: 100");
     until_logged(&site, &["setting changed", "key=\"hsts-max-age\"", "old=\"", "new=\"100\""]);
 
-    site.set("workers", "1");
+    site.set("workers: 1");
     site.until_reason("RestartPending");
     until_logged(&site, &["WARN", "RestartPending", "field=\"workers\"", "settings.yaml", "next generation"]);
     assert!(lines(&site, &["setting changed", "workers"]).is_empty(), "it is still 2: {}", site.log());
 
-    site.set("hsts", "maybe");
+    site.set("hsts: maybe");
     site.until_reason("SettingsRejected");
     until_logged(&site, &["ERROR", "SettingsRejected", "last good"]);
-    let metrics = site.metrics();
+    let metrics = site.admin("/metrics");
     let counts = metrics.lines().filter(|line| line.starts_with("portcullis_diagnostics{"));
     assert_eq!(counts.filter(|line| line.contains("SettingsRejected")).count(), 1, "{metrics}");
-    site.set("hsts", "true");
+    site.set("hsts: true");
     until_logged(&site, &["INFO", "resolved", "SettingsRejected"]);
 }

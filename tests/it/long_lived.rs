@@ -8,17 +8,16 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Instant;
 
 use fastrand::Rng;
-use portcullis::testing::TEST_TIMEOUT;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
 use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::{Ingress, secret, service};
 
 const BURSTS: usize = 15;
@@ -38,17 +37,11 @@ fn equals_a_newly_started_gateway() {
         folder.journal.push(format!("burst {burst}"));
         folder.edit();
         let fresh = setup().manifests_at(&folder.root).start();
-        let started_at = Instant::now();
-        loop {
-            // The new gateway starts its watches after it is ready.
-            let (seen, expected) = (view(&gateway), view(&fresh));
-            let differences = differences(&seen, &expected);
-            if differences.is_empty() {
-                break;
-            }
-            let story = folder.journal.join("\n");
-            assert!(started_at.elapsed() < TEST_TIMEOUT, "seed {seed}\n{story}\n{}", differences.join("\n"));
-        }
+        // The new gateway starts its watches after it is ready.
+        eventually(&format!("seed {seed}\n{}", folder.journal.join("\n")), || {
+            let differences = differences(&view(&gateway), &view(&fresh));
+            if differences.is_empty() { Ok(()) } else { Err(differences.join("\n")) }
+        });
         let found = view(&fresh).remove("/api/v1/diagnostics");
         assert_eq!(Some(checked(&folder.root)), found, "seed {seed}: check reports different diagnostics");
     }
@@ -128,18 +121,14 @@ fn differences(seen: &BTreeMap<String, String>, expected: &BTreeMap<String, Stri
 
 /// Number of watched folders.
 fn watches(gateway: &Gateway) -> usize {
-    let status: Value = serde_json::from_str(&gateway.admin("/api/v1/status")).unwrap();
+    let status = gateway.api("status");
     let files = fs::read_dir(format!("/proc/{}/fdinfo", status["pid"])).unwrap();
     let texts = files.filter_map(|file| fs::read_to_string(file.unwrap().path()).ok());
     texts.map(|text| text.matches("inotify wd:").count()).sum()
 }
 
 fn checked(root: &Path) -> String {
-    let check = Command::new(env!("CARGO_BIN_EXE_portcullis"))
-        .args(["check", "--output", "json"])
-        .arg(root)
-        .output()
-        .unwrap();
+    let check = portcullis().args(["check", "--output", "json"]).arg(root).output().unwrap();
     plain(serde_json::from_slice(&check.stdout).unwrap())
 }
 

@@ -13,7 +13,7 @@ mod waypoint_policies;
 mod waypoint_tokens;
 
 use std::net::TcpStream;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -180,12 +180,14 @@ fn policy_changes_close_only_denied_requests() {
         client
     };
     let (mut denied, mut twin, mut stays) = (open(&job), open(&job), open(&web));
-    mesh.policy(&authorization("DENY", "cluster.local/ns/nowhere/sa/nobody"));
-    thread::sleep(Duration::from_millis(700));
+    mesh.enforce(&authorization("DENY", "cluster.local/ns/nowhere/sa/nobody"));
+    // The worker has seen the policy when it answers a later request.
+    assert_eq!(mesh.as_(&job).get("a.example", "/").status, 200);
     for client in [&mut denied, &mut twin, &mut stays] {
         client.wire.input.clear();
         assert!(client.wire.fill().unwrap() > 0, "an unrelated policy closes no connection");
     }
+    assert!(!mesh.gateway.log().contains("connection closed due to policy change"));
     mesh.policy(&authorization("DENY", "cluster.local/ns/batch/sa/job"));
     denied.wire.take_all();
     twin.wire.take_all();
@@ -202,7 +204,7 @@ fn fast_policy_changes_leave_no_denied_request_open() {
     let mesh = Mesh::before(backend.address(), &[]);
     let job = mesh.ca.issue(JOB);
     let deny = authorization("DENY", "cluster.local/ns/batch/sa/job");
-    let (stop, opened) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
@@ -211,7 +213,6 @@ fn fast_policy_changes_leave_no_denied_request_open() {
                     let mut client = mesh.as_(&job);
                     client.send("GET /endless HTTP/1.1\r\nHost: a.example\r\n\r\n");
                     open.push(client);
-                    opened.fetch_add(1, Ordering::Relaxed);
                 }
                 // Each response is either 403 or aborted.
                 for client in &mut open {
@@ -220,11 +221,12 @@ fn fast_policy_changes_leave_no_denied_request_open() {
                 }
             });
         }
+        eventually("some are admitted", || {
+            backend.requests().iter().filter(|request| request.target == "/endless").count() > 10
+        });
         mesh.flip(&deny, &job);
         stop.store(true, Ordering::Relaxed);
     });
-    assert!(opened.load(Ordering::Relaxed) > 10);
-    assert!(backend.requests().iter().any(|request| request.target == "/endless"), "some were admitted");
 }
 
 /// The mesh port accepts only certificates issued by the roots of the mesh.

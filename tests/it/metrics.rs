@@ -1,10 +1,12 @@
 //! Metrics for handshakes and changes.
 
-use crate::site::{Plan, Site, bound, eventually, ingress, pair};
+use portcullis::testing::eventually;
+
+use crate::site::{Plan, Site, bound, ingress, pair};
 
 /// Returns the sample with this name and these labels, or 0.
 fn sample(site: &Site, series: &str) -> f64 {
-    let text = site.admin_text("/metrics");
+    let text = site.admin("/metrics");
     let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
     value.map_or(0.0, |value| value.parse().unwrap())
 }
@@ -67,6 +69,6 @@ fn measures_changes_and_counts_errors() {
 
     let rejected = "portcullis_config_changes_total{class=\"rejected\"}";
     assert_eq!(sample(&site, rejected), 0.0);
-    site.set("hsts-max-age", "soon");
+    site.set("hsts-max-age: soon");
     eventually("a refused edit", || sample(&site, rejected) == 1.0);
 }

@@ -5,12 +5,14 @@ use std::fmt::Write as _;
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
 use serde_json::{Value, json};
+
+use crate::launcher::portcullis;
 
 mod side_by_side;
 mod verdicts;
@@ -122,7 +124,7 @@ fn differences(ingresses: &[Value]) -> BTreeMap<String, Vec<String>> {
     }
     let settings = tempfile::NamedTempFile::new().unwrap();
     fs::write(&settings, "enable-ssl-passthrough: true").unwrap();
-    let mut check = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut check = portcullis();
     check.arg("check").arg(folder.path()).args(FOR_INGRESS_NGINX).args(["--output", "json"]);
     check.arg("--settings").arg(settings.path());
     let found: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
@@ -170,7 +172,7 @@ fn ingresses_that_work_unedited() {
 fn reports_are_as_expected() {
     let case = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/migrate");
     for (format, file) in [("text", "expected.txt"), ("markdown", "expected.md"), ("json", "expected.json")] {
-        let mut migrate = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        let mut migrate = portcullis();
         let output =
             migrate.current_dir(&case).args(["migrate", "manifests", "--output", format]).output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -183,7 +185,7 @@ fn migrate_installation(manifests: &str, values: &str) -> (Option<i32>, Vec<Stri
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("objects.yaml"), manifests).unwrap();
     fs::write(folder.path().join("old.yaml"), values).unwrap();
-    let mut migrate = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut migrate = portcullis();
     migrate.args([
         "migrate",
         "objects.yaml",
@@ -255,7 +257,7 @@ fn reads_chart_values() {
 /// Runs `portcullis migrate compare` with these requests on its standard input.
 fn compare(gateways: [String; 2], more: &[&str], requests: &str) -> (Option<i32>, String) {
     let [old, new] = gateways;
-    let mut compare = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut compare = portcullis();
     compare.args(["migrate", "compare", "--old", &old, "--new", &new, "--rate", "1000"]).args(more).arg("-");
     let mut compare = compare.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     compare.stdin.take().unwrap().write_all(requests.as_bytes()).unwrap();

@@ -5,10 +5,11 @@ mod prometheus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
+use portcullis::testing::eventually;
 use portcullis_certs::lifetime::warning_period;
 use serde_json::Value;
 
-use crate::site::{Plan, eventually, ingress};
+use crate::site::{Plan, ingress};
 
 /// Labels added by Prometheus, or to all metrics of ingress-nginx.
 const ADDED: &[&str] = &["pod", "job", "instance", "le", "exported_namespace", "controller_class"];
@@ -140,7 +141,7 @@ fn request_metrics_have_a_pod_label() {
     let site = plan.variable("POD_NAME", "edge-0").variable("POD_NAMESPACE", "ingress").start();
     assert_eq!(site.get("a.test", "/").0, 200);
     let is_counted = |line: &&str| line.starts_with("nginx_ingress_controller_requests{");
-    let requests = || site.metrics().lines().find(is_counted).map(str::to_owned);
+    let requests = || site.admin("/metrics").lines().find(is_counted).map(str::to_owned);
     eventually("the request is counted", || requests().is_some());
     let requests = requests().unwrap();
     for label in ["controller_namespace=\"ingress\"", "controller_pod=\"edge-0\""] {

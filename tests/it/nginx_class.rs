@@ -90,8 +90,7 @@ fn annotations_cover_the_paths_without_a_rule() {
             .start();
         assert_eq!(hosts.map(|host| gateway.client().get(host, "/").status), expected, "{class}");
         let counted = || gateway.metric("nginx_ingress_controller_requests");
-        // With the request that waited for the gateway.
-        eventually("all requests are counted", || counted() == 6.0);
+        eventually("all requests are counted", || counted() == 5.0);
     }
     assert!(web.requests().is_empty());
 }

@@ -1,7 +1,7 @@
 //! A login through oauth2-proxy, with the manifests of `docs/external-authentication.md`. curl is the browser.
 
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
@@ -10,6 +10,7 @@ use percent_encoding::percent_decode_str;
 use portcullis::clock;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
+use portcullis::testing::process::Process;
 use portcullis::testing::{eventually, ports};
 use serde_json::{Value, json};
 
@@ -59,15 +60,6 @@ fn provider() -> Backend {
     })
 }
 
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// `example` is the position of the manifests in the guide.
 fn log_in(example: usize, flags: &[&str]) {
     const HOST: &str = "shop.example.com";
@@ -81,7 +73,7 @@ fn log_in(example: usize, flags: &[&str]) {
         format!("--http-address={address}"),
         format!("--oidc-issuer-url=http://{}", provider.address()),
     ]);
-    let _proxy = Process(proxy.stdout(Stdio::null()).spawn().unwrap());
+    let _proxy = Process::spawn(proxy.stdout(Stdio::null()));
     eventually("oauth2-proxy", || TcpStream::connect(address).is_ok());
 
     let guide = include_str!("../../docs/external-authentication.md");

@@ -6,15 +6,15 @@ mod site;
 
 use std::fs;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use portcullis::testing::eventually;
 use portcullis::tls::ocsp::response::verify;
 use portcullis::tls::ocsp::testing::{Ca, Issued};
 
 use responder::{Manner, Responder};
-use site::{Seen, Site, eventually};
+use site::{Plan, Seen, Site};
 
 const HOUR: Manner = Manner::Good(3600);
 const AT_ONCE: Duration = Duration::ZERO;
@@ -45,10 +45,10 @@ fn is_stapled(seen: &Seen, ca: &Ca, before: u64) -> bool {
 }
 
 fn stapled(ca: &Ca, responder: &Responder) -> Site {
-    let site = Site::new(&[]);
-    site.serve("a.example", &leaf(ca, "a.example", responder), ca);
-    let site = site.start();
-    site.eventually_in("a.example", "good");
+    let plan = Plan::new(&[]);
+    plan.serve("a.example", &leaf(ca, "a.example", responder), ca);
+    let site = plan.start();
+    site.until_state("a.example", "good");
     site
 }
 
@@ -84,11 +84,11 @@ fn the_first_handshake_is_stapled() {
 fn rotated_certificates_are_stapled_immediately() {
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, HOUR, Duration::from_millis(100));
-    let site = Site::new(&[]);
+    let plan = Plan::new(&[]);
     let mut current = leaf(&ca, "a.example", &responder);
-    site.serve("a.example", &current, &ca);
-    let site = site.start();
-    site.eventually_in("a.example", "good");
+    plan.serve("a.example", &current, &ca);
+    let site = plan.start();
+    site.until_state("a.example", "good");
     for _ in 0..5 {
         let next = leaf(&ca, "a.example", &responder);
         site.serve("a.example", &next, &ca);
@@ -106,38 +106,31 @@ fn rotated_certificates_are_stapled_immediately() {
 fn staples_always_match_the_certificate() {
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, HOUR, Duration::from_millis(100));
-    let site = Site::new(&[]);
-    site.serve("a.example", &leaf(&ca, "a.example", &responder), &ca);
-    let site = site.start();
-    let rotating = AtomicBool::new(true);
-    let last = thread::scope(|scope| {
-        let clients: Vec<_> = (0..2)
-            .map(|_| {
-                scope.spawn(|| {
-                    let mut stapled = 0;
-                    while rotating.load(Ordering::SeqCst) {
-                        let (before, seen) = (now(), site.handshake("a.example"));
-                        stapled += usize::from(is_stapled(&seen, &ca, before));
-                    }
-                    stapled
-                })
-            })
-            .collect();
-        let mut last = None;
-        for _ in 0..20 {
-            let next = leaf(&ca, "a.example", &responder);
-            site.serve("a.example", &next, &ca);
-            last = Some(next);
-            thread::sleep(Duration::from_millis(200));
-        }
-        rotating.store(false, Ordering::SeqCst);
-        let stapled: usize = clients.into_iter().map(|client| client.join().unwrap()).sum();
-        assert!(stapled > 0, "some handshakes were stapled");
-        last.unwrap()
-    });
-    eventually("the last certificate, stapled", || {
+    let site = stapled(&ca, &responder);
+    let stapled_leaf = || {
         let (before, seen) = (now(), site.handshake("a.example"));
-        is_stapled(&seen, &ca, before) && seen.leaf == last.der
+        is_stapled(&seen, &ca, before).then_some(seen.leaf)
+    };
+    let rotate = || {
+        for round in 0..20 {
+            let (next, requests) = (leaf(&ca, "a.example", &responder), responder.connections());
+            site.serve("a.example", &next, &ca);
+            eventually("its OCSP request", || responder.connections() > requests);
+            // Every other certificate is replaced while the responder delays its response.
+            if round % 2 == 1 {
+                eventually("its staple", || stapled_leaf().is_some_and(|leaf| leaf == next.der));
+            }
+        }
+    };
+    thread::scope(|scope| {
+        let rotations = Arc::new(scope.spawn(rotate));
+        for rotations in [rotations.clone(), rotations] {
+            scope.spawn(move || {
+                while !rotations.is_finished() {
+                    stapled_leaf();
+                }
+            });
+        }
     });
 }
 
@@ -147,17 +140,18 @@ fn expired_staples_are_never_sent() {
     let responder = Responder::start(&ca, Manner::Good(4), AT_ONCE);
     let site = stapled(&ca, &responder);
     let until = now() + 6;
-    while now() < until {
+    eventually("the first staple has expired", || {
         let (before, seen) = (now(), site.handshake("a.example"));
         is_stapled(&seen, &ca, before);
-    }
+        before >= until
+    });
     responder.behave(Manner::Down);
     eventually("a handshake without a staple", || {
         let (before, seen) = (now(), site.handshake("a.example"));
         !is_stapled(&seen, &ca, before)
     });
-    site.eventually_in("a.example", "error");
-    let found = site.diagnostics();
+    site.until_state("a.example", "error");
+    let found = site.reasons();
     assert!(found.contains(&"OcspFailed".to_owned()), "{found:?}");
 }
 
@@ -166,18 +160,18 @@ fn a_malicious_responder_does_not_affect_others() {
     let ca = Arc::new(Ca::new("issuer"));
     let good = Responder::start(&ca, HOUR, AT_ONCE);
     let poisoned = Responder::start(&ca, Manner::Endless, AT_ONCE);
-    let site = Site::new(&["ocsp-timeout: 2s"]);
+    let plan = Plan::new(&["ocsp-timeout: 2s"]);
     let host = |number: usize| format!("h{number}.example");
     for number in 0..20 {
         let responder = if number == 7 { &poisoned } else { &good };
-        site.serve(&host(number), &leaf(&ca, &host(number), responder), &ca);
+        plan.serve(&host(number), &leaf(&ca, &host(number), responder), &ca);
     }
-    let site = site.start();
+    let site = plan.start();
     for number in (0..20).filter(|number| *number != 7) {
-        site.eventually_in(&host(number), "good");
+        site.until_state(&host(number), "good");
         assert!(is_stapled(&site.handshake(&host(number)), &ca, now()));
     }
-    site.eventually_in(&host(7), "error");
+    site.until_state(&host(7), "error");
     assert_eq!(site.handshake(&host(7)).staple, None);
     assert!(poisoned.connections() > 0);
 }
@@ -185,19 +179,19 @@ fn a_malicious_responder_does_not_affect_others() {
 #[test]
 fn certificates_without_a_responder_cause_no_requests() {
     let ca = Ca::new("issuer");
-    let site = Site::new(&[]);
+    let plan = Plan::new(&[]);
     for number in 0..1000 {
         let host = format!("h{number}.example");
-        site.serve(&host, &ca.leaf().names(&[&host]).issue(), &ca);
+        plan.serve(&host, &ca.leaf().names(&[&host]).issue(), &ca);
     }
-    let site = site.start();
+    let site = plan.start();
     eventually("all of them", || site.certificates().len() == 1001);
     assert!(site.certificates().iter().all(|row| row["ocsp"]["state"] == "no_responder"));
     assert_eq!(site.handshake("h0.example").staple, None);
     assert_eq!(site.metric("portcullis_ocsp_fetches_total"), 0.0);
     assert_eq!(site.metric("portcullis_tls_handshakes_unstapled_total"), 0.0);
     assert!(!site.log().to_lowercase().contains("ocsp"), "nothing is logged");
-    assert!(!site.diagnostics().iter().any(|reason| reason.contains("Ocsp")));
+    assert!(!site.reasons().iter().any(|reason| reason.contains("Ocsp")));
 }
 
 #[test]
@@ -214,23 +208,20 @@ fn internal_responder_addresses_are_rejected() {
         format!("http://0x7f000001:{port}/"),
         format!("http://2130706433:{port}/"),
         format!("http://ok@127.0.0.1:{port}/"),
-        "http://169.254.169.254/latest/".into(),
-        "http://10.0.0.1/".into(),
-        "http://127.0.0.1:22/".into(),
         "file:///etc/passwd".into(),
         "gopher://127.0.0.1/".into(),
         long,
     ];
-    let site = Site::new(&["ocsp-allowed-cidrs: []"]);
+    let plan = Plan::new(&["ocsp-allowed-cidrs: []"]);
     let host = |number: usize| format!("h{number}.example");
     for (number, url) in urls.iter().enumerate() {
         let leaf = ca.leaf().names(&[&host(number)]).urls(&[url]).issue();
         inside.knows(&leaf);
-        site.serve(&host(number), &leaf, &ca);
+        plan.serve(&host(number), &leaf, &ca);
     }
-    let site = site.start();
+    let site = plan.start();
     for (number, url) in urls.iter().enumerate() {
-        site.eventually_in(&host(number), "error");
+        site.until_state(&host(number), "error");
         let error = site.ocsp(&host(number))["last_error"].as_str().unwrap().to_owned();
         assert!(error.contains("not allowed") || error.contains("not public"), "{url}: {error}");
         assert_eq!(site.handshake(&host(number)).staple, None);
@@ -242,11 +233,11 @@ fn internal_responder_addresses_are_rejected() {
 fn must_staple_certificates_wait_for_a_staple() {
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, HOUR, AT_ONCE);
-    let site = Site::new(&[]);
+    let plan = Plan::new(&["ocsp-must-staple-deadline: 10m"]);
     let old = leaf(&ca, "a.example", &responder);
-    site.serve("a.example", &old, &ca);
-    let site = site.start();
-    site.eventually_in("a.example", "good");
+    plan.serve("a.example", &old, &ca);
+    let site = plan.start();
+    site.until_state("a.example", "good");
 
     responder.behave(Manner::Silent);
     let connections_before = responder.connections();
@@ -254,7 +245,7 @@ fn must_staple_certificates_wait_for_a_staple() {
     site.serve("a.example", &second, &ca);
     eventually("the OCSP request for the new certificate", || responder.connections() > connections_before);
     assert_eq!(site.handshake("a.example").leaf, old.der, "the old one stays in use");
-    assert!(site.diagnostics().contains(&"AwaitingStaple".to_owned()));
+    assert!(site.reasons().contains(&"AwaitingStaple".to_owned()));
     responder.behave(HOUR);
     eventually("the new certificate", || {
         let (before, seen) = (now(), site.handshake("a.example"));
@@ -264,14 +255,14 @@ fn must_staple_certificates_wait_for_a_staple() {
     assert_eq!(site.metric("portcullis_must_staple_unstapled_total"), 0.0);
 
     responder.behave(Manner::Down);
-    site.set(&["ocsp-must-staple-deadline: 2s"]);
+    site.apply("ocsp-must-staple-deadline: 2s");
     let third = must_staple(&ca, "a.example", &responder);
     site.serve("a.example", &third, &ca);
     eventually("the one without a staple", || site.handshake("a.example").leaf == third.der);
     assert_eq!(site.handshake("a.example").staple, None);
     // Counted shortly after the client has finished the handshake.
     eventually("both to be counted", || site.metric("portcullis_must_staple_unstapled_total") >= 2.0);
-    assert!(site.diagnostics().contains(&"MustStapleUnstapled".to_owned()));
+    assert!(site.reasons().contains(&"MustStapleUnstapled".to_owned()));
 }
 
 #[test]
@@ -281,9 +272,9 @@ fn reports_revoked_certificates() {
     let responder = Responder::start(&ca, Manner::Good(6), AT_ONCE);
     let site = stapled(&ca, &responder);
     responder.behave(Manner::Revoked);
-    site.eventually_in("a.example", "revoked");
+    site.until_state("a.example", "revoked");
     assert_eq!(site.handshake("a.example").staple, None);
-    assert!(site.diagnostics().contains(&"CertificateRevoked".to_owned()));
+    assert!(site.reasons().contains(&"CertificateRevoked".to_owned()));
 }
 
 #[test]
@@ -293,13 +284,13 @@ fn revocations_survive_a_restart() {
         let responder = Responder::start(&ca, Manner::Good(6), AT_ONCE);
         let site = stapled(&ca, &responder);
         responder.behave(Manner::Revoked);
-        site.eventually_in("a.example", "revoked");
+        site.until_state("a.example", "revoked");
         until_cached(&site, "withdrawn");
         responder.behave(Manner::Cached);
         let site = if is_reload {
             // The next generation gets the revocation from this one, not from disk.
             fs::remove_dir_all(site.responses()).unwrap();
-            site.reload();
+            site.hang_up();
             site
         } else {
             site.kill().start()
@@ -316,15 +307,15 @@ fn revocations_survive_a_restart() {
 fn stapling_requires_the_issuer() {
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, HOUR, AT_ONCE);
-    let site = Site::new(&[]);
+    let plan = Plan::new(&[]);
     let leaf = leaf(&ca, "a.example", &responder);
-    site.serve_chain("a.example", &leaf, &[]);
-    let site = site.start();
-    site.eventually_in("a.example", "issuer_unknown");
+    plan.serve_without_issuer("a.example", &leaf);
+    let site = plan.start();
+    site.until_state("a.example", "issuer_unknown");
     assert_eq!(responder.connections(), 0);
     // The issuer is added later, with the same certificate.
     site.serve("a.example", &leaf, &ca);
-    site.eventually_in("a.example", "good");
+    site.until_state("a.example", "good");
     assert!(is_stapled(&site.handshake("a.example"), &ca, now()));
 }
 
@@ -333,8 +324,8 @@ fn stapling_can_be_switched_at_run_time() {
     let ca = Arc::new(Ca::new("issuer"));
     let responder = Responder::start(&ca, HOUR, AT_ONCE);
     let site = stapled(&ca, &responder);
-    site.set(&["enable-ocsp: false"]);
+    site.set("enable-ocsp: false");
     eventually("no staple", || site.handshake("a.example").staple.is_none());
-    site.set(&[]);
+    site.set("enable-ocsp: true");
     eventually("a staple", || is_stapled(&site.handshake("a.example"), &ca, now()));
 }

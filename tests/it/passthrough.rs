@@ -3,7 +3,6 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
-use std::time::Duration;
 
 use portcullis::testing::backend::{After, Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
@@ -230,14 +229,10 @@ fn connections_survive_a_restart_until_idle() {
     let backend = TcpBackend::echo();
     let gateway = setup(&[backend.address], &[]).start();
     let hello = client_hello("a.example");
-    let connect = || {
-        let mut client = TcpStream::connect(gateway.https).unwrap();
-        client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-        client.write_all(&hello).unwrap();
-        client.read_exact(&mut vec![0; hello.len()]).unwrap();
-        client
-    };
-    let mut client = connect();
+    let mut client = TcpStream::connect(gateway.https).unwrap();
+    client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+    client.write_all(&hello).unwrap();
+    client.read_exact(&mut vec![0; hello.len()]).unwrap();
     thread::scope(|scope| {
         let restart = scope.spawn(|| gateway.restart());
         eventually("the drain", || gateway.log().contains("draining connections"));
@@ -248,12 +243,11 @@ fn connections_survive_a_restart_until_idle() {
         drop(client);
         restart.join().unwrap();
     });
-    gateway.set("proxy-stream-timeout: 1s");
-    eventually("a connection that ends by itself", || {
-        let mut silent = connect();
-        silent.set_read_timeout(Some(Duration::from_secs(3))).unwrap();
-        // A reset, so that the end does not appear regular.
-        silent.read(&mut [0; 1]).is_err_and(|error| error.kind() == ErrorKind::ConnectionReset)
-    });
+    gateway.apply("proxy-stream-timeout: 1s");
+    let mut silent = Client::plain(gateway.https);
+    silent.send(&hello);
+    // A reset, so that the end does not appear regular.
+    let end = silent.wire.tcp().read_to_end(&mut Vec::new());
+    assert_eq!(end.unwrap_err().kind(), ErrorKind::ConnectionReset);
     eventually("its reason in the log", || gateway.log().contains("reason=idle"));
 }

@@ -3,16 +3,18 @@
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
+
+use crate::launcher::portcullis;
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/policy");
 
-fn portcullis(args: &[&str]) -> Output {
-    portcullis_with(args, "")
+fn output_of(args: &[&str]) -> Output {
+    output_with(args, "")
 }
 
-fn portcullis_with(args: &[&str], stdin: &str) -> Output {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+fn output_with(args: &[&str], stdin: &str) -> Output {
+    let mut child = portcullis()
         .arg("policy")
         .args(args)
         .stdin(Stdio::piped())
@@ -50,13 +52,13 @@ fn compile_prints_the_golden_bytes() {
     assert!(cases.len() >= 60, "the golden files are gone: {}", cases.len());
     for (input, stem) in cases {
         let name = stem.file_name().unwrap().to_str().unwrap();
-        let output = portcullis(&["compile", "-f", input.to_str().unwrap()]);
+        let output = output_of(&["compile", "-f", input.to_str().unwrap()]);
         let expected = fs::read_to_string(format!("{}.out.yaml", stem.display())).unwrap();
         assert_eq!(stdout(&output), expected, "{name}: {}", stderr(&output));
         assert_eq!(output.status.code(), Some(0), "{name}: {}", stderr(&output));
         if let Ok(keys) = fs::read_to_string(format!("{}.keys", stem.display())) {
             let flags = ["compile", "-f", input.to_str().unwrap(), "--workload", "foo/web", "--labels"];
-            let output = portcullis(&[&flags[..], &["app=a,tier=front"]].concat());
+            let output = output_of(&[&flags[..], &["app=a,tier=front"]].concat());
             assert_eq!(stdout(&output), keys, "{name}: {}", stderr(&output));
         }
     }
@@ -82,17 +84,17 @@ fn compile_reads_stdin_and_directories() {
     fs::write(directory.path().join("sub/a.yml"), workload).unwrap();
     fs::write(directory.path().join("notes.txt"), "no: [manifest").unwrap();
     fs::write(directory.path().join(".hidden.yaml"), "no: [manifest").unwrap();
-    let from_directory = portcullis(&["compile", "-f", directory.path().to_str().unwrap()]);
+    let from_directory = output_of(&["compile", "-f", directory.path().to_str().unwrap()]);
     assert!(stdout(&from_directory).contains("name: converted_peer_authentication_open-port\n"));
     for flags in [&["compile"][..], &["compile", "-f", "-"]] {
-        let from_stdin = portcullis_with(flags, STRICT);
+        let from_stdin = output_with(flags, STRICT);
         assert_eq!(stdout(&from_stdin), stdout(&from_directory), "{}", stderr(&from_stdin));
         assert_eq!(from_stdin.status.code(), Some(0));
     }
     let json = r#"{"apiVersion": "v1", "kind": "List", "items": [{"apiVersion": "security.istio.io/v1",
         "kind": "PeerAuthentication", "metadata": {"name": "open-port", "namespace": "foo"}, "spec": {"selector":
         {"matchLabels": {"app": "a"}}, "mtls": {"mode": "STRICT"}, "portLevelMtls": {"9090": {"mode": "DISABLE"}}}}]}"#;
-    let from_json = portcullis_with(&["compile"], json);
+    let from_json = output_with(&["compile"], json);
     assert!(
         stdout(&from_json).contains("name: converted_peer_authentication_open-port\n"),
         "{}",
@@ -109,7 +111,7 @@ fn accepts_json_documents_with_yaml_separators() {
     };
     for separator in ["\n---\n", "\n", ""] {
         let text = [policy("first"), policy("second")].join(separator);
-        let output = portcullis_with(&["compile"], &text);
+        let output = output_with(&["compile"], &text);
         assert_eq!(
             stdout(&output),
             "name: first\nnamespace: foo\nscope: NAMESPACE\n---\nname: second\nnamespace: foo\nscope: NAMESPACE\n",
@@ -118,19 +120,19 @@ fn accepts_json_documents_with_yaml_separators() {
         );
         assert_eq!(output.status.code(), Some(0), "{separator:?}");
     }
-    let output = portcullis_with(&["compile"], &format!("{}\n{{", policy("first")));
+    let output = output_with(&["compile"], &format!("{}\n{{", policy("first")));
     assert_eq!(output.status.code(), Some(1), "half a document");
 }
 
 #[test]
 fn compile_prints_the_static_policy_on_request() {
-    let with = portcullis_with(&["compile", "--with-static"], STRICT);
+    let with = output_with(&["compile", "--with-static"], STRICT);
     let documents: Vec<_> = stdout(&with).split("---\n").collect();
     assert_eq!(documents.len(), 2);
     assert!(documents[1].contains("name: istio_converted_static_strict\nnamespace: istio-system\n"));
-    let other_root = portcullis_with(&["compile", "--with-static", "--root-namespace", "root"], STRICT);
+    let other_root = output_with(&["compile", "--with-static", "--root-namespace", "root"], STRICT);
     assert!(stdout(&other_root).contains("name: istio_converted_static_strict\nnamespace: root\n"));
-    assert_eq!(stdout(&portcullis_with(&["compile", "--with-static"], "")), "");
+    assert_eq!(stdout(&output_with(&["compile", "--with-static"], "")), "");
 }
 
 #[test]
@@ -140,7 +142,7 @@ kind: AuthorizationPolicy
 metadata: {name: web, namespace: foo}
 spec: {rules: [{to: [{operation: {ports: [http]}}]}]}
 ";
-    let output = portcullis_with(&["compile"], refused);
+    let output = output_with(&["compile"], refused);
     assert_eq!(stdout(&output), "");
     assert_eq!(output.status.code(), Some(1));
     let expected = "error: stdin: AuthorizationPolicy foo/web: spec.rules[0].to[0].operation.ports[0]: \"http\" is not \
@@ -151,14 +153,14 @@ spec: {rules: [{to: [{operation: {ports: [http]}}]}]}
         .lines()
         .all(|line| line.starts_with("error: stdin: AuthorizationPolicy foo/web: spec"));
     assert!(every, "{}", stderr(&output));
-    let output = portcullis_with(&["evaluate", "--workload", "foo/web", "--port", "80"], refused);
+    let output = output_with(&["evaluate", "--workload", "foo/web", "--port", "80"], refused);
     assert!(stdout(&output).starts_with("denied\n"), "{}", stdout(&output));
     assert_eq!(output.status.code(), Some(0));
 
-    let output = portcullis_with(&["compile"], "a: [");
+    let output = output_with(&["compile"], "a: [");
     assert_eq!((output.status.code(), stdout(&output)), (Some(1), ""));
     assert!(stderr(&output).starts_with("error: cannot read stdin: "), "{}", stderr(&output));
-    let output = portcullis(&["compile", "-f", "/nowhere.yaml"]);
+    let output = output_of(&["compile", "-f", "/nowhere.yaml"]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).starts_with("error: cannot read /nowhere.yaml: "), "{}", stderr(&output));
 }
@@ -167,7 +169,7 @@ spec: {rules: [{to: [{operation: {ports: [http]}}]}]}
 fn evaluates_one_connection() {
     let flags = ["evaluate", "--workload", "foo/web", "--labels", "app=a", "--source", "10.0.0.5"];
     let ask =
-        |more: &[&str]| portcullis_with(&[&flags[..], &["--destination", "10.0.1.9"], more].concat(), STRICT);
+        |more: &[&str]| output_with(&[&flags[..], &["--destination", "10.0.1.9"], more].concat(), STRICT);
     let denied = ask(&["--port", "8080"]);
     let policy = "foo/converted_peer_authentication_open-port";
     let expected = format!("denied\n  policy: {policy}\n  reason: explicitly denied by: {policy}\n");
@@ -193,7 +195,7 @@ fn answers(policies: &str, flags: &[&str], connections: &str) -> (Vec<serde_json
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, connections).unwrap();
     let path = file.path().to_str().unwrap();
-    let output = portcullis_with(&[&["evaluate", "--connections", path], flags].concat(), policies);
+    let output = output_with(&[&["evaluate", "--connections", path], flags].concat(), policies);
     let lines = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     (lines, output)
 }
@@ -261,7 +263,7 @@ spec: {selector: {matchLabels: {app: a}}, mtls: {mode: STRICT}, portLevelMtls: {
         let flags = ["compile", "--workload", workload, "--labels", "app=a"];
         let namespace = if workload == "web" { "default" } else { "foo" };
         let expected = format!("{namespace}/converted_peer_authentication_strict\n");
-        assert_eq!(stdout(&portcullis_with(&flags, strict)), expected);
+        assert_eq!(stdout(&output_with(&flags, strict)), expected);
     }
     let (lines, _) = answers(strict, &["--workload", "foo/web", "--labels", "app=a"], "{\"port\": 8080}\n");
     assert_eq!(lines[0]["allowed"], false);
@@ -308,7 +310,7 @@ kind: AuthorizationPolicy
 metadata: {name: tried, namespace: foo, annotations: {istio.io/dry-run: 'true'}}
 spec: {action: DENY, rules: [{}]}
 ";
-    let output = portcullis_with(&["evaluate", "--port", "80"], tried);
+    let output = output_with(&["evaluate", "--port", "80"], tried);
     assert!(stdout(&output).starts_with("allowed\n"));
     assert!(stdout(&output).ends_with("  dry run: DENY foo/tried matches\n"), "{}", stdout(&output));
 }
@@ -326,7 +328,7 @@ spec:
     to: [{{operation: {{ports: ['8080', '9090']}}}}]
 "
     );
-    let output = portcullis_with(&["explain", "--workload", "foo/web", "--labels", "app=a"], &policies);
+    let output = output_with(&["explain", "--workload", "foo/web", "--labels", "app=a"], &policies);
     let expected = "Workload foo/web with labels app=a
 
 Transport
@@ -397,7 +399,7 @@ fn documented_examples_are_correct() {
     for example in examples {
         let (command, expected) = example.split_once('\n').unwrap();
         let args = command.strip_prefix("$ portcullis policy ").unwrap();
-        let output = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+        let output = portcullis()
             .current_dir(root.join("docs/examples/policy"))
             .arg("policy")
             .args(args.split(' '))
@@ -413,7 +415,7 @@ fn every_command_has_json_output() {
     use serde_json::{Value, json};
     let run = |command: &str| -> Value {
         let line = format!("{command} --output json -f docs/examples/policy/shop.yaml");
-        let output = portcullis(&line.split(' ').collect::<Vec<_>>());
+        let output = output_of(&line.split(' ').collect::<Vec<_>>());
         assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
         serde_json::from_str(stdout(&output)).unwrap()
     };
@@ -430,7 +432,7 @@ fn every_command_has_json_output() {
     ]);
     assert_eq!((&explained["transport"], &explained["allowed_by_default"]), (&transport, &json!(false)));
 
-    let invalid = portcullis_with(&["compile", "--output=json"], &STRICT.replace("STRICT", "STRIKT"));
+    let invalid = output_with(&["compile", "--output=json"], &STRICT.replace("STRICT", "STRIKT"));
     let result: Value = serde_json::from_str(stdout(&invalid)).unwrap();
     assert_eq!(
         (invalid.status.code(), &result["diagnostics"][0]["field"]),

@@ -7,26 +7,28 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use portcullis::local_ca::LocalCa;
 use portcullis::names::HostPattern;
 use portcullis::testing::backend::{After, Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::client::Client;
+use portcullis::testing::process::Process;
 use portcullis::testing::{eventually, ports};
 use portcullis_base::outgoing::lookup::loopback_addresses;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
 
+use crate::launcher::portcullis;
 use crate::oidc::browser::Browser;
 use crate::oidc::provider::{CLIENT_ID, CLIENT_SECRET, Provider};
 
 struct Home(TempDir);
 
 struct Running {
-    process: Child,
+    process: Process,
     https: u16,
 }
 
@@ -44,7 +46,7 @@ impl Home {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        let mut command = portcullis();
         command.env_clear().env("HOME", self.0.path()).env("PATH", std::env::var_os("PATH").unwrap());
         command.args(line.split(' ')).current_dir(&self.0).stdin(Stdio::null());
         command
@@ -63,26 +65,10 @@ impl Home {
         running
     }
 
-    fn spawn(&self, line: &str, log: &str) -> Child {
+    fn spawn(&self, line: &str, log: &str) -> Process {
         let log = File::create(self.path(log)).unwrap();
-        self.command(line).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
-    }
-}
-
-impl Running {
-    fn end(&mut self, signal: Signal) -> ExitStatus {
-        kill_process(Pid::from_child(&self.process), signal).unwrap();
-        eventually("the exit", || self.process.try_wait().unwrap().is_some());
-        self.process.wait().unwrap()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Ok(None) = self.process.try_wait() {
-            let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
-        }
-        let _ = self.process.wait();
+        Process::spawn(self.command(line).stdout(log.try_clone().unwrap()).stderr(log))
+            .stopped_by(Signal::TERM)
     }
 }
 
@@ -127,7 +113,7 @@ fn ctrl_c_does_not_wait_for_a_websocket() {
     let mut proxy = home.start(&format!("proxy app.test {}", backend.address()));
     let mut client = Client::tls(([127, 0, 0, 1], proxy.https).into(), Some("app.test"));
     assert_eq!(client.ask(format!("GET / HTTP/1.1\r\nHost: app.test\r\n{upgrade}")).status, 101);
-    assert!(proxy.end(Signal::INT).success());
+    assert!(proxy.process.stop(Signal::INT).success());
     assert!(fs::read_to_string(home.path("log")).unwrap().contains("closing the remaining connections"));
 }
 

@@ -10,17 +10,18 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use portcullis::settings::Class;
 use portcullis::settings::schema::FIELDS;
 use portcullis::testing::process::{freeze, has_exited, own_memory};
-use portcullis::testing::{eventually, ports};
+use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 
+use crate::launcher::{PROGRAM, portcullis};
 use crate::manifests;
-use gateway::{Gateway, Plan, TEST_TIMEOUT, in_state, kill, process};
+use gateway::{Gateway, Plan, in_state, kill, process};
 use load::{Clients, Load, during};
 
 /// Each client opens a new connection as soon as it has the response.
@@ -28,26 +29,26 @@ const SOME_OF_ALL: Load = Load { new_connections: 16, keep_alive: 4, http2: 2, d
 
 #[test]
 fn ten_restarts_under_load_lose_nothing() {
-    let mut gateway = Plan::new(backend::start()).with_program().start();
+    let gateway = Plan::new(backend::start()).with_program().start();
     let (address, root) = (gateway.https, gateway.root.clone());
     let (tally, gateway) = during(address, &root, SOME_OF_ALL, move || {
         let mut serving = gateway.serving();
         for workers in ["3", "1", "4", "2"] {
-            gateway.set("workers", workers);
+            gateway.set(&format!("workers: {workers}"));
             serving = gateway.until_after(serving);
         }
         // Adds an address and a port, and removes them again.
-        gateway.set("bind-address", "[127.0.0.1, 127.0.0.2]");
+        gateway.set("bind-address: [127.0.0.1, 127.0.0.2]");
         serving = gateway.until_after(serving);
         let [port] = ports::free();
-        gateway.set("mesh-port", &port.to_string());
+        gateway.set(&format!("mesh-port: {port}"));
         serving = gateway.until_after(serving);
         TcpStream::connect(("127.0.0.1", port)).expect("the port that was added");
-        gateway.edit([("mesh-port", None), ("bind-address", Some("127.0.0.1"))]);
+        gateway.folder.edit_settings(&["mesh-port"], "bind-address: 127.0.0.1");
         serving = gateway.until_after(serving);
         for _ in 0..3 {
-            gateway.replace_program(env!("CARGO_BIN_EXE_portcullis"));
-            gateway.signal(Signal::HUP);
+            gateway.replace_program(PROGRAM);
+            gateway.hang_up();
             serving = gateway.until_after(serving);
         }
         gateway
@@ -61,7 +62,7 @@ fn ten_restarts_under_load_lose_nothing() {
     assert_eq!((&status["last_restart_error"], gateway.serving()), (&Value::Null, 11));
     let (_, pid) = in_state(&status, "serving")[0];
     let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap();
-    assert_eq!(program, gateway.folder.path().join("portcullis"), "not the program that was replaced");
+    assert_eq!(program, gateway.path("portcullis"), "not the program that was replaced");
     assert_eq!(gateway.stop(), Some(0));
 }
 
@@ -71,7 +72,7 @@ fn a_generation_that_hangs_does_not_block_a_restart() {
     let before = gateway.serving();
     let pid = gateway.serving_pid();
     freeze(process(pid));
-    gateway.signal(Signal::HUP);
+    gateway.hang_up();
     assert_eq!(gateway.until_after(before), before + 1);
     kill(pid, Signal::KILL);
 }
@@ -85,11 +86,11 @@ fn dynamic_changes_close_no_connections() {
     let load = Load { downloads: 50, websockets: 200, ..Load::default() };
     let (tally, gateway) = during(address, &root, load, move || {
         let mut memory = 0;
-        for change in 0..1000 {
-            gateway.write_site(backend, &format!("change-{change}"));
-            sleep(Duration::from_millis(5));
+        for first in (0..1000).step_by(5) {
+            let write = |change| gateway.write_site(backend, &format!("change-{change}"));
+            gateway.until_applied(|| (first..first + 5).for_each(write));
             // All buffers are allocated by now.
-            if change == 300 {
+            if first == 300 {
                 memory = own_memory(process(pid));
             }
         }
@@ -109,12 +110,11 @@ fn dynamic_changes_close_no_connections() {
 }
 
 /// Runs clients that must not notice any change.
-fn unnoticed(gateway: Gateway, what: impl FnOnce(&mut Gateway) + Send + 'static) -> Gateway {
+fn unnoticed(gateway: Gateway, what: impl FnOnce(&Gateway) + Send + 'static) -> Gateway {
     let load = Load { new_connections: 2, keep_alive: 2, http2: 1, downloads: 0, websockets: 2 };
     let (address, root) = (gateway.https, gateway.root.clone());
     let (tally, gateway) = during(address, &root, load, move || {
-        let mut gateway = gateway;
-        what(&mut gateway);
+        what(&gateway);
         gateway
     });
     tally.assert_nothing_lost();
@@ -127,36 +127,37 @@ fn restart_error(status: &Value) -> &str {
 
 #[test]
 fn reports_why_a_generation_failed() {
-    let gateway = Plan::new(backend::start()).with("restart-timeout", "2s").start();
+    let gateway = Plan::new(backend::start()).start();
     let before = gateway.serving();
     let gateway = unnoticed(gateway, move |gateway| {
-        gateway.write_raw_settings("workers: many\n");
+        gateway.set("workers: many");
         let status = gateway.until("the edit is refused", |status| status["settings"]["error"].is_string());
         assert!(status["settings"]["error"].as_str().unwrap().contains("workers"), "{status}");
 
         // Another process uses the port on another address of this machine.
         let taken = TcpListener::bind(("127.0.0.9", gateway.https.port())).unwrap();
-        gateway.set("bind-address", "[127.0.0.1, 127.0.0.9]");
+        gateway.set("workers: 2\nbind-address: [127.0.0.1, 127.0.0.9]");
         let status =
             gateway.until("the port is in use", |status| restart_error(status).contains("cannot listen"));
         assert!(restart_error(&status).contains("127.0.0.9"), "{status}");
         assert_eq!(status["pending_restart"][0]["key"], "bind-address");
 
-        gateway.set("bind-address", "127.0.0.1");
+        gateway.set("bind-address: 127.0.0.1");
         gateway.until("the edit is reverted", |status| status["last_restart_error"].is_null());
         // Only now, because the supervisor retries the restart.
         drop(taken);
 
+        gateway.apply("restart-timeout: 2s");
         // An API server that accepts connections but never responds.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-        let kubeconfig = gateway.folder.path().join("kubeconfig");
+        let kubeconfig = gateway.path("kubeconfig");
         fs::write(&kubeconfig, manifests::kubeconfig(silent.local_addr().unwrap())).unwrap();
-        gateway.edit([("kubeconfig", kubeconfig.to_str()), ("source", Some("kubernetes"))]);
+        gateway.set(&format!("source: kubernetes\nkubeconfig: {}", kubeconfig.display()));
         let status = gateway.until("the restart is abandoned", |status| {
             !restart_error(status).is_empty() && in_state(status, "starting").is_empty()
         });
         assert!(!restart_error(&status).is_empty());
-        gateway.edit([("kubeconfig", None), ("source", None)]);
+        gateway.folder.edit_settings(&["kubeconfig", "source"], "");
         gateway.until("the edit is reverted", |status| status["last_restart_error"].is_null());
     });
     assert_eq!(gateway.serving(), before, "it was never replaced");
@@ -168,11 +169,11 @@ fn a_broken_executable_is_not_used() {
     let before = gateway.serving();
     let gateway = unnoticed(gateway, move |gateway| {
         gateway.replace_program("/bin/false");
-        gateway.signal(Signal::HUP);
+        gateway.hang_up();
         let status = gateway.until("it has failed", |status| !restart_error(status).is_empty());
         assert!(restart_error(&status).contains("exited with code"), "{status}");
-        fs::write(gateway.folder.path().join("portcullis"), "no program").unwrap();
-        gateway.signal(Signal::HUP);
+        fs::write(gateway.path("portcullis"), "no program").unwrap();
+        gateway.hang_up();
         gateway.until("it cannot run", |status| restart_error(status).contains("cannot start"));
     });
     assert_eq!(gateway.serving(), before);
@@ -181,10 +182,9 @@ fn a_broken_executable_is_not_used() {
     let pid = gateway.serving_pid();
     kill(pid, Signal::KILL);
     assert!(gateway.until_after(before) > before);
-    gateway.replace_program(env!("CARGO_BIN_EXE_portcullis"));
+    gateway.replace_program(PROGRAM);
     let admin = gateway.admin.to_string();
-    let restart =
-        Command::new(env!("CARGO_BIN_EXE_portcullis")).args(["restart", "--admin", &admin]).output();
+    let restart = portcullis().args(["restart", "--admin", &admin]).output();
     let restart = restart.unwrap();
     let printed = String::from_utf8(restart.stdout).unwrap();
     assert!(restart.status.success() && printed.ends_with(" is serving.\n"), "{printed}{:?}", restart.stderr);
@@ -209,9 +209,9 @@ fn replaces_killed_generations() {
 
 #[test]
 fn large_settings_survive_a_crash() {
-    let mut gateway = Plan::new(backend::start()).start();
+    let gateway = Plan::new(backend::start()).start();
     let networks: Vec<_> = (0..8000).map(|n| format!("10.{}.{}.0/24", n / 256, n % 256)).collect();
-    gateway.set("proxy-real-ip-cidr", &format!("[{}]", networks.join(", ")));
+    gateway.set(&format!("proxy-real-ip-cidr: [{}]", networks.join(", ")));
     let taken = |status: &Value| status["changes"]["dynamic"].as_u64() > Some(0);
     gateway.until("the setting is taken over", taken);
     let serving = gateway.serving();
@@ -223,11 +223,11 @@ fn large_settings_survive_a_crash() {
 
 #[test]
 fn a_kill_at_any_moment_of_a_handover_leaves_a_serving_gateway() {
-    let mut gateway = Plan::new(backend::start()).start();
+    let gateway = Plan::new(backend::start()).start();
     for (round, workers) in (0..12u64).zip(["3", "2"].into_iter().cycle()) {
         let status = gateway.until("a generation serves", |status| !in_state(status, "serving").is_empty());
         let (serving, old) = in_state(&status, "serving")[0];
-        gateway.set("workers", workers);
+        gateway.set(&format!("workers: {workers}"));
         // Covers the whole handover. At first the new generation is killed, then the old one.
         sleep(Duration::from_millis(150 + 40 * (round / 2)));
         let status = gateway.until("a generation serves", |status| status["generations"].is_array());
@@ -236,7 +236,7 @@ fn a_kill_at_any_moment_of_a_handover_leaves_a_serving_gateway() {
         // The old generation may have exited.
         let _ = kill_process(process(hit), Signal::KILL);
         answered(&gateway);
-        gateway.signal(Signal::HUP);
+        gateway.hang_up();
         gateway.until_after(serving);
     }
     assert_eq!(gateway.stop(), Some(0));
@@ -246,23 +246,18 @@ fn a_kill_at_any_moment_of_a_handover_leaves_a_serving_gateway() {
 fn answered(gateway: &Gateway) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let clients = Clients::new(gateway.https, &gateway.root);
-    let tried = Instant::now();
-    loop {
-        match runtime.block_on(clients.resumes()) {
-            Ok(_) => return,
-            // A connection accepted by the killed process is lost, but the next one must succeed.
-            Err(error) if tried.elapsed() > TEST_TIMEOUT => panic!("{error:#}; log:\n{}", gateway.log()),
-            Err(error) => assert!(!format!("{error:#}").contains("refused"), "{error:#}"),
-        }
-    }
+    // A connection accepted by the killed process is lost, but none is refused.
+    eventually("a response", || {
+        let outcome = runtime.block_on(clients.resumes()).map_err(|error| format!("{error:#}"));
+        outcome.inspect_err(|error| assert!(!error.contains("refused"), "{error}"))
+    });
 }
 
 #[test]
 fn a_generation_exits_without_its_supervisor() {
     let mut gateway = Plan::new(backend::start()).start();
     let pid = gateway.serving_pid();
-    gateway.process.kill().unwrap();
-    gateway.process.wait().unwrap();
+    gateway.process.stop(Signal::KILL);
     eventually("the exit of the generation", || has_exited(process(pid)));
     for address in [gateway.http, gateway.https, gateway.admin] {
         TcpListener::bind(address).unwrap();
@@ -277,8 +272,7 @@ fn sigterm_drains_connections() {
         let load = Load { downloads: 5, keep_alive: 2, ..Load::default() };
         let (tally, code) = during(address, &root, load, move || {
             let mut gateway = gateway;
-            gateway.signal(signal);
-            gateway.wait()
+            gateway.process.stop(signal).code()
         });
         assert_eq!(code, Some(0));
         let refused = |loss: &String| loss.contains("connect");
@@ -297,7 +291,7 @@ fn tls_sessions_survive_a_restart() {
     let clients = Clients::new(gateway.https, &gateway.root);
     assert!(!runtime.block_on(clients.resumes()).unwrap());
     assert!(runtime.block_on(clients.resumes()).unwrap());
-    gateway.signal(Signal::HUP);
+    gateway.hang_up();
     gateway.until_after(serving);
     assert!(runtime.block_on(clients.resumes()).unwrap(), "the next generation has other ticket keys");
     kill(gateway.serving_pid(), Signal::KILL);
@@ -309,26 +303,17 @@ fn tls_sessions_survive_a_restart() {
 #[test]
 fn reaps_orphaned_processes() {
     let plan = Plan::new(backend::start());
-    let orphan = plan.folder.path().join("orphan");
-    let serve = plan.command();
-    let mut command = Command::new("sh");
-    command.args(["-c", "exec 3<&0; cat <&3 & echo $! > \"$0\"; exec \"$@\" 3<&-"]).arg(&orphan);
-    command.arg(serve.get_program()).args(serve.get_args());
-    command.envs(serve.get_envs().filter_map(|(key, value)| Some((key, value?))));
-    command.stdin(Stdio::piped()).stdout(Stdio::null());
-    command.stderr(fs::File::create(plan.folder.path().join("log")).unwrap());
+    let orphan = plan.launcher.folder.path("orphan");
+    let mut shell = Command::new("sh");
+    shell.args(["-c", "exec 3<&0; cat <&3 & echo $! > \"$0\"; exec \"$@\" 3<&-"]).arg(&orphan).arg(PROGRAM);
+    let mut command = plan.launcher.command(shell);
+    command.stdin(Stdio::piped());
     let gateway = plan.start_as(command);
     let pid = fs::read_to_string(&orphan).unwrap().trim().parse().unwrap();
     kill(pid, Signal::KILL);
-    let started_at = Instant::now();
-    while fs::exists(format!("/proc/{pid}")).unwrap() {
-        assert!(
-            started_at.elapsed() < TEST_TIMEOUT,
-            "a zombie stays: {:?}",
-            fs::read_to_string(format!("/proc/{pid}/stat"))
-        );
-        sleep(Duration::from_millis(20));
-    }
+    eventually("the zombie is reaped", || {
+        fs::read_to_string(format!("/proc/{pid}/stat")).map_or(Ok(()), Err)
+    });
     assert_eq!(gateway.serving(), 1, "the orphan is not treated as a generation");
     assert_eq!(gateway.stop(), Some(0));
 }
@@ -336,16 +321,16 @@ fn reaps_orphaned_processes() {
 #[test]
 fn counts_changes_across_generations() {
     let backend = backend::start();
-    let mut gateway = Plan::new(backend).start();
+    let gateway = Plan::new(backend).start();
     let serving = gateway.serving();
     let changes =
         |status: &Value| (status["changes"]["dynamic"].as_u64(), status["changes"]["restart"].as_u64());
     assert_eq!(changes(&gateway.status().unwrap()), (Some(0), Some(0)));
-    gateway.set("hsts", "false");
+    gateway.set("hsts: false");
     gateway.until("a dynamic setting is counted", |status| changes(status) == (Some(1), Some(0)));
     gateway.write_site(backend, "another");
     gateway.until("a changed Ingress is counted", |status| changes(status) == (Some(2), Some(0)));
-    gateway.set("workers", "3");
+    gateway.set("workers: 3");
     gateway.until_after(serving);
     gateway.until("the next generation continues the count", |status| changes(status) == (Some(2), Some(1)));
 }
@@ -353,13 +338,12 @@ fn counts_changes_across_generations() {
 /// `portcullis diff` and the gateway must classify each setting in the same way.
 #[test]
 fn settings_apply_according_to_their_class() {
-    let mut gateway = Plan::new(backend::start()).with("restart", "manual").start();
+    let gateway = Plan::new(backend::start()).with("restart", "manual").start();
     // Set by flags or environment variables, which take precedence over the file.
     let fixed = ["manifests", "http-port", "https-port", "admin-port"];
     let fields = || FIELDS.iter().filter(|field| !fixed.contains(&field.key) && field.key != "restart");
     // YAML strings in quotes.
-    let examples: Vec<_> = fields().map(|field| (field.key, format!("{:?}", field.example))).collect();
-    gateway.edit(examples.iter().map(|(key, value)| (*key, Some(value.as_str()))));
+    gateway.set(&fields().map(|field| format!("{}: {:?}\n", field.key, field.example)).collect::<String>());
     let mut expected: Vec<_> = fields().filter(|f| f.class != Class::Dynamic).map(|f| f.key).collect();
     let pending = |status: &Value| -> Vec<String> {
         let pending = status["pending_restart"].as_array().cloned().unwrap_or_default();
@@ -375,8 +359,8 @@ fn settings_apply_according_to_their_class() {
 
 #[test]
 fn supports_systemd_notification_and_sockets() {
-    let plan = Plan::new(backend::start()).with("bind-address", "127.0.0.1");
-    let notify = plan.folder.path().join("notify");
+    let plan = Plan::new(backend::start());
+    let notify = plan.launcher.folder.path("notify");
     let systemd = UnixDatagram::bind(&notify).unwrap();
     systemd.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let hear = || {
@@ -385,27 +369,25 @@ fn supports_systemd_notification_and_sockets() {
         String::from_utf8(buffer[..length].to_vec()).unwrap()
     };
     // Without SO_REUSEPORT, like socket units by default.
-    let socket = TcpListener::bind(plan.ports[1]).unwrap();
-    let serve = plan.command();
-    let mut command = Command::new("sh");
+    let socket = TcpListener::bind(plan.launcher.ports[1]).unwrap();
+    let mut shell = Command::new("sh");
     let script =
         "exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=https-port; exec \"$@\"";
-    command.args(["-c", script, "sh"]).arg(serve.get_program()).args(serve.get_args());
-    command.envs(serve.get_envs().filter_map(|(key, value)| Some((key, value?))));
+    shell.args(["-c", script, "sh"]).arg(PROGRAM);
+    let mut command = plan.launcher.command(shell);
     command.env("NOTIFY_SOCKET", &notify);
-    command.stdin(Stdio::from(std::os::fd::OwnedFd::from(socket))).stdout(Stdio::null());
-    command.stderr(fs::File::create(plan.folder.path().join("log")).unwrap());
+    command.stdin(Stdio::from(std::os::fd::OwnedFd::from(socket)));
 
     let mut gateway = plan.start_as(command);
     assert_eq!(hear(), "READY=1\n");
     answered(&gateway);
     let serving = gateway.serving();
-    gateway.signal(Signal::HUP);
+    gateway.hang_up();
     gateway.until_after(serving);
     let reloading = hear();
     assert!(reloading.starts_with("RELOADING=1\nMONOTONIC_USEC="), "{reloading}");
     assert_eq!(hear(), "READY=1\n");
-    gateway.signal(Signal::TERM);
+    gateway.terminate();
     assert_eq!(hear(), "STOPPING=1\n");
-    assert_eq!(gateway.wait(), Some(0));
+    assert_eq!(gateway.wait().code(), Some(0));
 }

@@ -3,9 +3,8 @@
 use std::collections::HashSet;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::thread;
-use std::time::Duration;
 
 use bytes::Bytes;
 use h2::server::Builder;
@@ -133,7 +132,7 @@ async fn a_100_continue_does_not_prevent_a_retry() {
 
 /// Answers the first request of each connection with a graceful GOAWAY, and with 200 if `accepted` is 1. Also
 /// returns the number of connections.
-fn ending_after(accepted: u32) -> (SocketAddr, Arc<AtomicUsize>) {
+fn ending_after(accepted: u32, burst_sent: Arc<OnceLock<()>>) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, connections) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
     let count = connections.clone();
@@ -141,12 +140,14 @@ fn ending_after(accepted: u32) -> (SocketAddr, Arc<AtomicUsize>) {
         for tcp in listener.incoming() {
             count.fetch_add(1, Ordering::Relaxed);
             let mut peer = Frames { wire: Wire::plain(tcp.unwrap()), polite: true };
+            let burst_sent = burst_sent.clone();
             thread::spawn(move || {
                 peer.wire.take(frames::PREFACE.len());
                 peer.send(frames::SETTINGS, 0, 0, []);
                 peer.find(|frame| frame.kind == frames::HEADERS);
+                burst_sent.wait();
                 // The other requests of the burst arrive meanwhile.
-                thread::sleep(Duration::from_millis(100));
+                (0..3).for_each(|_| peer.ping());
                 peer.send(frames::GOAWAY, 0, 0, [accepted.to_be_bytes(), [0; 4]].concat());
                 if accepted > 0 {
                     peer.headers(1, &[(":status", "200")], frames::END_STREAM);
@@ -162,7 +163,8 @@ fn ending_after(accepted: u32) -> (SocketAddr, Arc<AtomicUsize>) {
 async fn graceful_goaways_do_not_use_up_the_attempts_but_are_limited() {
     const BURST: usize = 20;
     for (accepted, status) in [(1, 200), (0, 502)] {
-        let (address, connections) = ending_after(accepted);
+        let burst_sent = Arc::new(OnceLock::new());
+        let (address, connections) = ending_after(accepted, burst_sent.clone());
         let gateway = gateway(&[address], &[GRPC, ("proxy-next-upstream", "off")]);
         let mut client = gateway.http2("a.example").await;
         let mut responses = Vec::new();
@@ -173,6 +175,12 @@ async fn graceful_goaways_do_not_use_up_the_attempts_but_are_limited() {
             upload.send_data("body".into(), true).unwrap();
             responses.push(response);
         }
+        // The gateway has read the burst when it answers a later request.
+        let mut trace = post("a.example", "/");
+        *trace.method_mut() = http::Method::TRACE;
+        let (response, _) = client.begin(trace, true).await.unwrap();
+        assert_eq!(receive(response).await.unwrap().status, 405);
+        burst_sent.set(()).unwrap();
         for response in responses {
             assert_eq!(receive(response).await.unwrap().status, status);
         }

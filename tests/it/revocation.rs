@@ -8,12 +8,13 @@ use std::thread;
 
 use portcullis::clock::now;
 use portcullis::testing::certificates::Authority;
+use portcullis::testing::eventually;
 use portcullis_certs::revocation::testing::UnsignedList;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::site::{Plan, Site, bound, eventually};
+use crate::site::{Plan, Site, bound};
 
 const DAY: i64 = 24 * 3600;
 
@@ -68,7 +69,7 @@ fn until_reported(site: &Site, reason: &str, verdict: &str) -> Value {
     site.until_reason(reason);
     let is_series =
         |line: &str| line.starts_with("portcullis_certificate_replacement_needed{") && line.contains(verdict);
-    assert!(site.metrics().lines().any(is_series));
+    assert!(site.admin("/metrics").lines().any(is_series));
     problem().unwrap()
 }
 
@@ -85,14 +86,14 @@ fn a_certificate_in_a_crl_is_reported_and_served_until_it_is_replaced() {
         revocation(&site, "a.test")["crl"]["last_error"].as_str().unwrap().contains("ocsp-allowed-cidrs")
     );
 
-    site.set("ocsp-allowed-cidrs", "[127.0.0.0/8]");
+    site.set("ocsp-allowed-cidrs: [127.0.0.0/8]");
     let problem = until_reported(&site, "CertificateRevoked", "revoked");
     assert_eq!(problem["state"], "fails");
     assert_eq!(revocation(&site, "a.test")["crl"]["reason"], "keyCompromise");
     assert_eq!(site.served("a.test"), Some(7));
 
     files.bodies.lock().unwrap().clear();
-    site.set("workers", "1");
+    site.set("workers: 1");
     // Only the new generation requests the list again.
     eventually("the outage", || revocation(&site, "a.test")["crl"]["last_error"].is_string());
     assert_eq!(revocation(&site, "a.test")["verdict"], "revoked", "after a restart");
@@ -135,6 +136,6 @@ fn ari_reports_an_announced_revocation_and_an_overdue_renewal() {
     assert!(announced["message"].as_str().unwrap().contains("https://ca.example/1"), "{announced}");
     assert!(announced["repair"]["text"].as_str().unwrap().starts_with("Force a renewal"), "{announced}");
 
-    site.set("enable-ocsp", "false");
+    site.set("enable-ocsp: false");
     until_verdict(&site, "incident.test", "unchecked");
 }

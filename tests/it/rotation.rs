@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::{TEST_TIMEOUT, eventually_async};
 use portcullis::tls::client::{Alpn, BackendTlsStream, ClientTls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::site::{Plan, Site, TEST_TIMEOUT, bound};
+use crate::site::{Plan, Site, bound};
 
 #[derive(Default)]
 struct Tally {
@@ -50,9 +51,9 @@ async fn rotations_under_load_cause_no_errors() {
     load.extend((0..20).map(|_| tokio::spawn(keep_talking(address, tally.clone()))));
     // Memory use must not grow after the first rotations.
     let warm = count / 4;
-    rotate(&site, FIRST + 1..=FIRST + warm, issue).await;
+    rotate(&site, &tally, FIRST + 1..=FIRST + warm, issue).await;
     let (memory, revision) = (site.resident(), site.revision());
-    rotate(&site, FIRST + warm + 1..=FIRST + count, issue).await;
+    rotate(&site, &tally, FIRST + warm + 1..=FIRST + count, issue).await;
     let grown = site.resident().saturating_sub(memory);
     assert!(grown < 16 * 1024, "{grown} KiB more after {} rotations", count - warm);
     assert_eq!(site.revision(), revision + count - warm, "a revision for each, and no other");
@@ -61,19 +62,24 @@ async fn rotations_under_load_cause_no_errors() {
     for client in load {
         timeout(TEST_TIMEOUT, client).await.expect("a client that ends").expect("a client without a failure");
     }
-    let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    assert!(of(&tally.handshakes) > count / 4, "too little load: {} handshakes", of(&tally.handshakes));
-    assert!(of(&tally.requests) > count && of(&tally.messages) > count);
 }
 
 const FIRST: u64 = 0x1000;
 
 /// Replaces the certificate of `a.test` repeatedly, each time after the previous one is served.
-async fn rotate(site: &Site, serials: std::ops::RangeInclusive<u64>, issue: impl Fn(u64) -> PemPair) {
+async fn rotate(
+    site: &Site,
+    tally: &Tally,
+    serials: std::ops::RangeInclusive<u64>,
+    issue: impl Fn(u64) -> PemPair,
+) {
     for serial in serials {
         site.write_secret("a", &issue(serial));
-        let served = async { while serial_of(&connect(site.https).await) != serial {} };
-        timeout(TEST_TIMEOUT, served).await.expect("the new certificate is served");
+        eventually_async("the new certificate", async || serial_of(&connect(site.https).await) == serial)
+            .await;
+        let keeps_up = |counter: &AtomicU64| counter.load(Ordering::Relaxed) > serial - FIRST;
+        let load = [&tally.handshakes, &tally.requests, &tally.messages];
+        eventually_async("enough load", async || load.into_iter().all(keeps_up)).await;
     }
 }
 

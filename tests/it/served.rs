@@ -10,10 +10,10 @@ use portcullis::testing::tcp::TcpBackend;
 use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
 use serde_json::{Value, json};
 
-use crate::explain::portcullis;
+use crate::explain::run_against;
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::{Ingress, service};
-use crate::verdicts::{api, site};
+use crate::verdicts::site;
 
 fn object(kind: &str, metadata: &str, spec: &str) -> String {
     let version = "gateway.networking.k8s.io/v1";
@@ -49,7 +49,7 @@ fn udp_service(name: &str, endpoint: SocketAddr) -> String {
 
 /// The only row that the search finds.
 fn port(gateway: &Gateway, search: &str) -> Value {
-    let found = api(gateway, &format!("ports?q={search}"));
+    let found = gateway.api(&format!("ports?q={search}"));
     assert_eq!(found["rows"], 1, "{found:#}");
     found["ports"][0].clone()
 }
@@ -61,7 +61,7 @@ fn the_ports_of_hosts_list_the_default_backend() {
         .setting("default-backend-service: default/sorry")
         .service("sorry", &[web.address()])
         .start();
-    let found = api(&gateway, "ports?q=default/sorry");
+    let found = gateway.api("ports?q=default/sorry");
     assert_eq!(found["rows"], 2, "{found:#}");
     for setting in ["http-port", "https-port"] {
         assert_eq!(
@@ -85,9 +85,9 @@ fn a_tcp_service_is_listed_and_fails_with_its_endpoint() {
     assert_eq!(connection.read(&mut [0]).unwrap_or(0), 0);
     eventually("the failure", || port(&gateway, "default/database")["state"] == "fails");
     assert_eq!(port(&gateway, "default/database")["backends"][0]["addresses"][0]["state"], "unreachable");
-    assert_eq!(api(&gateway, "overview")["sentence"][0]["text"], "2 ports fail");
+    assert_eq!(gateway.api("overview")["sentence"][0]["text"], "2 ports fail");
 
-    let (code, problems, _) = portcullis(&gateway, &["problems"]);
+    let (code, problems, _) = run_against(&gateway, &["problems"]);
     assert_eq!((code, problems.matches("does not exist").count()), (1, 1), "{problems}");
     for words in [
         "accepts no connections",
@@ -98,23 +98,23 @@ fn a_tcp_service_is_listed_and_fails_with_its_endpoint() {
         assert!(problems.contains(words), "{words}: {problems}");
     }
     for command in ["hosts", "status"] {
-        let (_, table, _) = portcullis(&gateway, &[command]);
+        let (_, table, _) = run_against(&gateway, &[command]);
         assert!(table.contains("ConfigMap default/tcp  default/database:80 (0/1)"), "{table}");
     }
-    let page = api(&gateway, "ports?limit=2&offset=1");
+    let page = gateway.api("ports?limit=2&offset=1");
     assert_eq!(
         json!([page["rows"], page["ports"][0]["state"], page["ports"][1]["state"]]),
         json!([5, "fails", "works"])
     );
-    assert_eq!(api(&gateway, "verdicts?limit=1")["more_services"], 1);
+    assert_eq!(gateway.api("verdicts?limit=1")["more_services"], 1);
 
     let backend = TcpBackend::echo();
     gateway.write(
         "tcp.yaml",
         &format!("{}\n{}", config_map("tcp", &[(database, "new")]), service("new", &[backend.address])),
     );
-    eventually("the repair", || portcullis(&gateway, &["problems"]).1 == "No problems.\n");
-    assert!(api(&gateway, "changes?kind=state").to_string().contains("Port works again"));
+    eventually("the repair", || run_against(&gateway, &["problems"]).1 == "No problems.\n");
+    assert!(gateway.api("changes?kind=state").to_string().contains("Port works again"));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_udp_service_fails_while_its_endpoint_refuses_datagrams() {
     // One datagram for each session, as from a DNS client.
     let send = || UdpSocket::bind("127.0.0.1:0").unwrap().send_to(b"?", public).unwrap();
     eventually("the failure", || send() > 0 && port(&gateway, "default/dns")["state"] == "fails");
-    let (code, problems, _) = portcullis(&gateway, &["problems"]);
+    let (code, problems, _) = run_against(&gateway, &["problems"]);
     assert!(
         code == 1 && problems.contains("refuses datagrams") && problems.contains("Lost datagrams"),
         "{problems}"
@@ -189,7 +189,7 @@ fn listeners_are_listed_with_their_routes() {
         fields("udp", &["/port", "/state", "/backends/0/endpoints/ready"]),
         json!([local.port(), "works", 1])
     );
-    let vault = api(&gateway, "host?name=vault.example");
+    let vault = gateway.api("host?name=vault.example");
     assert_eq!(
         json!([vault["symptom"], vault["listeners"], vault["routes"][0]["relayed"]]),
         json!(["Closed connection", ["Gateway default/edge/tls"], true])
@@ -214,20 +214,18 @@ fn weights_of_backends_and_canaries_are_shown() {
         .ingress(&site("shop", "old"))
         .ingress(&canary.annotation("canary-weight", "20"))
         .start();
-    let (_, table, _) = portcullis(&gateway, &["hosts", "--routes"]);
+    let (_, table, _) = run_against(&gateway, &["hosts", "--routes"]);
     for words in ["old:80  99%", "new:80  1%", "old:80  80%", "new:80  20%, canary, by header x-beta"] {
         assert!(table.contains(words), "{words}: {table}");
     }
-    assert_eq!(portcullis(&gateway, &["hosts", "--routes", "blog"]).1.lines().count(), 3);
-    assert!(!api(&gateway, "host?name=shop.test.example").to_string().contains("s3cret"));
-    let (_, steps, _) = portcullis(&gateway, &["explain", "http://blog.example"]);
+    assert_eq!(run_against(&gateway, &["hosts", "--routes", "blog"]).1.lines().count(), 3);
+    assert!(!gateway.api("host?name=shop.test.example").to_string().contains("s3cret"));
+    let (_, steps, _) = run_against(&gateway, &["explain", "http://blog.example"]);
     assert!(steps.contains("It sends 99% to default/old:80, 1% to default/new:80."), "{steps}");
     assert!(steps.contains("Whether that responds was not tested."), "{steps}");
 
     gateway.write("blog.yaml", &blog(1));
-    eventually("the change", || {
-        api(&gateway, "changes?kind=route").to_string().contains("gets 50%, was 99%")
-    });
+    eventually("the change", || gateway.api("changes?kind=route").to_string().contains("gets 50%, was 99%"));
 }
 
 #[test]
@@ -283,13 +281,13 @@ fn access_rules_are_shown_without_their_secrets() {
         ("external", Some("external authentication"), &server.to_string()),
         ("mixed", Some("differs by route"), "user name and password"),
     ] {
-        let host = api(&gateway, &format!("host?name={name}.test.example"));
+        let host = gateway.api(&format!("host?name={name}.test.example"));
         let text = host.to_string();
         assert_eq!(host["access"].as_str(), summary, "{host:#}");
         assert!(text.contains(words) && SECRETS.iter().all(|secret| !text.contains(secret)), "{host:#}");
     }
-    assert!(portcullis(&gateway, &["hosts", "--all", "both"]).1.contains("address and password"));
-    assert!(portcullis(&gateway, &["hosts", "--routes", "moved"]).1.contains("responds with 302"));
+    assert!(run_against(&gateway, &["hosts", "--all", "both"]).1.contains("address and password"));
+    assert!(run_against(&gateway, &["hosts", "--routes", "moved"]).1.contains("responds with 302"));
 }
 
 #[test]
@@ -325,7 +323,7 @@ fn an_exceeded_limit_names_its_setting() {
     }
     eventually("both lines", || gateway.log().matches("reason=body_too_large").count() == 2);
     eventually("both warnings", || {
-        let (code, problems, _) = portcullis(&gateway, &["problems"]);
+        let (code, problems, _) = run_against(&gateway, &["problems"]);
         let words = [
             "small.test.example got 413",
             "proxy-body-size",
@@ -335,10 +333,8 @@ fn an_exceeded_limit_names_its_setting() {
         code == 0 && words.iter().all(|words| problems.contains(words))
     });
     let explained = |length: u8| {
-        api(
-            &gateway,
-            &format!("explain?url=http://small.test.example&method=POST&header=Content-Length:{length}"),
-        )
+        gateway
+            .api(&format!("explain?url=http://small.test.example&method=POST&header=Content-Length:{length}"))
     };
     assert_eq!(json!([explained(10)["status"], explained(11)["status"]]), json!([null, 413]));
     assert!(explained(10).to_string().contains("A body above 10 bytes gets 413 (proxy-body-size)."));
@@ -350,7 +346,7 @@ fn one_response_in_another_protocol_is_reported() {
     let gateway = Gateway::before(&backend);
     assert_eq!(gateway.client().ask("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n").status, 502);
     eventually("the warning", || {
-        let (_, problems, _) = portcullis(&gateway, &["problems"]);
+        let (_, problems, _) = run_against(&gateway, &["problems"]);
         problems.contains("a.example got 502") && problems.contains("BackendProtocol")
     });
 }

@@ -1,40 +1,33 @@
 //! A gateway with a folder of manifests, and clients that check certificates: openssl, and raw ClientHello messages.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::ports;
-use portcullis::testing::process::{generation_of, own_memory};
-use serde_json::Value;
-use tempfile::TempDir;
+use portcullis::testing::client::Client;
+use portcullis::testing::{TEST_TIMEOUT, eventually};
 
-pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
+use crate::launcher::{Folder, Gateway, Launcher, portcullis};
 
 pub struct Plan {
-    folder: TempDir,
-    settings: String,
+    folder: Folder,
     variables: Vec<(&'static str, String)>,
 }
 
 impl Plan {
     pub fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("manifests")).unwrap();
-        Self {
-            folder,
-            settings: "workers: 2\nlog-level: info\nworker-shutdown-timeout: 2s\n".into(),
-            variables: Vec::new(),
-        }
+        let folder = Folder::new("workers: 2\nlog-level: info\nworker-shutdown-timeout: 2s");
+        Self { folder, variables: Vec::new() }
     }
 
-    pub fn setting(mut self, line: &str) -> Self {
-        self.settings += &format!("{line}\n");
+    pub fn setting(self, line: &str) -> Self {
+        self.folder.set(line);
         self
     }
 
@@ -44,7 +37,7 @@ impl Plan {
     }
 
     pub fn file(self, name: &str, text: impl AsRef<str>) -> Self {
-        let path = self.folder.path().join("manifests").join(name);
+        let path = self.folder.path("manifests").join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text.as_ref()).unwrap();
         self
@@ -56,58 +49,32 @@ impl Plan {
 
     /// Starts the gateway and a backend for the Service `web`. Returns when it is ready.
     pub fn start(self) -> Site {
-        let backend = start_backend();
-        let plan = self.file("web.yaml", web(backend));
-        let settings = plan.folder.path().join("settings.yaml");
-        fs::write(&settings, &plan.settings).unwrap();
-        let log = plan.folder.path().join("log");
-        let [http, https, admin] = ports::free_addresses();
-        let process = Command::new(env!("CARGO_BIN_EXE_portcullis"))
-            .args(["serve", "--bind-address", "127.0.0.1"])
-            .arg("--settings")
-            .arg(settings)
-            .arg("--manifests")
-            .arg(plan.folder.path().join("manifests"))
-            .args(["--http-port", &http.port().to_string(), "--https-port", &https.port().to_string()])
-            .args(["--admin-port", &admin.port().to_string()])
-            .envs(plan.variables)
-            .stdin(Stdio::null())
-            .stdout(File::create(&log).unwrap())
-            .stderr(File::options().append(true).open(&log).unwrap())
-            .spawn()
-            .unwrap();
-        let mut site = Site { process, http, https, admin, folder: plan.folder };
-        let started_at = Instant::now();
-        while !matches!(get(admin, "admin", "/readyz"), Some((200, _))) {
-            assert_eq!(site.process.try_wait().unwrap(), None, "the gateway ended:\n{}", site.log());
-            assert!(started_at.elapsed() < TEST_TIMEOUT, "the gateway is not ready:\n{}", site.log());
-            thread::sleep(Duration::from_millis(10));
-        }
-        site
+        let Self { folder, variables } = self.file("web.yaml", web(start_backend()));
+        let launcher = Launcher::new(folder);
+        let mut command = launcher.command(portcullis());
+        command.envs(variables);
+        Site(launcher.spawn(command).ready())
     }
 }
 
-pub struct Site {
-    process: Child,
-    pub http: SocketAddr,
-    pub https: SocketAddr,
-    pub admin: SocketAddr,
-    folder: TempDir,
+pub struct Site(Gateway);
+
+impl Deref for Site {
+    type Target = Gateway;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
 }
 
 impl Site {
-    pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join("manifests").join(name)
-    }
-
-    /// A path outside the manifests.
-    pub fn scratch(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+    pub fn manifest(&self, name: &str) -> PathBuf {
+        self.folder.path("manifests").join(name)
     }
 
     /// Atomically replaces or adds a file.
     pub fn write(&self, name: &str, text: impl AsRef<str>) {
-        replace(&self.path(name), text.as_ref());
+        self.0.write(name, text.as_ref());
     }
 
     pub fn write_secret(&self, name: &str, pair: &PemPair) {
@@ -115,52 +82,16 @@ impl Site {
     }
 
     pub fn remove(&self, name: &str) {
-        fs::remove_file(self.path(name)).unwrap();
-    }
-
-    pub fn set(&self, key: &str, value: &str) {
-        let path = self.folder.path().join("settings.yaml");
-        let before = fs::read_to_string(&path).unwrap();
-        let others = before.lines().filter(|line| !line.starts_with(&format!("{key}:")));
-        let mut lines: Vec<_> = others.map(str::to_owned).collect();
-        lines.push(format!("{key}: {value}\n"));
-        replace(&path, &lines.join("\n"));
-    }
-
-    pub fn log(&self) -> String {
-        fs::read_to_string(self.folder.path().join("log")).unwrap()
-    }
-
-    pub fn status(&self) -> Value {
-        self.api("status")
+        fs::remove_file(self.manifest(name)).unwrap();
     }
 
     /// Process ID of the responding generation.
     pub fn generation_pid(&self) -> Option<u64> {
-        let (_, body) = get(self.admin, "admin", "/api/v1/status")?;
-        serde_json::from_str::<Value>(&body).ok()?["pid"].as_u64()
+        self.status()?["pid"].as_u64()
     }
 
     pub fn revision(&self) -> u64 {
-        self.status()["generation"].as_u64().unwrap()
-    }
-
-    pub fn api(&self, what: &str) -> Value {
-        serde_json::from_str(&self.admin_text(&format!("/api/v1/{what}"))).unwrap()
-    }
-
-    pub fn admin_text(&self, path: &str) -> String {
-        get(self.admin, "admin", path).expect("the admin port answers").1
-    }
-
-    pub fn metrics(&self) -> String {
-        get(self.admin, "admin", "/metrics").expect("the admin port answers").1
-    }
-
-    pub fn reasons(&self) -> Vec<String> {
-        let all = self.api("diagnostics");
-        let all = all["diagnostics"].as_array().unwrap();
-        all.iter().map(|it| it["reason"].as_str().unwrap().to_owned()).collect()
+        self.api("status")["generation"].as_u64().unwrap()
     }
 
     pub fn until_reason(&self, reason: &str) {
@@ -172,17 +103,10 @@ impl Site {
     /// Waits until clients get the certificate with this serial number.
     #[track_caller]
     pub fn until_served(&self, sni: &str, serial: u64) {
-        let mut last = None;
-        let started_at = Instant::now();
-        while last != Some(serial) {
-            assert!(
-                started_at.elapsed() < TEST_TIMEOUT,
-                "{sni}: served {last:x?}, not {serial:x}; {:#}\n{}",
-                self.api("diagnostics"),
-                self.log()
-            );
-            last = self.served(sni);
-        }
+        eventually(&format!("{sni} has the certificate {serial:x}"), || match self.served(sni) {
+            Some(served) if served == serial => Ok(()),
+            other => Err(format!("served {other:x?}; {:#}", self.api("diagnostics"))),
+        });
     }
 
     /// Returns the serial number of the certificate for `name`, or `None` for the generated one.
@@ -224,19 +148,8 @@ impl Site {
 
     /// Returns status and body over plain HTTP.
     pub fn get(&self, host: &str, path: &str) -> (u16, String) {
-        get(self.http, host, path).expect("an answer")
-    }
-
-    /// Memory of the generation in KiB.
-    pub fn resident(&self) -> u64 {
-        own_memory(generation_of(&self.process))
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        let response = Client::plain(self.http).get(host, path);
+        (response.status, response.text())
     }
 }
 
@@ -472,34 +385,5 @@ fn answer_all(mut tcp: TcpStream) {
             Ok(0) | Err(_) => return,
             Ok(read) => input.extend(&buffer[..read]),
         }
-    }
-}
-
-/// Sends a GET on a new connection. Returns `None` if it fails.
-fn get(address: SocketAddr, host: &str, path: &str) -> Option<(u16, String)> {
-    // The admin port accepts only IP addresses in the Host header.
-    let host = if host == "admin" { address.to_string() } else { host.to_owned() };
-    let mut tcp = TcpStream::connect(address).ok()?;
-    tcp.set_read_timeout(Some(TEST_TIMEOUT)).ok()?;
-    tcp.write_all(format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes())
-        .ok()?;
-    let mut answer = String::new();
-    tcp.read_to_string(&mut answer).ok()?;
-    let status = answer.get(9..12)?.parse().ok()?;
-    Some((status, answer.split_once("\r\n\r\n")?.1.to_owned()))
-}
-
-fn replace(path: &Path, text: &str) {
-    let staged = path.with_file_name(".staged");
-    fs::write(&staged, text).unwrap();
-    fs::rename(staged, path).unwrap();
-}
-
-#[track_caller]
-pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let started_at = Instant::now();
-    while !condition() {
-        assert!(started_at.elapsed() < TEST_TIMEOUT, "timeout: {what}");
-        thread::sleep(Duration::from_millis(10));
     }
 }

@@ -1,12 +1,13 @@
 //! Commands with inputs whose lists multiply.
 
 use std::fs;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use portcullis::testing::backend::Backend;
 use serde_json::{Value, json};
 
 use crate::gateway::Setup;
+use crate::launcher::portcullis;
 use crate::manifests::{Ingress, service};
 
 /// Runs the program in a folder in which `new` has the manifest and `old` is empty.
@@ -14,7 +15,7 @@ fn run(manifest: &str, arguments: &str) -> Output {
     let folder = tempfile::tempdir().unwrap();
     ["old", "new"].iter().for_each(|name| fs::create_dir(folder.path().join(name)).unwrap());
     fs::write(folder.path().join("new/manifest.yaml"), manifest).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     command.current_dir(folder.path()).args(arguments.split(' ')).output().unwrap()
 }
 

@@ -11,7 +11,7 @@ use portcullis::testing::frames::{
     DATA, END_STREAM, Frames, GOAWAY, HEADERS, RST_STREAM, StreamOutcome, WINDOW_UPDATE, get,
 };
 use portcullis::testing::wire::Wire;
-use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
+use portcullis::testing::{eventually, ports};
 use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
@@ -140,6 +140,7 @@ fn a_draining_connection_waits_for_a_client_that_is_still_reading() {
         received += if frame.kind == DATA { frame.payload.len() } else { 0 };
         sleep(Duration::from_millis(if has_goaway { 0 } else { 100 }));
     }
+    // Outlasts the 5 s for which a closing connection lingers.
     sleep(Duration::from_secs(7));
     assert!(client.send(WINDOW_UPDATE, 0, 0, 1u32.to_be_bytes()));
     assert_eq!(received + finish_http2(&mut client, 1_000_000), 3_000_000);
@@ -178,6 +179,7 @@ fn an_idle_connection_delivers_pipelined_responses_before_it_closes() {
     let mut client = Client { wire: request_http1(gateway.https, 1_000_000) };
     for _ in 0..2 {
         client.send("GET /1 HTTP/1.1\r\nHost: a.example\r\n\r\n");
+        // Outlasts `keep-alive`, and the 2 s for which a closing connection lingers.
         sleep(Duration::from_secs(4));
     }
     let lengths = [(); 2].map(|()| client.response().body.len());
@@ -198,7 +200,6 @@ fn a_backend_that_reads_steadily_does_not_time_out() {
     let annotations = [("proxy-send-timeout", "2"), ("proxy-read-timeout", "2"), ("proxy-body-size", "0")];
     let gateway = Gateway::in_front_of(backend.address(), &annotations, &[]);
     let mut client = gateway.client();
-    client.wire.tcp().set_read_timeout(Some(3 * TEST_TIMEOUT)).unwrap();
     client.send(format!("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {LENGTH}\r\n\r\n"));
     assert_eq!(client.ask(vec![0; LENGTH]).status, 204);
 }
@@ -324,8 +325,8 @@ fn the_log_of_a_relayed_connection_has_the_bytes_that_left_the_gateway() {
                 .find(|line| line.contains(&format!(r#""reason":"{reason}""#)))
                 .map(str::to_owned)
         };
-        eventually("the access log", || line().is_some());
-        let bytes = serde_json::from_str::<Value>(&line().unwrap()).unwrap()["bytes"].as_u64().unwrap();
+        let line = eventually("the access log", line);
+        let bytes = serde_json::from_str::<Value>(&line).unwrap()["bytes"].as_u64().unwrap();
         assert!((100_000..400_000).contains(&bytes), "{reason}: {bytes}");
     }
 }

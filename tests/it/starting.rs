@@ -1,11 +1,9 @@
 //! A gateway before its first snapshot: closed ports and port conflicts.
 
+use std::fs;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-use std::{fs, thread};
+use std::sync::{Arc, OnceLock};
 
 use portcullis::net::listen;
 use portcullis::testing::backend::{After, Backend};
@@ -18,18 +16,16 @@ use crate::manifests::kubeconfig;
 /// API server without objects, which responds only after it is opened.
 struct ApiServer {
     _server: Backend,
-    answers: Arc<AtomicBool>,
+    answers: Arc<OnceLock<()>>,
     folder: TempDir,
 }
 
 impl ApiServer {
     fn start() -> Self {
-        let answers = Arc::new(AtomicBool::new(false));
+        let answers = Arc::new(OnceLock::new());
         let may_answer = answers.clone();
         let server = Backend::on_request(move |_, wire| {
-            while !may_answer.load(Ordering::Relaxed) {
-                thread::sleep(Duration::from_millis(5));
-            }
+            may_answer.wait();
             let list = r#"{"kind":"List","metadata":{"resourceVersion":"1"},"items":[]}"#;
             let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", list.len());
             match wire.send(head + list) {
@@ -43,7 +39,7 @@ impl ApiServer {
     }
 
     fn answer(&self) {
-        self.answers.store(true, Ordering::Relaxed);
+        self.answers.set(()).unwrap();
     }
 
     fn gateway(&self) -> Gateway {

@@ -84,7 +84,7 @@ fn statuses(gateway: &Gateway, url: &str) -> [u16; 2] {
 
 /// Severity, reason and message of the diagnostics about subrequests.
 fn diagnostics(gateway: &Gateway) -> String {
-    let answer: Value = serde_json::from_str(&gateway.admin("/api/v1/diagnostics")).unwrap();
+    let answer = gateway.api("diagnostics");
     let line = |it: &Value| ["severity", "reason", "message"].map(|key| it[key].as_str().unwrap()).join(" ");
     answer["diagnostics"]
         .as_array()

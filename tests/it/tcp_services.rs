@@ -44,7 +44,7 @@ fn answer(mut stream: TcpStream, sent: &[u8]) -> Vec<u8> {
 
 /// Returns reason and field of each diagnostic about the ConfigMap.
 fn diagnostics(gateway: &Gateway) -> Vec<(String, String)> {
-    let found: Value = serde_json::from_str(&gateway.admin("/api/v1/diagnostics")).unwrap();
+    let found = gateway.api("diagnostics");
     let found =
         found["diagnostics"].as_array().unwrap().iter().filter(|it| it["object"]["kind"] == "ConfigMap");
     let text = |value: &Value| value.as_str().unwrap().to_owned();

@@ -3,8 +3,6 @@
 mod neighbors;
 mod restrictions;
 
-use std::process::Command;
-
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
@@ -14,6 +12,7 @@ use rustls_pki_types::pem::PemObject;
 use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::{Ingress, secret, service};
 
 const HOST: &str = "www.shop.test";
@@ -93,7 +92,7 @@ fn answers<const N: usize>(gateway: &Gateway, paths: [&str; N]) -> [String; N] {
 }
 
 fn has_diagnostic(gateway: &Gateway, namespace: &str, reason: &str) -> bool {
-    let found: Value = serde_json::from_str(&gateway.admin("/api/v1/diagnostics")).unwrap();
+    let found = gateway.api("diagnostics");
     let mut found = found["diagnostics"].as_array().unwrap().iter();
     found.any(|it| it["object"]["namespace"] == namespace && it["reason"] == reason)
 }
@@ -103,7 +102,7 @@ fn run(command: &str, manifests: &str, arguments: &[&str], file: &str) -> (Optio
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("all.yaml"), manifests).unwrap();
     std::fs::write(folder.path().join("more.txt"), file).unwrap();
-    let mut program = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut program = portcullis();
     let output = program.current_dir(&folder).args([command, "all.yaml"]).args(arguments).output().unwrap();
     (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }

@@ -3,7 +3,6 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -14,6 +13,7 @@ use portcullis::testing::openssl::{Handshake, connect};
 use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::Ingress;
 
 const HOST: &str = "a.example";
@@ -53,7 +53,7 @@ fn resumes(from: &Gateway, to: &Gateway, version: &str, folder: &Path) -> Handsh
 
 /// Returns the reasons of diagnostics about the Secret.
 fn reasons(gateway: &Gateway) -> Vec<String> {
-    let answer: Value = serde_json::from_str(&gateway.admin("/api/v1/diagnostics")).unwrap();
+    let answer = gateway.api("diagnostics");
     let found = answer["diagnostics"].as_array().unwrap().iter();
     let found = found.filter(|it| it["object"]["name"] == "tickets");
     found.map(|it| it["reason"].as_str().unwrap().to_owned()).collect()
@@ -157,7 +157,7 @@ fn the_command_rotates_keys_in_a_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("tickets.json");
     let run = |secret: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        let mut command = portcullis();
         command.args(["tickets", "rotate", "--secret", secret, "--keep", "2", "--file"]).arg(&file);
         command.output().unwrap()
     };
@@ -172,6 +172,6 @@ fn the_command_rotates_keys_in_a_file() {
 
     let refused = run("edge/other");
     assert!(!refused.status.success() && refused.stdout.is_empty(), "it is another Secret: {refused:?}");
-    let check = Command::new(env!("CARGO_BIN_EXE_portcullis")).arg("check").arg(&file).output().unwrap();
+    let check = portcullis().arg("check").arg(&file).output().unwrap();
     assert!(check.status.success(), "{check:?}");
 }

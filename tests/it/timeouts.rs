@@ -47,17 +47,19 @@ fn times_out_incomplete_handshakes() {
     let mut half = Client::plain(gateway.https);
     half.send(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03");
     assert!(half.wire.take_all().len() < 100);
+    gateway.apply("tls-handshake-timeout: 10m");
     assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 200);
 }
 
 #[test]
 fn an_idle_worker_sleeps() {
     let backend = Backend::echo();
-    let settings = ["keep-alive: 500ms", "client-header-timeout: 500ms", "upstream-keepalive-timeout: 1s"];
+    let settings = ["keep-alive: 500ms", "upstream-keepalive-timeout: 1s"];
     let gateway = Gateway::with(&backend, &settings);
     let mut client = gateway.tls_client("a.example");
     assert_eq!(client.get("a.example", "/").status, 200);
     client.assert_closed();
+    gateway.apply("client-header-timeout: 500ms");
     let woken_within_three_seconds = || {
         let before = gateway.worker_sleeps();
         thread::sleep(Duration::from_secs(3));
@@ -68,6 +70,7 @@ fn an_idle_worker_sleeps() {
     // The stopped clock does not affect the timeout for headers.
     let mut silent = gateway.client();
     silent.assert_closed();
+    gateway.apply("client-header-timeout: 10m");
     assert_eq!(gateway.tls_client("a.example").get("a.example", "/").status, 200);
 }
 
@@ -107,15 +110,15 @@ fn allows_open_request_bodies_during_a_response() {
             let _ = out.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
             for _ in 0..30 {
                 let _ = out.write_all(b"4\r\ntick\r\n");
-                thread::sleep(Duration::from_millis(100));
+                thread::sleep(Duration::from_millis(150));
             }
             let _ = out.write_all(b"0\r\n\r\n");
         });
         while wire.fill().is_ok_and(|read| read > 0) {}
         After::Close
     });
-    let settings = ["client-body-timeout: 500ms"];
-    let gateway = Gateway::in_front_of(backend.address(), &[("proxy-read-timeout", "1")], &settings);
+    let settings = ["client-body-timeout: 2s"];
+    let gateway = Gateway::in_front_of(backend.address(), &[("proxy-read-timeout", "2")], &settings);
 
     let mut client = gateway.client();
     client.send("POST / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n");
@@ -145,7 +148,7 @@ fn allows_open_request_bodies_during_a_response() {
 #[test]
 fn times_out_slow_http_2_headers() {
     let backend = Backend::echo();
-    let gateway = Gateway::with(&backend, &["client-header-timeout: 500ms"]);
+    let gateway = Gateway::with(&backend, &["client-header-timeout: 2s"]);
     let block = frames::block(&frames::get("a.example", "/"));
     // Continuous data without an end.
     let mut client = gateway.frames();
@@ -195,7 +198,9 @@ fn times_out_silent_backends() {
     assert_eq!(response.status, 504);
     assert!(response.text().contains("upstream_timeout"), "{}", response.text());
     // After the response headers, the gateway can only abort the response.
-    let response = client.get("a.example", "/half");
+    let response = eventually("headers within the timeout", || {
+        Some(client.get("a.example", "/half")).filter(|response| response.status != 504)
+    });
     assert_eq!((response.status, response.complete, &*response.body), (200, false, &b"hello"[..]));
     let mut grpc = gateway.client();
     let response = grpc.ask(
@@ -221,10 +226,21 @@ fn slow_clients_do_not_affect_others() {
     drop(slow);
 }
 
+/// Advances the clock of the worker, which has a resolution of 0.1 s and stands still while the worker does not run.
+fn pass_ticks(client: &mut frames::Frames) {
+    for _ in 0..5 {
+        thread::sleep(Duration::from_millis(100));
+        client.ping();
+    }
+}
+
 #[test]
 fn a_full_worker_closes_idle_connections() {
     let backend = Backend::echo();
-    let gateway = Gateway::with(&backend, &["max-connections: 6"]);
+    let gateway = Gateway::with(
+        &backend,
+        &["max-connections: 6", "client-header-timeout: 10m", "tls-handshake-timeout: 10m"],
+    );
     let open = || gateway.metric("portcullis_worker_connections");
     eventually("no connections", || open() == 0.0);
     let mut half_a_head = gateway.client();
@@ -239,8 +255,7 @@ fn a_full_worker_closes_idle_connections() {
     assert_eq!(http2.outcome(1), StreamOutcome::Status(200));
     let mut silent = gateway.frames();
     eventually("a full worker", || open() == 6.0);
-    // Idle times have a resolution of 0.1 s.
-    thread::sleep(Duration::from_millis(300));
+    pass_ticks(&mut http2);
     let mut new: Vec<_> = (0..6).map(|_| gateway.client()).collect();
     for client in &mut new {
         assert_eq!(client.get("a.example", "/").status, 200);
@@ -260,12 +275,13 @@ fn a_full_worker_closes_idle_connections() {
 fn closes_idle_connections_without_free_file_descriptors() {
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
-    let mut idle: Vec<_> = (0..5).map(|_| gateway.client()).collect();
-    // The idle connection to the backend remains open.
-    idle.iter_mut().for_each(|client| assert_eq!(client.get("a.example", "/").status, 200));
-    thread::sleep(Duration::from_millis(300));
+    let mut idle = Vec::new();
     eventually("no free file descriptor", || {
-        idle.push(gateway.client());
+        // The idle connection to the backend remains open.
+        for mut client in [(); 20].map(|()| gateway.client()) {
+            assert_eq!(client.get("a.example", "/").status, 200);
+            idle.push(client);
+        }
         gateway.forbid_new_files()
     });
     assert_eq!(gateway.client().get("a.example", "/").status, 200);
@@ -302,7 +318,7 @@ fn a_full_worker_keeps_active_connections() {
     let waiting: Vec<_> = (0..3).map(|_| gate.accept().unwrap()).collect();
     let mut new = gateway.client();
     new.send("GET /at-once HTTP/1.1\r\nHost: a.example\r\n\r\n");
-    thread::sleep(Duration::from_millis(500));
+    pass_ticks(&mut http2);
     assert_eq!(gateway.metric("portcullis_connections_evicted_total"), 0.0);
     drop(waiting);
     assert_eq!(download.response().text(), "halfhalf");

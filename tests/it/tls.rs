@@ -1,15 +1,16 @@
 //! TLS handshakes: versions, cipher suites, groups, ALPN, session resumption and malformed clients.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
-use std::thread::sleep;
 use std::time::Duration;
 
 use portcullis::testing::certificates::Authority;
+use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
 use portcullis::tls::client::{Alpn, ClientTls};
 use portcullis::tls::keys::Algorithm;
 
-use crate::site::{Answer, Hello, Plan, Site, TEST_TIMEOUT, bound, eventually, ingress, pair, record};
+use crate::site::{Answer, Hello, Plan, Site, bound, ingress, pair, record};
 
 fn plan() -> Plan {
     Plan::new().file("a.yaml", bound("a", "a.test")).secret("a", &pair(1, &["a.test"]))
@@ -35,7 +36,7 @@ fn can_reject_unknown_and_missing_names() {
         assert!(!refused.done);
         refused.assert_prints("unrecognized name");
     }
-    site.set("ssl-reject-handshake", "false");
+    site.set("ssl-reject-handshake: false");
     eventually("the default certificate", || {
         matches!(site.hello(Hello::new().name("unknown.test")), Answer::Certificate(_))
     });
@@ -50,15 +51,15 @@ fn tls_versions_are_dynamic() {
     assert!(!old.done);
     old.assert_prints("alert");
 
-    site.set("ssl-protocols", "TLSv1.3");
+    site.set("ssl-protocols: TLSv1.3");
     eventually("TLS 1.3 alone", || !speaks("-tls1_2"));
     assert!(speaks("-tls1_3"));
-    site.set("ssl-protocols", "TLSv1.2");
+    site.set("ssl-protocols: TLSv1.2");
     eventually("TLS 1.2 alone", || !speaks("-tls1_3"));
     assert!(speaks("-tls1_2"));
 
     // An invalid value keeps the last good one.
-    site.set("ssl-protocols", "TLSv1.1");
+    site.set("ssl-protocols: TLSv1.1");
     eventually("the refusal", || site.log().contains("last good"));
     assert!(speaks("-tls1_2"));
 }
@@ -77,10 +78,10 @@ fn cipher_suites_and_groups_are_dynamic() {
     assert!(says(&["-groups", "P-256"], "Server Temp Key: ECDH, prime256v1"));
     assert!(says(&["-groups", "X25519"], "Server Temp Key: X25519"));
 
-    site.set("ssl-ciphers", "ECDHE-ECDSA-CHACHA20-POLY1305");
+    site.set("ssl-ciphers: ECDHE-ECDSA-CHACHA20-POLY1305");
     eventually("one suite", || says(&["-tls1_2"], "Cipher is ECDHE-ECDSA-CHACHA20-POLY1305"));
     assert!(!says(&["-tls1_2", "-cipher", "ECDHE-ECDSA-AES128-GCM-SHA256"], ""));
-    site.set("ssl-ecdh-curve", "secp384r1");
+    site.set("ssl-ecdh-curve: secp384r1");
     eventually("one group", || !says(&["-groups", "X25519"], ""));
     assert!(says(&["-groups", "X25519:P-384"], "Server Temp Key: ECDH, secp384r1"));
 }
@@ -95,16 +96,8 @@ async fn the_post_quantum_group_is_preferred() {
         format!("{:?}", stream.get_ref().1.negotiated_key_exchange_group().unwrap().name())
     };
     assert_eq!(group().await, "X25519MLKEM768");
-    site.set("ssl-ecdh-curve", "X25519");
-    let mut last = group().await;
-    for _ in 0..200 {
-        if last == "X25519" {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        last = group().await;
-    }
-    assert_eq!(last, "X25519");
+    site.apply("ssl-ecdh-curve: X25519");
+    assert_eq!(group().await, "X25519");
 }
 
 #[test]
@@ -142,7 +135,7 @@ fn all_workers_resume_sessions_for_the_same_name() {
         .secret("b", &pair(2, &["b.test"]))
         .start();
     for version in ["-tls1_2", "-tls1_3"] {
-        let session = site.scratch(&format!("session{version}"));
+        let session = site.path(&format!("session{version}"));
         let session = session.to_str().unwrap();
         let first = get_over(&site, &["-servername", "a.test", version, "-sess_out", session]);
         assert!(first.contains("New, TLS"), "{first}");
@@ -154,8 +147,8 @@ fn all_workers_resume_sessions_for_the_same_name() {
         let other = get_over(&site, &["-servername", "b.test", version, "-sess_in", session]);
         assert!(other.contains("New, TLS"), "{version}: {other}");
     }
-    site.set("ssl-session-tickets", "false");
-    let session = site.scratch("session-tls1_2");
+    site.set("ssl-session-tickets: false");
+    let session = site.path("session-tls1_2");
     eventually("no more tickets", || {
         let again =
             get_over(&site, &["-servername", "a.test", "-tls1_2", "-sess_in", session.to_str().unwrap()]);
@@ -223,26 +216,21 @@ fn rejects_invalid_client_hellos() {
 fn handshakes_have_a_timeout() {
     let site = plan().setting("tls-handshake-timeout: 500ms").start();
     let hello = record(&Hello::new().name("a.test").message());
-    for sent in [0, 1, 5, hello.len() - 1, hello.len()] {
-        let mut tcp = TcpStream::connect(site.https).unwrap();
-        tcp.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-        tcp.write_all(&hello[..sent]).unwrap();
-        // The gateway closes the connection, so this read ends.
-        let mut rest = Vec::new();
-        let _ = tcp.read_to_end(&mut rest);
-        assert_eq!(sent == hello.len(), !rest.is_empty(), "only a whole hello gets an answer");
+    // Reads until the gateway closes the connection.
+    let is_answered = |sent: &[u8]| {
+        let mut client = Client::plain(site.https);
+        client.send(sent);
+        !client.wire.take_all().is_empty()
+    };
+    for sent in [0, 1, 5, hello.len() - 1] {
+        assert!(!is_answered(&hello[..sent]), "only a whole hello gets an answer");
     }
+    eventually("an answer within the timeout", || is_answered(&hello));
     // Sending single bytes does not extend the timeout.
     let mut tcp = TcpStream::connect(site.https).unwrap();
-    let mut refused = false;
-    for byte in &hello {
-        refused |= tcp.write_all(&[*byte]).is_err();
-        sleep(Duration::from_millis(20));
-    }
-    let mut rest = Vec::new();
-    tcp.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-    let _ = tcp.read_to_end(&mut rest);
-    assert!(refused || rest.is_empty(), "no certificate after the deadline");
+    let mut long = record(&Hello::new().name("a.test").padding(15_000).message()).into_iter();
+    eventually("the connection closes", || tcp.write_all(&[long.next().unwrap()]).is_err());
+    site.apply("tls-handshake-timeout: 10m");
     assert_eq!(site.served("a.test"), Some(1));
 }
 
@@ -276,7 +264,7 @@ fn tls_1_2_cipher_suites_select_the_certificate() {
     signs(&["-tls1_2", "-groups", "P-384"], "RSA-PSS");
     signs(&["-tls1_3", "-groups", "P-384"], "ECDSA");
     signs(&rsa, "ECDSA");
-    site.set("ssl-protocols", "TLSv1.2");
+    site.set("ssl-protocols: TLSv1.2");
     eventually("TLS 1.2 alone", || !site.openssl(&["-servername", "dual.test", "-tls1_3"]).done);
     signs(&rsa, "RSA-PSS");
 }
@@ -325,7 +313,7 @@ fn supports_all_key_types() {
         plan = plan.file(&format!("{name}-ingress.yaml"), bound(name, &host));
     }
     let site = plan.start();
-    let root = site.scratch("ca.crt");
+    let root = site.path("ca.crt");
     std::fs::write(&root, authority.pem()).unwrap();
     for (name, _) in kinds {
         let host = format!("{name}.test");

@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
-use crate::verdicts::api;
 
 /// An issuer with a discovery document.
 pub struct Issuer {
@@ -141,7 +140,7 @@ fn admits_valid_tokens_and_tells_other_clients_why_not() {
     eventually("the reasons are logged", || reasons.iter().all(|reason| gateway.log().contains(reason)));
     assert!(!gateway.log().contains("eyJ"), "the start of a header or a payload");
 
-    let explained = api(&gateway, "explain?client=127.0.0.1&url=http://admin.example/");
+    let explained = gateway.api("explain?client=127.0.0.1&url=http://admin.example/");
     assert_eq!(explained["status"], 401);
     assert!(explained.to_string().contains("for the audience shop is required, with the claims realm.roles"));
 }
@@ -340,7 +339,7 @@ fn an_issuer_that_withdraws_all_keys_is_a_problem_of_the_host() {
     eventually("the cached token is rejected", || status(&old) == 503);
     for path in ["problems", "explain?url=http://a.example/"] {
         eventually(path, || {
-            let text = api(&gateway, path).to_string();
+            let text = gateway.api(path).to_string();
             text.contains("no usable signature key") && text.contains("correct jwt-issuer")
         });
     }

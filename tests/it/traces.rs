@@ -145,6 +145,7 @@ fn a_failing_collector_costs_only_spans() {
         &backend,
         &[ENABLED, &exporting_to(refusing_address()), "otel-schedule-delay-millis: 1"],
     );
+    assert_eq!(gateway.client().get("a.example", "/").status, 200);
     eventually("the warning", || gateway.log().contains("cannot export spans"));
 }
 

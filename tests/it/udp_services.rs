@@ -8,7 +8,6 @@ use portcullis::net::udp::dropped;
 use portcullis::testing::process::freeze;
 use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
 
@@ -62,15 +61,14 @@ fn client(port: &str) -> UdpSocket {
 
 /// Repeats `text` until there is a response. Skips late responses to the repetitions of an earlier text.
 fn ask(client: &UdpSocket, text: &str) -> String {
-    let (mut buffer, mut answer) = ([0; 2048], None);
+    let mut buffer = [0; 2048];
     client.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     eventually("an answer", || {
         // Refused while the port is closed.
-        let received = client.send(text.as_bytes()).and_then(|_| client.recv(&mut buffer));
-        answer = received.ok().map(|length| String::from_utf8_lossy(&buffer[..length]).into_owned());
-        answer.as_ref().is_some_and(|answer| answer.starts_with(text))
-    });
-    answer.unwrap()
+        let length = client.send(text.as_bytes()).and_then(|_| client.recv(&mut buffer)).ok()?;
+        Some(String::from_utf8_lossy(&buffer[..length]).into_owned())
+            .filter(|answer| answer.starts_with(text))
+    })
 }
 
 /// Returns the source port of the session at the backend.
@@ -81,7 +79,7 @@ fn session(gateway_answer: &str) -> &str {
 #[test]
 fn sessions_close_when_idle() {
     let [port] = ports::free::<1>().map(|port| port.to_string());
-    let gateway = setup(&[(&port, "default/dns:53"), ("x", "y")]).setting("proxy-stream-timeout: 2s").start();
+    let gateway = setup(&[(&port, "default/dns:53"), ("x", "y")]).setting("proxy-stream-timeout: 4s").start();
     let (one, two) = (client(&port), client(&port));
     let first = ask(&one, "a");
     assert!(first.starts_with("a "), "{first}");
@@ -150,7 +148,7 @@ impl Relay {
 
     /// Stops the generation during `send`, so that it finds all datagrams at once.
     fn burst(&self, send: impl FnOnce()) {
-        let status: Value = serde_json::from_str(&self.gateway.admin("/api/v1/status")).unwrap();
+        let status = self.gateway.api("status");
         let pid = Pid::from_raw(status["pid"].as_i64().unwrap() as i32).unwrap();
         freeze(pid);
         send();

@@ -1,9 +1,10 @@
 //! `check` and `migrate` warn of what looks like a restriction and has no effect.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::Value;
+
+use crate::launcher::portcullis;
 
 const INGRESS: &str =
     "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web, annotations: {OF_INGRESS}},
@@ -32,7 +33,7 @@ fn warnings(place: &str, annotation: &str, more: &str) -> Vec<String> {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("objects.yaml"), manifests).unwrap();
     let run = |arguments: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        let mut command = portcullis();
         let output =
             command.args(arguments).arg("--ingress-class=nginx").arg(folder.path()).output().unwrap();
         assert!(output.status.success(), "{output:?}");

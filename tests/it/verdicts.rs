@@ -8,8 +8,9 @@ use portcullis::testing::certificates::Authority;
 use portcullis::testing::eventually;
 use serde_json::{Value, json};
 
-use crate::explain::portcullis;
+use crate::explain::run_against;
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::{Ingress, secret, service};
 
 /// Refers to Secret `tls` and Service `web`.
@@ -66,11 +67,6 @@ pub fn site(name: &str, service: &str) -> Ingress {
     Ingress::new(name, &format!("{name}.test.example")).path("Prefix", "/", service)
 }
 
-pub fn api(gateway: &Gateway, resource: &str) -> Value {
-    let text = gateway.admin(&format!("/api/v1/{resource}"));
-    serde_json::from_str(&text).unwrap_or_else(|_| panic!("{text}"))
-}
-
 /// Joins some fields of each item.
 fn lines(list: &Value, fields: &[&str]) -> Vec<String> {
     let line =
@@ -79,7 +75,7 @@ fn lines(list: &Value, fields: &[&str]) -> Vec<String> {
 }
 
 fn verdicts(gateway: &Gateway) -> Vec<String> {
-    lines(&api(gateway, "verdicts?sort=host")["hosts"], &["host", "state", "symptom", "cause"])
+    lines(&gateway.api("verdicts?sort=host")["hosts"], &["host", "state", "symptom", "cause"])
 }
 
 #[test]
@@ -103,7 +99,7 @@ fn hosts_are_judged_as_their_clients_see_them() {
     for _ in 0..2 {
         assert_eq!(gateway.client().get("half.test.example", "/").status, 200);
     }
-    eventually("the lost endpoint", || api(&gateway, "host?name=half.test.example")["state"] == "degraded");
+    eventually("the lost endpoint", || gateway.api("host?name=half.test.example")["state"] == "degraded");
     assert_eq!(
         verdicts(&gateway),
         [
@@ -131,26 +127,26 @@ fn hosts_of_the_gateway_api_are_listed_with_their_traffic() {
     for mut client in [gateway.client(), gateway.tls_client(host)] {
         assert_eq!(client.get(host, "/").status, 200);
     }
-    let routes = || api(&gateway, "hosts")["hosts"][2]["routes"].clone();
+    let routes = || gateway.api("hosts")["hosts"][2]["routes"].clone();
     eventually("the requests of both listeners", || routes()[1]["requests"] == 2);
     assert_eq!(
         lines(&routes(), &["kind", "ingress", "backend"]),
         ["HTTPRoute: default/route: default/web:80"; 2]
     );
-    assert_eq!(api(&gateway, "status")["hosts"], 5);
+    assert_eq!(gateway.api("status")["hosts"], 5);
     let metrics = gateway.admin("/metrics");
     let counted = metrics
         .lines()
         .find(|line| line.starts_with("nginx_ingress_controller_requests{") && line.contains(host));
     assert!(counted.is_some_and(|line| line.ends_with(" 2")), "{counted:?}");
-    let certificate = &api(&gateway, &format!("expiry?q={host}"))["certificates"][0];
+    let certificate = &gateway.api(&format!("expiry?q={host}"))["certificates"][0];
     assert_eq!(lines(&certificate["chain"], &["issuer"]), ["issuer", "test"]);
 
     // This client knows no CA.
     let address = gateway.https.to_string();
     let arguments = ["s_client", "-verify_return_error", "-connect", &address, "-servername", host];
     assert!(!Command::new("openssl").args(arguments).output().unwrap().status.success());
-    let errors = || lines(&api(&gateway, &format!("host?name={host}"))["errors"], &["reason"]);
+    let errors = || lines(&gateway.api(&format!("host?name={host}"))["errors"], &["reason"]);
     eventually("the failed handshake", || errors() == ["handshake_failed"]);
 }
 
@@ -192,9 +188,9 @@ fn a_policy_closes_a_host_only_if_it_allows_no_address() {
         let policy =
             format!("apiVersion: security.istio.io/v1\nkind: {kind}\nmetadata: {{name: p}}\nspec: {spec}");
         gateway.write("policy.yaml", &policy);
-        eventually(spec, || api(&gateway, "host?name=a.test.example")["state"] == state);
+        eventually(spec, || gateway.api("host?name=a.test.example")["state"] == state);
         assert_eq!(gateway.client().get("a.test.example", "/").status, 403, "{spec}");
-        assert_eq!(api(&gateway, "explain?client=127.0.0.1&url=http://a.test.example")["status"], 403);
+        assert_eq!(gateway.api("explain?client=127.0.0.1&url=http://a.test.example")["status"], 403);
     }
 }
 
@@ -205,7 +201,7 @@ fn denied_clients_are_those_that_a_trusted_proxy_reports() {
         Gateway::in_front_of(refusing_address(), &[("allowlist-source-range", "10.0.0.0/8")], &settings);
     let request = "GET /?token=t0ken HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: 203.0.113.7\r\n\r\n";
     assert_eq!(gateway.client().ask(request).status, 403);
-    let host = || api(&gateway, "host?name=a.example");
+    let host = || gateway.api("host?name=a.example");
     eventually("the denial", || host()["denied"][0]["reason"] == "source_denied");
     assert_eq!(host()["denied"][0]["clients"], json!([{"network": "203.0.113.0/24", "count": 1}]));
     assert!(!host().to_string().contains("t0ken"));
@@ -219,7 +215,7 @@ fn changes_and_the_start_of_a_problem_survive_a_restart() {
         .named("tls.yaml", &certificate())
         .ingress(&site("a", "web").tls("tls"))
         .start();
-    let changes = || lines(&api(&gateway, "changes")["changes"], &["text", "object"]);
+    let changes = || lines(&gateway.api("changes")["changes"], &["text", "object"]);
     let mut expected = Vec::new();
     let mut expect = |new: &[&'static str]| {
         expected.splice(..0, new.iter().copied());
@@ -240,23 +236,23 @@ fn changes_and_the_start_of_a_problem_survive_a_restart() {
     gateway.set("proxy-read-timeout: 7s");
     expect(&["Setting changed: proxy-read-timeout"]);
 
-    let since = api(&gateway, "overview")["newest"]["since"].clone();
-    eventually("another second", || api(&gateway, "overview")["now"] != since);
+    let since = gateway.api("overview")["newest"]["since"].clone();
+    eventually("another second", || gateway.api("overview")["now"] != since);
     gateway.restart();
     expect(&["Workers restarted: Generation 2"]);
-    assert_eq!(api(&gateway, "overview")["newest"]["since"], since);
+    assert_eq!(gateway.api("overview")["newest"]["since"], since);
 }
 
 #[test]
 fn commands_print_each_cause_once_and_watch_it() {
     let setup = Setup::new().service("web", &[refusing_address()]).ingress(&site("a", "web"));
     let gateway = setup.ingress(&site("b", "late")).ingress(&site("c", "late")).start();
-    let (_, hosts, _) = portcullis(&gateway, &["hosts"]);
+    let (_, hosts, _) = run_against(&gateway, &["hosts"]);
     let rows: Vec<_> = hosts.lines().skip(1).map(|row| &row[..38]).collect();
     assert_eq!(rows, ["b.test.example +1  fails  503 response", "a.test.example     works  Plain HTTP  "]);
-    assert_eq!(portcullis(&gateway, &["hosts", "--all", "default/late"]).1.matches("fails").count(), 2);
+    assert_eq!(run_against(&gateway, &["hosts", "--all", "default/late"]).1.matches("fails").count(), 2);
 
-    let (code, problems, _) = portcullis(&gateway, &["problems"]);
+    let (code, problems, _) = run_against(&gateway, &["problems"]);
     assert_eq!((code, problems.matches("does not exist").count()), (1, 1), "{problems}");
     assert!(
         problems.contains("b.test.example, c.test.example\n       Provide Service default/late:80"),
@@ -264,11 +260,7 @@ fn commands_print_each_cause_once_and_watch_it() {
     );
 
     let arguments = ["problems", "--watch", "--output=json", "--admin", &gateway.admin.to_string()];
-    let mut watch = Command::new(env!("CARGO_BIN_EXE_portcullis"))
-        .args(arguments)
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut watch = portcullis().args(arguments).stdout(Stdio::piped()).spawn().unwrap();
     let mut printed = BufReader::new(watch.stdout.take().unwrap()).lines();
     let before = printed.next();
     gateway.write("late.yaml", &service("late", &[refusing_address()]));
@@ -276,5 +268,5 @@ fn commands_print_each_cause_once_and_watch_it() {
     watch.kill().unwrap();
     watch.wait().unwrap();
     assert_eq!([before, after].map(|line| line.unwrap().unwrap().contains("ServiceNotFound")), [true, false]);
-    assert_eq!(portcullis(&gateway, &["problems"]), (0, "No problems.\n".into(), String::new()));
+    assert_eq!(run_against(&gateway, &["problems"]), (0, "No problems.\n".into(), String::new()));
 }

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use portcullis::ca::store::CaStore;
 use portcullis::ca::store::directory::DirectoryStore;
 use portcullis::testing::certificates::Authority;
+
+use crate::launcher::portcullis;
 
 const MANIFESTS: &str = "\
 apiVersion: security.istio.io/v1
@@ -45,7 +46,7 @@ async fn all_commands_read_them() {
             (&["policy", "compile", "-f", "."], "name: closed"),
             (&["ca", "verify", "WEB.CRT", "--roots", "CA.CRT"], "OK"),
         ] {
-            let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+            let mut command = portcullis();
             let output = command.current_dir(&folder).args(arguments).output().unwrap();
             assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{arguments:?}: {output:?}");
         }

@@ -1,9 +1,11 @@
 //! Wrong command lines of newcomers, and of users of other proxies.
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use portcullis::testing::ports;
+
+use crate::launcher::portcullis;
 
 /// Arguments and a part of the advice. No command gets as far as to serve or to connect.
 const MISTAKES: &[(&str, &str)] = &[
@@ -87,7 +89,7 @@ const MISTAKES: &[(&str, &str)] = &[
 fn failure(line: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir(folder.path().join("site")).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     command.env_clear().env("HOME", folder.path()).current_dir(&folder).stdin(Stdio::null());
     let output = command.args(line.split(' ')).output().unwrap();
     assert!(matches!(output.status.code(), Some(1 | 2)), "{line}: {output:?}");

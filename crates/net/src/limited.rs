@@ -57,6 +57,6 @@ mod tests {
         tokio::task::yield_now().await;
         assert!(!second.is_finished(), "there is no permit yet");
         drop(permit);
-        eventually_async("the second connection to be accepted", || second.is_finished()).await;
+        eventually_async("the second connection to be accepted", async || second.is_finished()).await;
     }
 }

@@ -55,9 +55,7 @@ fn parse(line: &str) -> Option<Map<String, Value>> {
 }
 
 fn lines(gateway: &Gateway) -> Vec<Map<String, Value>> {
-    let log = gateway.log();
-    let whole = log.split_inclusive('\n').filter_map(|line| parse(line.strip_suffix('\n')?));
-    whole.filter(|line| line["host"] != "readiness.invalid").collect()
+    gateway.log().split_inclusive('\n').filter_map(|line| parse(line.strip_suffix('\n')?)).collect()
 }
 
 /// Runs `exchange`, which returns the length of the response body, and compares all fields of its line. `expected` has

@@ -1,7 +1,7 @@
 //! ACME beyond the exact hosts of Ingresses: DNS-01, addresses, customer domains and forced renewals.
 
 use std::fs;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -12,8 +12,9 @@ use portcullis::testing::knot::{Knot, SECRET};
 use portcullis::testing::pebble::served;
 use serde_json::{Value, json};
 
-use super::{add, certificate, patiently, pebble, replacement, reported, setup, sharing};
+use super::{add, certificate, pebble, replacement, reported, setup, sharing};
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::Ingress;
 use crate::proxy_command::curl;
 use crate::required;
@@ -30,7 +31,7 @@ fn with_dns(setup: Setup, knot: &Knot, mut providers: Value) -> Gateway {
 }
 
 fn renew(gateway: &Gateway, arguments: &str) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     command.args(["certs", "renew", "--state-dir"]).arg(gateway.path("state"));
     command.args(arguments.split(' ')).output().unwrap()
 }
@@ -136,7 +137,7 @@ fn clients_without_a_server_name_get_the_certificate_of_the_address() {
         pebble.start(gateway.http, gateway.https, json!({ "profiles": profiles }));
         fs::write(gateway.path("root"), pebble.issuing_root()).unwrap();
         let presented = || Client::tls(gateway.https, None).wire.certificate();
-        patiently(challenge, || memchr::memmem::find(&presented(), b"Pebble").is_some());
+        eventually(challenge, || memchr::memmem::find(&presented(), b"Pebble").is_some());
         let validity = x509_parser::parse_x509_certificate(&presented()).unwrap().1.validity().clone();
         assert!(validity.not_after.timestamp() - validity.not_before.timestamp() <= 576_000);
         assert_eq!(curl(&gateway.path("root"), "127.0.0.1", gateway.https.port()), "200");
@@ -176,7 +177,7 @@ fn customer_domains_are_approved_shared_and_approved_again_for_a_renewal() {
     status.store(403, Ordering::Relaxed);
     assert_fails(&renew(&gateway, "a.example"), "acme-ask-url does not approve it");
     assert_eq!(served(gateway.https, "a.example").as_ref(), Some(&first));
-    patiently("the end of the domain", || {
+    eventually("the end of the domain", || {
         assert!(renew(&gateway, "a.example --timeout 0").status.success());
         served(gateway.https, "a.example").is_none()
     });

@@ -9,17 +9,19 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use portcullis::ca::certificate::Certificate;
 use portcullis::ca::renewal::usable_leaf;
 use portcullis::testing::client::Client;
-use portcullis::testing::ports;
+use portcullis::testing::process::Process;
+use portcullis::testing::{eventually, ports};
 use serde_json::Value;
 
-use super::{BINARY, Service, State, wait_for};
+use super::{Service, State};
+use crate::launcher::{PROGRAM, portcullis};
 
 const ROOT: &str = "istio-system/istio-ca-secret";
 const WEB: &str = "shop/istio.web";
 
 /// The program under the name `istio_ca`.
 struct Citadel {
-    _service: Service,
+    _process: Process,
     monitoring: SocketAddr,
 }
 
@@ -28,9 +30,10 @@ impl Citadel {
         let [grpc, monitoring] = ports::free_addresses();
         let program = state.path("istio_ca");
         if !program.exists() {
-            symlink(BINARY, &program).unwrap();
+            symlink(PROGRAM, &program).unwrap();
         }
-        let child = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args([
                 "--source=directory",
                 "--state-dir=state",
@@ -46,15 +49,13 @@ impl Citadel {
             .envs(variables.iter().copied())
             .current_dir(state.folder.path())
             .stdout(Stdio::null())
-            .stderr(fs::File::create(state.path("log")).unwrap())
-            .spawn()
-            .unwrap();
-        let mut service = Service { child, address: grpc.to_string() };
-        wait_for(|| {
-            assert!(service.child.try_wait().unwrap().is_none(), "{}", state.log());
+            .stderr(fs::File::create(state.path("log")).unwrap());
+        let mut process = Process::spawn(&mut command);
+        eventually("the monitoring port", || {
+            assert!(process.is_running(), "{}", state.log());
             std::net::TcpStream::connect(monitoring).is_ok()
         });
-        Self { _service: service, monitoring }
+        Self { _process: process, monitoring }
     }
 
     fn metric(&self, name: &str) -> f64 {
@@ -87,7 +88,7 @@ impl State {
 
     /// Waits until it exists.
     fn secret(&self, name: &str) -> Value {
-        wait_for(|| self.secret_path(name).exists());
+        eventually(name, || self.secret_path(name).exists());
         serde_json::from_slice(&fs::read(self.secret_path(name)).unwrap()).unwrap()
     }
 
@@ -145,7 +146,7 @@ fn flags_and_variables_have_their_meaning() {
     assert_eq!(leaf.subject_text, "CN=spiffe://cluster.local/ns/shop/sa/web");
     assert!(leaf.dns_names.is_empty());
     assert!(state.data(WEB, "key.pem").starts_with(b"-----BEGIN PRIVATE KEY"));
-    wait_for(|| state.log().contains("--key-size has no effect"));
+    eventually("the warning", || state.log().contains("--key-size has no effect"));
     assert!(state.log().starts_with('{') && !state.log().contains("self-signed CA"), "{}", state.log());
 
     drop(citadel);
@@ -168,7 +169,7 @@ fn variables_control_the_renewal_of_the_root() {
     assert_eq!(state.root(), first);
     drop(citadel);
     let _citadel = Citadel::start(&state, "--self-signed-ca", &[early]);
-    wait_for(|| state.root() != first);
+    eventually("another root", || state.root() != first);
 }
 
 #[test]
@@ -179,7 +180,7 @@ fn namespaces_can_be_opt_in() {
     fs::write(state.path("manifests/bank.yaml"), bank).unwrap();
     let citadel =
         Citadel::start(&state, "--self-signed-ca", &[("CITADEL_ENABLE_NAMESPACES_BY_DEFAULT", "false")]);
-    wait_for(|| citadel.metric("citadel_secret_controller_secret_created_count") > 0.0);
+    eventually("a created Secret", || citadel.metric("citadel_secret_controller_secret_created_count") > 0.0);
     assert!(state.secret_path("bank/istio.db").exists() && !state.secret_path(WEB).exists());
 }
 
@@ -213,7 +214,7 @@ fn unsupported_flags_name_their_replacement() {
     ] {
         // As in a Deployment of Citadel with another image.
         let flags = ["--self-signed-ca", "--source=directory", "--grpc-port=0", "--monitoring-port=0", flag];
-        let output = Command::new(BINARY)
+        let output = portcullis()
             .args(flags)
             .env_remove("NAMESPACE")
             .current_dir(state.folder.path())
@@ -257,7 +258,7 @@ fn only_one_process_writes_to_a_state_directory() {
     assert_eq!([&first, &second].map(|it| it.metric("portcullis_ca_leader")), [1.0, 0.0]);
     assert_eq!(state.leaf(WEB), leaf);
     drop(first);
-    wait_for(|| state.leaf(WEB).dns_names == ["web.example"]);
+    eventually("a certificate from the new leader", || state.leaf(WEB).dns_names == ["web.example"]);
 }
 
 #[test]
@@ -266,11 +267,11 @@ fn the_series_of_dashboards_and_alerts_exist_with_their_meaning() {
     let citadel = Citadel::start(&state, "--self-signed-ca", &[]);
     let count = |cause| citadel.metric(&format!("citadel_secret_controller_{cause}_cert_count"));
     let counts = || ["svc_acc_created", "secret_deleted", "svc_acc_deleted"].map(count);
-    wait_for(|| counts() == [1.0, 0.0, 0.0]);
+    eventually("the created account", || counts() == [1.0, 0.0, 0.0]);
     fs::remove_file(state.secret_path(WEB)).unwrap();
-    wait_for(|| counts() == [1.0, 1.0, 0.0]);
+    eventually("the deleted Secret", || counts() == [1.0, 1.0, 0.0]);
     fs::remove_file(state.path("manifests/web.yaml")).unwrap();
-    wait_for(|| counts() == [1.0, 1.0, 1.0]);
+    eventually("the deleted account", || counts() == [1.0, 1.0, 1.0]);
 
     assert_eq!(citadel.metric("citadel_secret_controller_csr_err_count"), 0.0);
     let expiry = citadel.metric("citadel_server_citadel_root_cert_expiry_timestamp");

@@ -7,7 +7,6 @@ use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
 use portcullis::testing::wire::Wire;
-use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
@@ -129,8 +128,6 @@ impl Edge {
     }
 
     pub fn reasons(&self) -> Vec<String> {
-        let answer: Value = serde_json::from_str(&self.gateway.admin("/api/v1/diagnostics")).unwrap();
-        let found = answer["diagnostics"].as_array().unwrap().iter();
-        found.map(|it| it["reason"].as_str().unwrap().to_owned()).collect()
+        self.gateway.reasons()
     }
 }

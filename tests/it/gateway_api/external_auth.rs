@@ -9,7 +9,6 @@ use portcullis::testing::backend::refusing_address;
 use portcullis::testing::message::Response;
 
 use super::*;
-use crate::verdicts::api;
 
 /// Its tokens are the status of the response. `Bearer 200` is the user ann, and `Bearer admin` also has a role.
 fn login() -> Backend {
@@ -37,7 +36,6 @@ fn filter(service: &str, more: &str) -> String {
 
 const BY_HTTP: &str = "protocol: HTTP, http: {path: /check/, allowedHeaders: [X-Tenant], allowedResponseHeaders: [X-User, X-Role]}";
 
-/// Only for its host, so that the check for readiness reaches no Service.
 fn http_route(metadata: &str, rules: &str) -> String {
     object(
         "HTTPRoute",
@@ -61,7 +59,7 @@ fn last(backend: &Backend) -> portcullis::testing::message::Request {
 }
 
 fn explained(gateway: &Gateway, path: &str) -> String {
-    api(gateway, &format!("explain?url=http://a.example{path}")).to_string()
+    gateway.api(&format!("explain?url=http://a.example{path}")).to_string()
 }
 
 #[test]

@@ -12,6 +12,7 @@ use portcullis::store::objects::{Decoded, Node, Object};
 use portcullis::store::{Event, Store};
 use portcullis::tls::tickets::Tickets;
 use proptest::prelude::*;
+use serde_json::Value;
 
 use super::*;
 use crate::manifests::{secret, service};

@@ -29,7 +29,7 @@ fn presents_issued(gateway: &Gateway, sni: &str, name: &str) -> bool {
 }
 
 fn issued(gateway: &Gateway) -> Vec<String> {
-    let all: Value = serde_json::from_str(&gateway.admin("/api/v1/certificates")).unwrap();
+    let all = gateway.api("certificates");
     let secrets = all["certificates"].as_array().unwrap().iter().filter_map(|it| it["secret"].as_str());
     secrets.filter_map(|secret| Some(secret.split_once("issued:")?.1.to_owned())).collect()
 }
@@ -97,7 +97,7 @@ fn a_listener_without_a_certificate_is_a_problem_until_it_is_removed() {
         |hostname| edge(&format!("listeners: [{}]", listener("https", hostname))) + &route("a", hostname);
     let gateway = setup().named("edge.yaml", &manifest("public.dev")).start();
     eventually("the problem", || {
-        let problems: Value = serde_json::from_str(&gateway.admin("/api/v1/problems")).unwrap();
+        let problems = gateway.api("problems");
         let is_reported =
             |it: &Value| it["reason"] == "CertificateNotIssued" && it["object"]["kind"] == "Gateway";
         problems["problems"].as_array().unwrap().iter().any(is_reported)

@@ -1,15 +1,18 @@
 //! `portcullis migrate --to gateway-api`.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Output};
+use std::process::Output;
+
+use serde_json::Value;
 
 use super::*;
+use crate::launcher::portcullis;
 use crate::manifests::{secret, service};
 
 fn convert(manifests: &str) -> Output {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("all.yaml"), manifests).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     command.args(["migrate", "--to", "gateway-api"]).arg(folder.path()).output().unwrap()
 }
 

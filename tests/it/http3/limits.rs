@@ -173,7 +173,7 @@ async fn idle_connections_close_and_those_with_requests_get_pings() {
     idle.goaway(0).await;
     let pings = busy.quic.stats().frame_rx.ping;
     assert_eq!(idle.closed().await, NO_ERROR);
-    eventually_async("a PING", || busy.quic.stats().frame_rx.ping > pings).await;
+    eventually_async("a PING", async || busy.quic.stats().frame_rx.ping > pings).await;
     drop(request);
     assert_eq!(receive(response).await.unwrap().status, 200);
 }
@@ -184,7 +184,7 @@ async fn a_full_worker_evicts_an_idle_connection_but_only_for_a_validated_addres
     let gateway = start(&backend, &["max-connections: 2"]);
     let busy = connect(&gateway).await;
     let (request, response) = busy.begin(&head("POST", HOST, "/", &[])).await;
-    eventually_async("it arrives", || backend.connections() == 1).await;
+    eventually_async("it arrives", async || backend.connections() == 1).await;
     let idle = connect(&gateway).await;
     assert!(Packets::hello(gateway.https).gets_retry());
     assert_eq!(idle.get(HOST, "/").await.status, 200);
@@ -234,8 +234,7 @@ async fn an_unfinished_handshake_times_out_and_amplifies_at_most_threefold() {
     let gateway = start(&backend, &["tls-handshake-timeout: 4s"]);
     let client = Packets::hello(gateway.https);
     let timeouts = "portcullis_tls_handshake_failures_total{reason=\"timeout\"}";
-    tokio::time::sleep(std::time::Duration::from_secs(4)).await;
-    eventually_async("the timeout", || gateway.metric(timeouts) == 1.0).await;
+    eventually_async("the timeout", async || gateway.metric(timeouts) == 1.0).await;
     // The datagram that reaches the limit is sent completely.
     assert!((1..=3 * client.sent + 1200).contains(&client.queued_bytes()));
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use portcullis::testing::eventually_async;
 use quinn::TransportConfig;
 
 use super::client::*;
@@ -47,10 +48,7 @@ async fn an_urgent_response_overtakes_a_download() {
             // Until the first bytes, the download has no competitor.
             () = download(&client, 600_000, &fields, &urgent) => {}
             () = async {
-                while urgent.get() == 0 {
-                    other.set(0);
-                    tokio::time::sleep(Duration::from_millis(1)).await;
-                }
+                eventually_async("the first urgent bytes", async || { let has_started = urgent.get() > 0; if !has_started { other.set(0); } has_started }).await;
                 std::future::pending().await
             } => {}
         }

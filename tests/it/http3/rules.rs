@@ -153,7 +153,7 @@ async fn both_versions_share_the_limits_of_a_client() {
     let gateway = site(&backend, [("a", &[("limit-connections", "1")][..])]).start();
     let mut both = Both::connect(&gateway, &backend, "a", None).await;
     let _open = both.http3.begin(&head("POST", &host("a"), "/", &[])).await;
-    eventually_async("it arrives", || backend.connections() == 1).await;
+    eventually_async("it arrives", async || backend.connections() == 1).await;
     assert_eq!(both.http2.get(&host("a"), "/").await.unwrap().status, 503);
     assert_eq!(both.http3.get(&host("a"), "/").await.status, 503);
 }

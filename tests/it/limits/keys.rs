@@ -11,7 +11,6 @@ use crate::client_certificates::setup::{A, Edge, client, web};
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
 use crate::tokens::Issuer;
-use crate::verdicts::api;
 
 /// Of the password `secret`.
 const HASH: &str = "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=";
@@ -70,7 +69,7 @@ fn clients_count_by_a_header_or_by_their_address() {
             .admin("/api/v1/diagnostics")
             .contains("Each replica counts alone, although global-rate-limit")
     );
-    let explained = api(&gateway, "explain?url=http://c.example/").to_string();
+    let explained = gateway.api("explain?url=http://c.example/").to_string();
     assert!(explained.contains("limit-rpm counts for each value of $http_x_client"), "{explained}");
 }
 

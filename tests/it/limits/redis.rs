@@ -2,17 +2,18 @@
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use portcullis::testing::{eventually, ports, process};
-use rustix::process::Pid;
+use portcullis::testing::process::{Process, freeze};
+use portcullis::testing::{eventually, ports};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::required;
 
 pub struct Redis {
     pub address: SocketAddr,
-    process: Child,
+    process: Process,
     folder: TempDir,
 }
 
@@ -34,12 +35,11 @@ impl Redis {
 
     /// The kernel still accepts connections.
     pub fn freeze(&self) {
-        process::freeze(Pid::from_child(&self.process));
+        freeze(self.process.pid());
     }
 
     pub fn stop(&mut self) {
-        _ = self.process.kill();
-        _ = self.process.wait();
+        self.process.stop(Signal::KILL);
     }
 
     /// Without its data.
@@ -56,15 +56,9 @@ impl Redis {
     }
 }
 
-fn spawn(folder: &TempDir, address: SocketAddr) -> Child {
+fn spawn(folder: &TempDir, address: SocketAddr) -> Process {
     let mut server = Command::new(required::program("redis-server", "redis-server"));
-    let process = server.arg("redis.conf").current_dir(folder).stdout(Stdio::null()).spawn().unwrap();
+    let process = Process::spawn(server.arg("redis.conf").current_dir(folder).stdout(Stdio::null()));
     eventually("the port of Redis", || TcpStream::connect(address).is_ok());
     process
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        self.stop();
-    }
 }

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use super::ingress;
 use super::redis::Redis;
 use crate::gateway::{Gateway, Setup};
-use crate::verdicts::api;
 
 /// The requests of each limit.
 const BURST: usize = 5;
@@ -66,7 +65,7 @@ fn until_reported(gateway: &Gateway, text: &str) {
 }
 
 fn explained(gateway: &Gateway) -> String {
-    api(gateway, "explain?url=http://daily.example/").to_string()
+    gateway.api("explain?url=http://daily.example/").to_string()
 }
 
 #[test]
@@ -179,7 +178,7 @@ fn a_silent_or_stopped_server_costs_no_request_and_is_reported() {
     limits_alone("ben");
     assert_eq!(patient.metric(UP), 0.0);
     eventually("the problem of the host", || {
-        api(&patient, "problems").to_string().contains("Limit not shared")
+        patient.api("problems").to_string().contains("Limit not shared")
     });
     let text = explained(&patient);
     assert!(
@@ -194,7 +193,7 @@ fn a_silent_or_stopped_server_costs_no_request_and_is_reported() {
     redis.start_again();
     let patient = [connected(patient)];
     eventually("the end of the problem", || {
-        !api(&patient[0], "problems").to_string().contains("LimitServerUnavailable")
+        !patient[0].api("problems").to_string().contains("LimitServerUnavailable")
     });
     assert_eq!(round(&patient, "daily", "cid"), BURST);
     assert!(patient[0].admin("/metrics").contains(&format!("{COUNTED}{{result=\"shared\"}} 5")));

@@ -73,7 +73,7 @@ fn site() -> Setup {
 /// Starts the gateway, which must report no problem.
 fn start(setup: Setup) -> Gateway {
     let gateway = setup.start();
-    let report: serde_json::Value = serde_json::from_str(&gateway.admin("/api/v1/diagnostics")).unwrap();
+    let report = gateway.api("diagnostics");
     assert!(
         report["diagnostics"].as_array().unwrap().iter().all(|it| it["severity"] == "info"),
         "{report:#}"

@@ -25,14 +25,10 @@ async fn proxy(mesh: &Mesh, pair: &PemPair) -> NodeProxy {
 }
 
 async fn waits_for(mesh: &Mesh, pair: &PemPair, to: SocketAddr, status: u16) -> ConnectResponse {
-    for _ in 0..1000 {
-        let answer = proxy(mesh, pair).await.tunnel(to).await;
-        if answer.status == status {
-            return answer;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("never answered {status}");
+    eventually_async(&format!("status {status}"), async || {
+        Some(proxy(mesh, pair).await.tunnel(to).await).filter(|answer| answer.status == status)
+    })
+    .await
 }
 
 #[tokio::test]
@@ -69,7 +65,7 @@ async fn tunnels_are_bidirectional() {
         assert_eq!(tunnel.rest().await.unwrap(), b"bye");
     }
     let connect = |log: &str| log.lines().find(|line| line.contains("CONNECT")).map(str::to_owned);
-    eventually_async("a line in the access log", || connect(&mesh.gateway.log()).is_some()).await;
+    eventually_async("a line in the access log", async || connect(&mesh.gateway.log()).is_some()).await;
     let line = connect(&mesh.gateway.log()).unwrap();
     for part in
         ["cluster.local/ns/shop/sa/web", "cluster.local/ns/default/sa/web", &backend.address.to_string()]
@@ -112,6 +108,7 @@ async fn tunnels_have_backpressure() {
     take.send(()).unwrap();
     tunnel.send(b"the end").await;
     tunnel.finish();
+    // A slow reader.
     tokio::time::sleep(Duration::from_millis(200)).await;
     let back = tunnel.rest().await.unwrap();
     assert_eq!(back.len(), sent + 7);
@@ -203,7 +200,7 @@ async fn unauthenticated_tunnels_have_no_identity() {
     let mut nobody = NodeProxy::connect(mesh.hbone, None).await.unwrap();
     nobody.tunnel(backend.address).await.echo("PERMISSIVE").await.unwrap();
     mesh.policy(&peer_authentication("STRICT"));
-    eventually_async("STRICT", || {
+    eventually_async("STRICT", async || {
         mesh.gateway.admin("/api/v1/policies").contains("istio_converted_static_strict")
     })
     .await;
@@ -224,7 +221,7 @@ async fn policies_apply_to_the_application_port() {
     let text = String::from_utf8(refused.rest().await.unwrap()).unwrap();
     assert_eq!(text, "access denied: no policy allows this client\n");
     let reason = "tunnel denied: allow policies exist, but none allowed";
-    eventually_async("the reason in the log", || mesh.gateway.log().contains(reason)).await;
+    eventually_async("the reason in the log", async || mesh.gateway.log().contains(reason)).await;
     // After the echo, the workload has also counted the tunnels from before the policy.
     proxy(&mesh, &web).await.tunnel(backend.address).await.echo("allowed").await.unwrap();
     let before = backend.accepted();
@@ -250,8 +247,10 @@ async fn policy_changes_close_denied_tunnels() {
     let mut denied = of_job.tunnel(backend.address).await;
     let mut twin = of_job.tunnel(backend.address).await;
     mesh.policy(&authorization("DENY", "cluster.local/ns/nowhere/sa/nobody"));
-    eventually_async("the policy", || mesh.gateway.admin("/api/v1/policies").contains("default/a")).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    eventually_async("the policy", async || mesh.gateway.admin("/api/v1/policies").contains("default/a"))
+        .await;
+    // The worker has seen the policy when it answers a later request.
+    assert_eq!(of_job.tunnel(backend.address).await.status, 200);
     for tunnel in [&mut stays, &mut denied, &mut twin] {
         tunnel.echo("an unrelated policy ends nothing").await.unwrap();
     }
@@ -331,8 +330,15 @@ async fn limits_concurrent_tunnels() {
     let first = proxy.tunnel(backend.address).await;
     let mut second = proxy.tunnel(backend.address).await;
     let to = backend.address.to_string();
-    let third = tokio::time::timeout(Duration::from_millis(300), proxy.open(&to));
-    assert!(third.await.is_err(), "a third one has to wait");
+    let round_trips = async {
+        for _ in 0..50 {
+            second.echo("meanwhile").await.unwrap();
+        }
+    };
+    tokio::select! {
+        _ = proxy.open(&to) => panic!("a third one has to wait"),
+        () = round_trips => {}
+    }
     drop(first);
     second.echo("the second is as it was").await.unwrap();
     let mut third = proxy.tunnel(backend.address).await;
@@ -342,24 +348,16 @@ async fn limits_concurrent_tunnels() {
 #[tokio::test]
 async fn drains_tunnels() {
     let backend = TcpBackend::echo();
-    let mut mesh = Mesh::before(backend.address, &["worker-shutdown-timeout: 20s"]);
+    let mut mesh = Mesh::before(backend.address, &[]);
     let web = mesh.ca.issue(WEB);
     let mut proxy = proxy(&mesh, &web).await;
     let mut tunnel = proxy.tunnel(backend.address).await;
     tunnel.echo("before").await.unwrap();
     mesh.gateway.terminate();
-    eventually_async("draining", || mesh.gateway.log().contains("draining")).await;
+    eventually_async("draining", async || mesh.gateway.log().contains("draining")).await;
     let to = backend.address.to_string();
     // Clients may open tunnels until the GOAWAY arrives.
-    let mut refused = false;
-    for _ in 0..1000 {
-        refused = proxy.open(&to).await.is_err();
-        if refused {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    assert!(refused, "the client is refused");
+    eventually_async("the client is refused", async || proxy.open(&to).await.is_err()).await;
     tunnel.echo("meanwhile").await.unwrap();
     tunnel.finish();
     assert_eq!(tunnel.rest().await.unwrap(), b"bye");
@@ -389,13 +387,15 @@ async fn reloads_the_certificate_from_a_folder() {
     let first = shown().unwrap();
     let mut open = proxy(&mesh, &web).await.tunnel(backend.address).await;
     place(&mesh.ca.issue(GATEWAY));
-    eventually_async("the new certificate", || shown().is_ok_and(|certificate| certificate != first)).await;
+    eventually_async("the new certificate", async || shown().is_ok_and(|certificate| certificate != first))
+        .await;
     open.echo("what is open stays").await.unwrap();
     assert_eq!(proxy(&mesh, &web).await.tunnel(backend.address).await.status, 200);
 
     let second = shown().unwrap();
     std::fs::write(folder.path().join("key.pem"), "nothing").unwrap();
-    let reported = || mesh.gateway.admin("/api/v1/diagnostics").contains("the last valid one stays in use");
+    let reported =
+        async || mesh.gateway.admin("/api/v1/diagnostics").contains("the last valid one stays in use");
     eventually_async("a diagnostic", reported).await;
     assert_eq!(shown().unwrap(), second);
     assert_eq!(proxy(&mesh, &web).await.tunnel(backend.address).await.status, 200);
@@ -429,12 +429,12 @@ fn fast_policy_changes_leave_no_denied_tunnel_open() {
             })
         })
         .collect();
+    eventually("some are admitted", || opened.load(Ordering::SeqCst) > 10);
     mesh.flip(&deny, &job);
     stop.store(true, Ordering::SeqCst);
     for storm in storms {
         storm.join().unwrap();
     }
-    assert!(opened.load(Ordering::SeqCst) > 10, "some were admitted");
     eventually("no tunnel is left", || mesh.gateway.admin("/metrics").contains("portcullis_hbone_tunnels 0"));
 }
 

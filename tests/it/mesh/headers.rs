@@ -1,13 +1,12 @@
 //! The header `x-forwarded-client-cert` in all modes.
 
-use std::process::Command;
-
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::message::Request;
 
 use super::setup::{Ca, GATEWAY, Mesh, WEB, bundle};
 use crate::gateway::Setup;
+use crate::launcher::portcullis;
 use crate::manifests::secret;
 
 const NAME: &str = "x-forwarded-client-cert";
@@ -68,7 +67,7 @@ fn forwarding_requires_trusted_networks() {
     let folder = tempfile::tempdir().unwrap();
     let settings = folder.path().join("settings.yaml");
     std::fs::write(&settings, "forward-client-cert: always-forward-only\n").unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     let output = command.arg("serve").arg("--settings").arg(&settings).arg("--manifests").arg(folder.path());
     let output = output.output().unwrap();
     assert!(!output.status.success());

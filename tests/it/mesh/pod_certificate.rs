@@ -64,7 +64,7 @@ async fn clients_and_backends_use_mutual_tls_under_strict() {
     assert_eq!(Client::plain(gateway.http).get("a.example", "/").status, 403);
 
     let second = project(volume.path(), "..2", &old, &(old.pem() + &new.pem()));
-    eventually_async("the renewed certificate", || presented() == second).await;
+    eventually_async("the renewed certificate", async || presented() == second).await;
     let client = new.workload(WEB).issue();
     assert_eq!(status(&client), 200);
     let mut proxy = NodeProxy::connect(hbone, Some(&client)).await.unwrap();

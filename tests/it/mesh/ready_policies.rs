@@ -2,13 +2,14 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::eventually_async;
 use portcullis::testing::hbone::NodeProxy;
 
 use super::setup::{Mesh, NOTHING, WEB, pod};
+use crate::launcher::portcullis;
 
 const KEY: &str = "default/converted_peer_authentication_p";
 
@@ -18,7 +19,7 @@ fn strict_but_for(port: u16) -> String {
         "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {{name: p, namespace: default}}\n\
          spec: {{selector: {{matchLabels: {{app: web}}}}, mtls: {{mode: STRICT}}, portLevelMtls: {{{port}: {{mode: PERMISSIVE}}}}}}\n"
     );
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     let piped = command.args(["policy", "compile"]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = piped.spawn().unwrap();
     child.stdin.take().unwrap().write_all(object.as_bytes()).unwrap();
@@ -46,7 +47,7 @@ async fn missing_policies_deny_until_they_exist() {
 
     let refused = mesh.plain().get("a.example", "/");
     assert_eq!((refused.status, mesh.anonymous().get("a.example", "/").status), (403, 403));
-    let says_why = || {
+    let says_why = async || {
         let text = mesh.plain().get("a.example", "/").text();
         text.contains("client certificate of the mesh required")
     };
@@ -61,8 +62,10 @@ async fn missing_policies_deny_until_they_exist() {
     let policies = mesh.gateway.admin("/api/v1/policies");
     assert!(policies.contains(&format!(r#""dangling":["{KEY}"]"#)), "{policies}");
     let decided = format!(r#"{{"policy":"{KEY}","reason":"dangling_strict","count":"#);
-    eventually_async("the decision is counted", || mesh.gateway.admin("/api/v1/policies").contains(&decided))
-        .await;
+    eventually_async("the decision is counted", async || {
+        mesh.gateway.admin("/api/v1/policies").contains(&decided)
+    })
+    .await;
     let told = format!("1 references to missing policies, which deny all connections: {KEY}");
     assert!(mesh.status().contains(&told), "{}", mesh.status());
     let diagnostics = mesh.gateway.admin("/api/v1/diagnostics");
@@ -78,7 +81,8 @@ async fn missing_policies_deny_until_they_exist() {
 
     // An invalid update keeps the last good policy.
     mesh.policy(&strict_but_for(9).replace("- 9\n", "- 65616\n"));
-    eventually_async("the refusal is counted", || has_metric(&mesh, "portcullis_policies_rejected 1")).await;
+    eventually_async("the refusal is counted", async || has_metric(&mesh, "portcullis_policies_rejected 1"))
+        .await;
     let policies = mesh.gateway.admin("/api/v1/policies");
     assert!(
         policies.contains(r#""in_force":"last-good""#) && policies.contains("notDestinationPorts[0]"),
@@ -95,7 +99,8 @@ async fn missing_policies_deny_until_they_exist() {
     assert_eq!(mesh.as_(&web).get("a.example", "/").status, 200);
 
     mesh.policy(NOTHING);
-    eventually_async("it dangles again", || has_metric(&mesh, "portcullis_policy_dangling_keys 1")).await;
+    eventually_async("it dangles again", async || has_metric(&mesh, "portcullis_policy_dangling_keys 1"))
+        .await;
     assert_eq!(
         (mesh.plain().get("a.example", "/").status, mesh.as_(&web).get("a.example", "/").status),
         (403, 200)

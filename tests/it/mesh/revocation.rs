@@ -1,8 +1,7 @@
 //! Revocation lists and other sources of roots.
 
 use std::net::SocketAddr;
-use std::thread;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::{Authority, PemPair};
@@ -120,9 +119,14 @@ fn connections_close_when_certificate_or_root_expire() {
     assert_eq!(of_new.get("a.example", "/").status, 200);
     assert!(!is_served(&mesh, &old));
 
-    let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
-    let short = next.workload(WEB).valid(now - 60, now + 3).issue();
-    let mut of_short = mesh.as_(&short);
+    let (short, mut of_short) = eventually("a request before the certificate expires", || {
+        let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
+        let short = next.workload(WEB).valid(now - 60, now + 3).issue();
+        let mut client = mesh.try_as(&short).ok()?;
+        client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");
+        client.wire.fill().ok()?;
+        (client.next_response()?.status == 200).then_some((short, client))
+    });
     of_short.assert_closed();
     assert!(!is_served(&mesh, &short), "it has ended");
     assert_eq!(of_new.get("a.example", "/").status, 200);
@@ -208,6 +212,5 @@ fn reloads_roots_from_a_symlinked_file() {
     eventually("the new root", || is_served(&mesh, &new));
     std::fs::remove_file(folder.path().join("..data")).unwrap();
     eventually("a diagnostic", || mesh.gateway.admin("/api/v1/diagnostics").contains("Unreadable"));
-    thread::sleep(Duration::from_millis(100));
     assert!(is_served(&mesh, &new), "the last valid ones stay in use");
 }

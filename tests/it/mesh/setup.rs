@@ -2,9 +2,6 @@
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::Command;
-use std::thread;
-use std::time::Duration;
 
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
@@ -14,6 +11,7 @@ use portcullis::testing::ports;
 use portcullis::testing::wire::Wire;
 
 use crate::gateway::{Gateway, Setup};
+use crate::launcher::portcullis;
 use crate::manifests::{Ingress, secret};
 
 pub const WEB: &str = "spiffe://cluster.local/ns/shop/sa/web";
@@ -32,7 +30,7 @@ impl Ca {
     }
 
     fn run(&self, arguments: &[&str]) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        let mut command = portcullis();
         command.args(["ca", "--state-dir"]).arg(self.0.path().join("state")).args(arguments);
         let output = command.output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -125,21 +123,24 @@ impl Mesh {
         self.gateway.write("policy.yaml", yaml);
     }
 
+    /// Like [`Self::policy`], and waits until it is in effect.
+    pub fn enforce(&self, yaml: &str) {
+        self.gateway.until_applied(|| self.policy(yaml));
+    }
+
     /// Quickly adds and removes `policy` several times. At the end it applies to `pair`.
     pub fn flip(&self, policy: &str, pair: &PemPair) {
-        for _ in 0..6 {
-            self.policy(policy);
-            thread::sleep(Duration::from_millis(150));
-            self.policy(NOTHING);
-            thread::sleep(Duration::from_millis(150));
+        for _ in 0..20 {
+            self.enforce(policy);
+            self.enforce(NOTHING);
         }
-        self.policy(policy);
+        self.enforce(policy);
         self.waits_for("the last flip", 403, || self.as_(pair));
     }
 
     /// Output of `portcullis status`.
     pub fn status(&self) -> String {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        let mut command = portcullis();
         let output = command.args(["status", "--admin", &self.gateway.admin.to_string()]).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     }
@@ -164,14 +165,10 @@ impl Mesh {
     }
 
     pub fn waits_for(&self, what: &str, status: u16, client: impl Fn() -> Client) -> Response {
-        let mut answer = None;
-        eventually(what, || {
-            let response = client().get("a.example", "/");
-            let hit = response.status == status;
-            answer = Some(response);
-            hit
-        });
-        answer.unwrap()
+        eventually(what, || match client().get("a.example", "/") {
+            response if response.status == status => Ok(response),
+            other => Err(format!("{} {}", other.status, other.text())),
+        })
     }
 }
 

@@ -1,12 +1,12 @@
 //! The verdicts of `portcullis migrate`, and its exit code.
 
 use std::fs;
-use std::process::Command;
 
 use portcullis::testing::backend::Backend;
 use serde_json::{Value, json};
 
 use crate::gateway::Setup;
+use crate::launcher::portcullis;
 use crate::manifests::{Ingress, service};
 
 /// Returns the exit code and the output. The values are among the manifests.
@@ -14,7 +14,7 @@ fn run(manifests: &str, values: &Value, format: &str) -> (Option<i32>, String) {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("objects.yaml"), manifests).unwrap();
     fs::write(folder.path().join("values.yaml"), values.to_string()).unwrap();
-    let mut migrate = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut migrate = portcullis();
     migrate.args(["migrate", ".", "--values=values.yaml", "--output", format]);
     let output = migrate.current_dir(&folder).output().unwrap();
     (output.status.code(), String::from_utf8(output.stdout).unwrap())

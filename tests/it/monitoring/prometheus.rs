@@ -5,17 +5,18 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use portcullis::testing::client::Client;
-use portcullis::testing::ports;
-use rustix::process::{Pid, Signal, kill_process};
+use portcullis::testing::process::Process;
+use portcullis::testing::{eventually, ports};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{dashboard, faults};
-use crate::gateway::eventually_compiled;
+use crate::launcher::portcullis;
 use crate::required::program;
 
 const RULE_FILES: [&str; 2] = ["prometheus-rule.yaml", "ca-prometheus-rule.yaml"];
@@ -66,30 +67,19 @@ fn each_alert_fires_on_its_fault_and_not_in_health() {
     }
 }
 
-/// Ends with the test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Ok(None) = self.0.try_wait() {
-            _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
-            _ = self.0.wait();
-        }
-    }
-}
-
 /// Returns the demo and its admin port, once its clients send requests.
-fn demo(folder: &Path) -> (Running, SocketAddr) {
+fn demo(folder: &Path) -> (Process, SocketAddr) {
     let ([admin], output) = (ports::free_addresses(), folder.join("demo.log"));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    let mut command = portcullis();
     command.args(["demo", "--duration", "300", "--admin-port", &admin.port().to_string()]);
-    let demo = Running(command.stdin(Stdio::null()).stdout(File::create(&output).unwrap()).spawn().unwrap());
-    eventually_compiled("the demo", || fs::read_to_string(&output).unwrap().contains("Replacing"));
+    let demo = Process::spawn(command.stdin(Stdio::null()).stdout(File::create(&output).unwrap()))
+        .stopped_by(Signal::TERM);
+    eventually("the demo", || fs::read_to_string(&output).unwrap().contains("Replacing"));
     (demo, admin)
 }
 
 struct Prometheus {
-    _process: Running,
+    _process: Process,
     address: SocketAddr,
 }
 
@@ -109,16 +99,15 @@ impl Prometheus {
         fs::write(folder.join("prometheus.yaml"), settings.to_string()).unwrap();
         let mut command = Command::new(program("prometheus", "prometheus"));
         command.args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"]).current_dir(folder);
-        let mut child =
-            command.arg(format!("--web.listen-address={address}")).stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
-        let _process = Running(child);
+        command.arg(format!("--web.listen-address={address}")).stderr(Stdio::piped());
+        let mut process = Process::spawn(&mut command);
+        let mut lines = BufReader::new(process.child.stderr.take().unwrap()).lines().map_while(Result::ok);
         assert!(
             lines.by_ref().inspect(|line| eprintln!("{line}")).any(|line| line.contains("ready to receive"))
         );
         std::thread::spawn(move || lines.count());
-        eventually_compiled("the port of Prometheus", || TcpStream::connect(address).is_ok());
-        Self { _process, address }
+        eventually("the port of Prometheus", || TcpStream::connect(address).is_ok());
+        Self { _process: process, address }
     }
 
     fn api(&self, path: &str, parameter: &str) -> Value {
@@ -159,7 +148,7 @@ fn the_dashboard_shows_the_demo_and_no_alert_is_raised() {
     let alerts = write_rules(folder.path());
     let (_demo, admin) = demo(folder.path());
     let prometheus = Prometheus::start(folder.path(), admin);
-    eventually_compiled("two samples of each job", || {
+    eventually("two samples of each job", || {
         prometheus.query("sum by (job) (rate(nginx_ingress_controller_requests[1m])) > 0").len() == 2
             && prometheus.query("process_cpu_seconds_total").len() == 3
     });

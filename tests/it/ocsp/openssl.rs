@@ -3,16 +3,16 @@
 use portcullis::testing::openssl::Responder;
 use portcullis::tls::ocsp::testing::{Ca, Issued};
 
-use super::site::Site;
+use super::site::Plan;
 
 /// Checks the staple with TLS 1.2 and 1.3, and that it is only sent if requested.
 fn shows_good(ca: &Ca, responder: &Responder) {
     let leaf: Issued =
         ca.leaf().serial(&Responder::SERIAL).names(&["a.example"]).urls(&[responder.url()]).issue();
-    let site = Site::new(&[]);
-    site.serve("a.example", &leaf, ca);
-    let site = site.start();
-    site.eventually_in("a.example", "good");
+    let plan = Plan::new(&[]);
+    plan.serve("a.example", &leaf, ca);
+    let site = plan.start();
+    site.until_state("a.example", "good");
     for version in ["-tls1_2", "-tls1_3"] {
         let shown = site.s_client("a.example", &[version, "-status"]);
         assert!(shown.contains("OCSP Response Status: successful"), "{version}: {shown}");

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
@@ -40,6 +40,7 @@ pub struct Responder {
 struct Shared {
     ca: Arc<Ca>,
     manner: Mutex<Manner>,
+    changed: Condvar,
     delay: Duration,
     /// Certificates by OCSP request.
     leaves: Mutex<HashMap<Vec<u8>, CertificateDer<'static>>>,
@@ -53,6 +54,7 @@ impl Responder {
         let shared = Arc::new(Shared {
             ca: ca.clone(),
             manner: Mutex::new(manner),
+            changed: Condvar::new(),
             delay,
             leaves: Mutex::default(),
             connections: AtomicUsize::new(0),
@@ -77,6 +79,7 @@ impl Responder {
 
     pub fn behave(&self, manner: Manner) {
         *self.shared.manner.lock().unwrap() = manner;
+        self.shared.changed.notify_all();
     }
 
     pub fn connections(&self) -> usize {
@@ -88,13 +91,8 @@ impl Shared {
     fn answer(&self, mut stream: TcpStream) -> std::io::Result<()> {
         let request = read_request(&mut stream)?;
         thread::sleep(self.delay);
-        let manner = loop {
-            match *self.manner.lock().unwrap() {
-                Manner::Silent => {}
-                manner => break manner,
-            }
-            thread::sleep(Duration::from_millis(10));
-        };
+        let is_silent = |manner: &mut Manner| *manner == Manner::Silent;
+        let manner = *self.changed.wait_while(self.manner.lock().unwrap(), is_silent).unwrap();
         let leaf = self.leaves.lock().unwrap().get(&request).cloned();
         let sign =
             |answer: fn(&CertificateDer<'_>, &CertificateDer<'_>, u64) -> UnsignedResponse, age, validity| {

@@ -1,39 +1,55 @@
 //! A gateway with a folder of Secrets and Ingresses, and a client that requests staples.
 
-use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::TcpStream;
+use std::ops::Deref;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::thread;
-use std::time::{Duration, Instant};
 
+use portcullis::testing::eventually;
 use portcullis::testing::openssl::certificate_pem;
-use portcullis::testing::ports;
 use portcullis::tls::ocsp::testing::{Ca, Issued};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;
-use tempfile::TempDir;
 
-const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::launcher::{Folder, Gateway, Launcher, portcullis};
 
-pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let started_at = Instant::now();
-    while !condition() {
-        assert!(started_at.elapsed() < TEST_TIMEOUT, "timeout: {what}");
-        thread::sleep(Duration::from_millis(10));
+pub struct Plan(Folder);
+
+impl Plan {
+    /// Loopback responders are allowed unless `settings` contains other values.
+    pub fn new(settings: &[&str]) -> Self {
+        let folder = Folder::new("workers: 1\nlog-level: debug\nocsp-allowed-cidrs: [127.0.0.0/8]");
+        folder.set(&format!("state-dir: {}", folder.path("state").display()));
+        folder.set(&settings.join("\n"));
+        Self(folder)
+    }
+
+    pub fn serve(&self, host: &str, leaf: &Issued, ca: &Ca) {
+        write_host(&self.0, host, leaf, &[&ca.der]);
+    }
+
+    pub fn serve_without_issuer(&self, host: &str, leaf: &Issued) {
+        write_host(&self.0, host, leaf, &[]);
+    }
+
+    pub fn start(self) -> Site {
+        let launcher = Launcher::new(self.0);
+        let command = launcher.command(portcullis());
+        Site(launcher.spawn(command).ready())
     }
 }
 
-/// The folder remains after the process exits.
-pub struct Site {
-    folder: TempDir,
-    process: Option<Child>,
-    https: SocketAddr,
-    admin: SocketAddr,
+pub struct Site(Gateway);
+
+impl Deref for Site {
+    type Target = Gateway;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,92 +59,19 @@ pub struct Seen {
 }
 
 impl Site {
-    /// Does not start the gateway. Loopback responders are allowed unless `settings` contains other values.
-    pub fn new(settings: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("manifests")).unwrap();
-        let site = Self { folder, process: None, https: loopback(0), admin: loopback(0) };
-        site.set(settings);
-        site
-    }
-
-    pub fn set(&self, settings: &[&str]) {
-        let mut text = "workers: 1\nlog-level: debug\n".to_owned();
-        if !settings.iter().any(|line| line.starts_with("ocsp-allowed-cidrs")) {
-            text += "ocsp-allowed-cidrs: [127.0.0.0/8]\n";
-        }
-        settings.iter().for_each(|line| text += &format!("{line}\n"));
-        self.write("settings.yaml", &text);
-    }
-
-    /// Atomically writes a Secret with this certificate and an Ingress.
     pub fn serve(&self, host: &str, leaf: &Issued, ca: &Ca) {
-        self.serve_chain(host, leaf, &[&ca.der]);
-    }
-
-    pub fn serve_chain(&self, host: &str, leaf: &Issued, chain: &[&CertificateDer<'_>]) {
-        let name = host.replace('.', "-");
-        let chain: String = chain.iter().map(|der| certificate_pem(der)).collect();
-        let chain = indented(&(certificate_pem(&leaf.der) + &chain));
-        let key = indented(&leaf.key.serialize_pem());
-        let yaml = format!(
-            "apiVersion: v1\nkind: Secret\nmetadata: {{name: {name}, namespace: shop}}\ntype: kubernetes.io/tls\n\
-             stringData:\n  tls.crt: |\n{chain}  tls.key: |\n{key}---\n\
-             apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {{name: {name}, namespace: shop}}\n\
-             spec:\n  tls: [{{hosts: [{host}], secretName: {name}}}]\n  rules:\n  - host: {host}\n    http: \
-             {{paths: [{{path: /, pathType: Prefix, backend: {{service: {{name: web, port: {{number: 80}}}}}}}}]}}\n"
-        );
-        self.write(&format!("manifests/{name}.yaml"), &yaml);
-    }
-
-    fn write(&self, name: &str, text: &str) {
-        let staged = self.folder.path().join("staged");
-        fs::write(&staged, text).unwrap();
-        fs::rename(staged, self.folder.path().join(name)).unwrap();
-    }
-
-    /// Starts the gateway and waits until it is ready.
-    pub fn start(mut self) -> Self {
-        let [http, https, admin] = ports::free();
-        (self.https, self.admin) = (loopback(https), loopback(admin));
-        let at = |name: &str| self.folder.path().join(name);
-        let log = File::options().create(true).append(true).open(at("log")).unwrap();
-        let process = Command::new(env!("CARGO_BIN_EXE_portcullis"))
-            .args(["serve", "--bind-address", "127.0.0.1", "--http-port", &http.to_string()])
-            .args(["--https-port", &https.to_string(), "--admin-port", &admin.to_string()])
-            .arg("--settings")
-            .arg(at("settings.yaml"))
-            .arg("--manifests")
-            .arg(at("manifests"))
-            .arg("--state-dir")
-            .arg(at("state"))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        self.process = Some(process);
-        eventually("readiness", || self.get("/readyz").is_some_and(|answer| answer.contains(" 200 ")));
-        self
+        write_host(&self.folder, host, leaf, &[&ca.der]);
     }
 
     /// Kills the process. The folder remains.
-    pub fn kill(mut self) -> Self {
-        let mut process = self.process.take().unwrap();
-        process.kill().unwrap();
-        process.wait().unwrap();
-        self
-    }
-
-    /// Starts another generation.
-    pub fn reload(&self) {
-        let pid = rustix::process::Pid::from_child(self.process.as_ref().unwrap());
-        rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();
+    pub fn kill(self) -> Plan {
+        drop(self.0.process);
+        Plan(self.0.folder)
     }
 
     /// Folder of cached responses.
     pub fn responses(&self) -> PathBuf {
-        self.folder.path().join("state/ocsp")
+        self.path("state/ocsp")
     }
 
     /// Performs a full handshake that requests a staple.
@@ -163,10 +106,7 @@ impl Site {
     }
 
     pub fn certificates(&self) -> Vec<Value> {
-        let answer = self.get("/api/v1/certificates").expect("the admin port answers");
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
-        let parsed: Value = serde_json::from_str(body).unwrap();
-        parsed["certificates"].as_array().unwrap().clone()
+        self.api("certificates")["certificates"].as_array().unwrap().clone()
     }
 
     pub fn ocsp(&self, host: &str) -> Value {
@@ -175,49 +115,26 @@ impl Site {
         all.iter().find(of_host).map_or(Value::Null, |row| row["ocsp"].clone())
     }
 
-    pub fn eventually_in(&self, host: &str, state: &str) {
+    #[track_caller]
+    pub fn until_state(&self, host: &str, state: &str) {
         eventually(&format!("{host} is {state}"), || self.ocsp(host)["state"] == state);
-    }
-
-    pub fn metric(&self, name: &str) -> f64 {
-        let text = self.get("/metrics").expect("the admin port answers");
-        let samples = text
-            .lines()
-            .filter(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' '])));
-        samples.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
-    }
-
-    pub fn diagnostics(&self) -> Vec<String> {
-        let answer = self.get("/api/v1/diagnostics").expect("the admin port answers");
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
-        let parsed: Value = serde_json::from_str(body).unwrap();
-        let list = parsed["diagnostics"].as_array().unwrap();
-        list.iter().map(|found| found["reason"].as_str().unwrap().to_owned()).collect()
-    }
-
-    pub fn log(&self) -> String {
-        fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
-    }
-
-    fn get(&self, path: &str) -> Option<String> {
-        let mut stream = TcpStream::connect(self.admin).ok()?;
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        Some(answer)
     }
 }
 
-impl Drop for Site {
-    fn drop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-        if thread::panicking() {
-            eprintln!("--- log of the gateway ---\n{}", self.log());
-        }
-    }
+/// Writes a Secret with this certificate and an Ingress.
+fn write_host(folder: &Folder, host: &str, leaf: &Issued, chain: &[&CertificateDer<'_>]) {
+    let name = host.replace('.', "-");
+    let chain: String = chain.iter().map(|der| certificate_pem(der)).collect();
+    let chain = indented(&(certificate_pem(&leaf.der) + &chain));
+    let key = indented(&leaf.key.serialize_pem());
+    let yaml = format!(
+        "apiVersion: v1\nkind: Secret\nmetadata: {{name: {name}, namespace: shop}}\ntype: kubernetes.io/tls\n\
+         stringData:\n  tls.crt: |\n{chain}  tls.key: |\n{key}---\n\
+         apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata: {{name: {name}, namespace: shop}}\n\
+         spec:\n  tls: [{{hosts: [{host}], secretName: {name}}}]\n  rules:\n  - host: {host}\n    http: \
+         {{paths: [{{path: /, pathType: Prefix, backend: {{service: {{name: web, port: {{number: 80}}}}}}}}]}}\n"
+    );
+    folder.write(&format!("manifests/{name}.yaml"), &yaml);
 }
 
 /// Accepts and stores any certificate.
@@ -259,10 +176,6 @@ impl ServerCertVerifier for Witness {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.supported_schemes()
     }
-}
-
-fn loopback(port: u16) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, port).into()
 }
 
 fn indented(text: &str) -> String {

@@ -11,6 +11,7 @@ use std::mem::replace;
 
 use fastrand::Rng;
 use portcullis::testing::certificates::Authority;
+use portcullis::testing::eventually;
 use portcullis::testing::message::{Fields, Request};
 
 use self::cluster::{API_KEY, Cluster};
@@ -70,8 +71,12 @@ fn round(seed: u64, violations: &mut Violations) {
         let is_forwarded =
             servers.arrivals(outcome.number).iter().any(|it| receiver_of(it) == Receiver::Backend);
         if site.mirrored && visit.expectation == Expectation::Admit && is_forwarded {
-            let is_copied = servers.wait_for(outcome.number, |it| receiver_of(it) == Receiver::Mirror);
-            assert!(is_copied, "seed {seed}: no copy of {}\n{}", visit.probe, yaml(&site.objects));
+            let is_copied =
+                || servers.arrivals(outcome.number).iter().any(|it| receiver_of(it) == Receiver::Mirror);
+            eventually(
+                &format!("seed {seed}: a copy of {}\n{}", visit.probe, yaml(&site.objects)),
+                is_copied,
+            );
         }
     }
     for (site, visit, outcome) in &sent {

@@ -42,6 +42,7 @@ const WAVES: [Wave; 7] =
 fn a_namespace_does_not_affect_the_paths_of_another() {
     let mut violations = Violations::default();
     for seed in seeds(3) {
+        println!("seed {seed}");
         round(seed, &mut violations);
     }
     violations.assert_none();

@@ -4,10 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::thread;
-use std::time::{Duration, Instant};
 
-use portcullis::testing::TEST_TIMEOUT;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::message::Request;
 
@@ -65,18 +62,6 @@ impl Servers {
 
     pub fn arrivals(&self, probe: usize) -> Vec<Arrival> {
         self.arrivals.lock().unwrap().get(&probe).cloned().unwrap_or_default()
-    }
-
-    /// Waits for a mirrored request. Returns `false` after the timeout, so that the caller can report more.
-    pub fn wait_for(&self, probe: usize, is_wanted: impl Fn(&Arrival) -> bool) -> bool {
-        let started_at = Instant::now();
-        while !self.arrivals(probe).iter().any(&is_wanted) {
-            if started_at.elapsed() > TEST_TIMEOUT {
-                return false;
-            }
-            thread::sleep(Duration::from_millis(1));
-        }
-        true
     }
 }
 

@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use portcullis::testing::backend::{Backend, refusing_address};
 use portcullis::testing::client::Client;
 use portcullis::testing::{eventually, ports};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use super::{Home, Running, curl};
 
@@ -32,7 +32,7 @@ fn a_further_site_is_served_until_its_command_exits_or_is_killed() {
         let mut added = home.add(&proxy, "other.test", &second);
         let has_printed = |text: &str| fs::read_to_string(home.path("other.test")).unwrap().contains(text);
         assert!(has_printed(&format!("https://other.test:{}", proxy.https)));
-        assert_eq!(added.end(signal).code(), code);
+        assert_eq!(added.process.stop(signal).code(), code);
         eventually("the removal", || !home.serves(&proxy, "other.test"));
     }
     assert!(first.requests().is_empty() && home.serves(&proxy, "app.test"));
@@ -46,7 +46,7 @@ fn further_sites_keep_their_ports_when_the_first_command_ends() {
         let (home, backend) = (Home::new(), Backend::echo());
         let mut proxy = home.start(&format!("proxy app.test {}", backend.address()));
         let added = ["b.test", "c.test"].map(|host| home.add(&proxy, host, &backend));
-        proxy.end(signal);
+        proxy.process.stop(signal);
         eventually("the successor", || {
             !home.serves(&proxy, "app.test") && home.serves(&proxy, "b.test") && home.serves(&proxy, "c.test")
         });
@@ -70,7 +70,7 @@ fn a_further_site_outlasts_a_first_command_that_drains() {
     let mut client = Client::tls(([127, 0, 0, 1], https).into(), Some("app.test"));
     client.send("GET / HTTP/1.1\r\nHost: app.test\r\n\r\n");
     let (mut open, _) = silent.accept().unwrap();
-    kill_process(Pid::from_child(&first.process), Signal::TERM).unwrap();
+    first.process.signal(Signal::TERM);
     eventually("the successor", || {
         fs::read_to_string(home.path("other.test")).unwrap().contains(" serving ")
             && home.serves(&second, "other.test")

@@ -18,6 +18,7 @@ use portcullis::testing::process::{has_exited, own_memory};
 use quinn::{ConnectionError, ReadError, TransportConfig};
 use rustix::process::Signal;
 use serde_json::json;
+use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
 use super::backend::{self, PIECE, PIECES};
@@ -38,6 +39,7 @@ struct Load {
     stop: Cell<bool>,
     crashes_started: Cell<u32>,
     crashes_ended: Cell<u32>,
+    crash_ended: Notify,
     connections: Cell<u32>,
     /// Requests that got a stateless reset, including downloads that had started.
     repeated: Cell<u32>,
@@ -47,7 +49,7 @@ impl Load {
     /// Resolves when more than `count` crashes have ended.
     async fn crash_after(&self, count: u32) {
         while self.crashes_ended.get() <= count {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            self.crash_ended.notified().await;
         }
     }
 }
@@ -104,14 +106,14 @@ async fn work(address: SocketAddr, habit: Habit, load: &Load) {
 async fn crash(gateway: &Gateway) {
     let pid = gateway.serving_pid();
     kill(pid, Signal::KILL);
-    eventually_async("it has exited", || has_exited(process(pid))).await;
+    eventually_async("it has exited", async || has_exited(process(pid))).await;
 }
 
 /// Changes a setting and waits for the next generation, while the clients of this thread continue.
-async fn restart(mut gateway: Gateway, key: &'static str, value: &'static str) -> Gateway {
+async fn restart(gateway: Gateway, key: &'static str, value: &'static str) -> Gateway {
     let restarting = spawn_blocking(move || {
         let before = gateway.serving();
-        gateway.set(key, value);
+        gateway.set(&format!("{key}: {value}"));
         gateway.until_after(before);
         gateway
     });
@@ -127,14 +129,18 @@ async fn ten_restarts_lose_nothing_and_requests_can_be_repeated_after_two_crashe
         let habits = [Habit::Reconnects, Habit::Stays, Habit::Moves, Habit::Downloads].repeat(3);
         let restarts = async {
             for workers in ["3", "1", "4", "2", "5", "1", "2", "3", "1", "2"] {
-                tokio::time::sleep(Duration::from_millis(400)).await;
+                let before = load.connections.get();
+                eventually_async("new connections", async || load.connections.get() > before + 12).await;
                 gateway = restart(gateway, "workers", workers).await;
                 if workers == "3" {
                     // Until then, all downloads may be in earlier generations.
-                    tokio::time::sleep(Duration::from_millis(2500)).await;
+                    let is_alone =
+                        async || gateway.status().is_some_and(|status| status["generations"][1].is_null());
+                    eventually_async("the earlier generations exit", is_alone).await;
                     load.crashes_started.update(|count| count + 1);
                     crash(&gateway).await;
                     load.crashes_ended.update(|count| count + 1);
+                    load.crash_ended.notify_waiters();
                 }
             }
             load.stop.set(true);
@@ -155,7 +161,7 @@ async fn a_crash_resets_only_the_connections_of_its_generation_and_refuses_no_ne
     let draining = Http3::connect(gateway.https, HOST).await;
     let (mut upload, echo) =
         draining.begin(&[head("POST", HOST, "/", &[]), frame(DATA, b"a")].concat()).await;
-    eventually_async("it arrives", || backend.connections() == 1).await;
+    eventually_async("it arrives", async || backend.connections() == 1).await;
     let gateway = restart(gateway, "workers", "3").await;
     let served = async |_| {
         let client = Http3::connect(gateway.https, HOST).await;
@@ -186,12 +192,13 @@ async fn switching_off_finishes_downloads_and_closes_the_port() {
     let (download, gateway) = tokio::join!(client.get(HOST, "/slow"), restart(gateway, "use-http3", "false"));
     assert_eq!(download.body.len(), PIECES * PIECE);
     drop(client);
-    eventually_async("the port is free", || UdpSocket::bind(gateway.https).is_ok()).await;
+    eventually_async("the port is free", async || UdpSocket::bind(gateway.https).is_ok()).await;
 }
 
 #[tokio::test]
 async fn an_idle_connection_takes_at_most_40_kib() {
-    let gateway = Plan::new(backend::start()).with("use-http3", "true").with("workers", "1").start();
+    let plan = Plan::new(backend::start()).with("use-http3", "true").with("workers", "1");
+    let gateway = plan.with("keep-alive", "10m").start();
     let pid = gateway.serving_pid();
     let mut clients = Vec::new();
     let mut memory_with = async |count| {
@@ -209,7 +216,7 @@ async fn an_idle_connection_takes_at_most_40_kib() {
 /// The test is the supervisor, with the messages of the versions without HTTP/3.
 #[test]
 fn a_generation_of_an_older_supervisor_serves_tcp_and_reports_why() {
-    let plan = Plan::new(backend::start()).with("use-http3", "true").with("bind-address", "127.0.0.1");
+    let plan = Plan::new(backend::start()).with("use-http3", "true");
     let (serve, (channel, theirs)) = (plan.command(), Channel::pair().unwrap());
     let mut generation = Command::new(serve.get_program())
         .arg("generation")
@@ -236,7 +243,7 @@ fn a_generation_of_an_older_supervisor_serves_tcp_and_reports_why() {
             _ => {}
         }
     }
-    let [_, https, admin] = plan.ports;
+    let [_, https, admin] = plan.launcher.ports;
     let response = Client::tls(https, Some(HOST)).get(HOST, "/");
     assert_eq!((response.status, response.field("alt-svc")), (200, None));
     assert!(Client::plain(admin).get("localhost", "/api/v1/diagnostics").text().contains("Http3Unavailable"));

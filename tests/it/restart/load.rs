@@ -14,7 +14,7 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::TokioIo;
-use portcullis::testing::eventually_async;
+use portcullis::testing::{TEST_TIMEOUT, eventually_async};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -25,7 +25,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::backend::{PIECE, PIECES};
-use super::gateway::{HOST, TEST_TIMEOUT};
+use super::gateway::HOST;
 
 /// Number of clients by type.
 #[derive(Clone, Copy, Default)]
@@ -53,6 +53,19 @@ pub struct Clients {
     http2: TlsConnector,
     tally: Rc<Tally>,
     over: Rc<Cell<bool>>,
+    /// Responses, echoes and losses of one task.
+    progress: Rc<Cell<u64>>,
+}
+
+struct Task {
+    handle: tokio::task::JoinHandle<()>,
+    progress: Rc<Cell<u64>>,
+}
+
+async fn until_all_progress(tasks: &[Task]) {
+    tasks.iter().for_each(|task| task.progress.set(0));
+    eventually_async("progress of each client", async || tasks.iter().all(|task| task.progress.get() > 0))
+        .await;
 }
 
 /// Runs `meanwhile` in another thread under load, and returns the statistics of the clients.
@@ -68,14 +81,12 @@ pub fn during<T: Send + 'static>(
     let done = runtime.block_on(LocalSet::new().run_until(async {
         let tasks = clients.start(load);
         // Starts with load, because restarting an idle gateway is easy.
-        sleep(Duration::from_millis(500)).await;
-        eventually_async("a handshake for each client", || tally.handshakes.get() >= tasks.len() as u64)
-            .await;
+        until_all_progress(&tasks).await;
         let done = tokio::task::spawn_blocking(meanwhile).await.unwrap();
-        sleep(Duration::from_millis(500)).await;
+        until_all_progress(&tasks).await;
         clients.over.set(true);
         for task in tasks {
-            timeout(TEST_TIMEOUT, task).await.expect("a client is stuck").unwrap();
+            timeout(TEST_TIMEOUT, task.handle).await.expect("a client is stuck").unwrap();
         }
         done
     }));
@@ -95,10 +106,10 @@ impl Clients {
             TlsConnector::from(Arc::new(config))
         };
         let (http1, http2) = (connector(b"http/1.1"), connector(b"h2"));
-        Self { address, http1, http2, tally: Rc::default(), over: Rc::default() }
+        Self { address, http1, http2, tally: Rc::default(), over: Rc::default(), progress: Rc::default() }
     }
 
-    fn start(&self, load: Load) -> Vec<tokio::task::JoinHandle<()>> {
+    fn start(&self, load: Load) -> Vec<Task> {
         let mut tasks = Vec::new();
         for number in 0..load
             .new_connections
@@ -131,16 +142,19 @@ impl Clients {
         what: &'static str,
         pause: Duration,
         client: impl Fn(Self) -> F + 'static,
-    ) -> tokio::task::JoinHandle<()> {
-        let clients = self.clone();
-        spawn_local(async move {
+    ) -> Task {
+        let clients = Self { progress: Rc::default(), ..self.clone() };
+        let progress = clients.progress.clone();
+        let handle = spawn_local(async move {
             while !clients.over.get() {
                 if let Err(error) = client(clients.clone()).await {
                     clients.tally.losses.borrow_mut().push(format!("{what}: {error:#}"));
+                    add(&clients.progress);
                 }
                 sleep(pause).await;
             }
-        })
+        });
+        Task { handle, progress }
     }
 
     pub async fn connect(&self, connector: &TlsConnector) -> anyhow::Result<TlsStream<TcpStream>> {
@@ -187,9 +201,11 @@ impl Clients {
         let (mut sender, _) = self.http1().await?;
         let response = timeout(TEST_TIMEOUT, sender.send_request(get("/slow"))).await??;
         ensure!(response.status() == StatusCode::OK, "{}", response.status());
+        add(&self.progress);
         let body = timeout(TEST_TIMEOUT, response.into_body().collect()).await?.context("body")?.to_bytes();
         ensure!(body.len() == PIECES * PIECE, "{} bytes", body.len());
         add(&self.tally.downloads);
+        add(&self.progress);
         Ok(())
     }
 
@@ -216,6 +232,7 @@ impl Clients {
                                 .context("body")?;
                             ensure!(body.to_bytes() == "ok", "not the whole answer");
                             add(&clients.tally.requests);
+                            add(&clients.progress);
                             Ok(())
                         }
                     }
@@ -251,6 +268,7 @@ impl Clients {
                 bail!("{echo:?}");
             }
             add(&self.tally.echoes);
+            add(&self.progress);
             sleep(Duration::from_millis(50)).await;
         }
         Ok(())
@@ -269,6 +287,7 @@ impl Clients {
         let body = timeout(TEST_TIMEOUT, response.into_body().collect()).await?.context("body")?.to_bytes();
         ensure!(body == "ok", "not the whole answer");
         add(&self.tally.requests);
+        add(&self.progress);
         Ok(close)
     }
 }

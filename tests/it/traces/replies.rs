@@ -147,9 +147,6 @@ fn another_collector_is_called_at_once() {
         (collector(with_retry_info(14, 120)).0, collector(Reply::Message(Vec::new())).0);
     let gateway = exporting(throttling);
     eventually("the warning", || gateway.log().contains("cannot export spans"));
-    let (file, staged) = (gateway.path("settings.yaml"), gateway.path(".settings.yaml"));
-    let settings = std::fs::read_to_string(&file).unwrap();
-    std::fs::write(&staged, settings.replace(&exporting_to(throttling), &exporting_to(other))).unwrap();
-    std::fs::rename(staged, file).unwrap();
+    gateway.set(&exporting_to(other));
     eventually("the export", || gateway.metric(EXPORTED) == 2.0);
 }

@@ -110,7 +110,7 @@ impl Connection {
     pub async fn wait_for_goaway(&mut self) {
         match self {
             Self::Http2(client) => {
-                let is_going_away = || {
+                let is_going_away = async || {
                     let waker = &mut std::task::Context::from_waker(std::task::Waker::noop());
                     matches!(client.sender.poll_ready(waker), std::task::Poll::Ready(Err(error)) if error.is_go_away())
                 };

@@ -14,7 +14,7 @@ use crate::gateway::Gateway;
 use crate::http3::client::{self as http3, Http3};
 
 async fn wait_for_log(gateway: &Gateway, parts: &[&str]) {
-    let is_logged = || gateway.log().lines().any(|line| parts.iter().all(|part| line.contains(part)));
+    let is_logged = async || gateway.log().lines().any(|line| parts.iter().all(|part| line.contains(part)));
     eventually_async(&format!("a log line with {parts:?}"), is_logged).await;
 }
 
@@ -195,16 +195,11 @@ async fn malformed_requests_are_rejected() {
 async fn the_setting_applies_to_new_connections() {
     in_both_versions(&[], &[], async |mut connection, server, gateway| {
         assert!(connection.allows_websockets().await);
-        gateway.set("use-extended-connect: false");
+        gateway.apply("use-extended-connect: false");
         let version =
             if matches!(connection, Connection::Http2(_)) { Version::Http2 } else { Version::Http3 };
         let mut new = Connection::new(gateway, version).await;
-        http3::soon(async {
-            while new.allows_websockets().await {
-                new = Connection::new(gateway, version).await;
-            }
-        })
-        .await;
+        assert!(!new.allows_websockets().await);
         let _rejected = new.request("/", &[]).await;
         wait_for_log(gateway, &["400", "bad_header_block"]).await;
         connection.open(server, "/").await.exchange().await;

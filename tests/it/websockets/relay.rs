@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use portcullis::testing::eventually_async;
 use portcullis::testing::frames::{CANCEL, DATA, END_HEADERS, END_STREAM, RST_STREAM, StreamOutcome, frame};
 use tokio::time::sleep;
 
@@ -10,7 +11,6 @@ use super::client::{Ended, Socket};
 use super::server::Server;
 use super::{HOST, in_both_versions};
 use crate::gateway::Gateway;
-use crate::http3::client::soon;
 
 #[tokio::test]
 async fn each_direction_closes_separately() {
@@ -174,12 +174,7 @@ async fn a_drain_waits_for_open_sockets() {
         assert_eq!(socket.backend.rest().await.unwrap(), b"");
         drop((socket, connection));
         // The runtime must run to close the connection.
-        soon(async {
-            while std::net::TcpStream::connect(gateway.admin).is_ok() {
-                sleep(Duration::from_millis(20)).await;
-            }
-        })
-        .await;
+        eventually_async("the exit", async || !gateway.process.is_running()).await;
         assert!(gateway.wait().success());
     })
     .await;

@@ -137,6 +137,12 @@ impl Frames {
         Some(frame)
     }
 
+    /// Returns when the peer has processed all earlier frames, or has closed the connection. Skips its frames.
+    pub fn ping(&mut self) {
+        self.send(PING, 0, 0, [0; 8]);
+        self.find(|frame| frame.kind == PING && frame.flags & ACK != 0);
+    }
+
     /// Skips frames until one matches.
     pub fn find(&mut self, wanted: impl Fn(&Frame) -> bool) -> Option<Frame> {
         loop {

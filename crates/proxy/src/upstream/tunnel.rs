@@ -283,7 +283,7 @@ mod tests {
         for _ in 1..MAX_STREAMS {
             unread.push(proxy.open(DOWNLOAD).await);
         }
-        eventually_async("every window is full", || proxy.downloads.get() == unread.len()).await;
+        eventually_async("every window is full", async || proxy.downloads.get() == unread.len()).await;
         proxy.assert_echo().await;
         assert_eq!(proxy.connections.get(), 1);
     }
@@ -312,7 +312,7 @@ mod tests {
     async fn new_tunnels_avoid_a_connection_after_goaway() {
         let proxy = NodeProxy::new(1 << 20);
         let draining = proxy.open(DRAIN).await;
-        eventually_async("GOAWAY", || !draining.lease.connection.is_open()).await;
+        eventually_async("GOAWAY", async || !draining.lease.connection.is_open()).await;
         proxy.assert_echo().await;
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpStream;
 
-use portcullis::testing::TEST_TIMEOUT;
 use portcullis::testing::message::Fields;
+use portcullis::testing::{TEST_TIMEOUT, eventually};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::owners::{COPY, Owner};
@@ -73,8 +73,9 @@ fn answer(owner: &Owner, probe: &Probe, client: &mut Client, servers: &Servers) 
     if owner.mirrored
         && seen.get("response x-server").is_some_and(|server| server == "web" || server == "api")
     {
-        // A missing copy is a difference between the answers.
-        servers.wait_for(outcome.number, |arrival| arrival.request.target == COPY);
+        eventually(&format!("a copy of {probe}"), || {
+            servers.arrivals(outcome.number).iter().any(|arrival| arrival.request.target == COPY)
+        });
     }
     for arrival in servers.arrivals(outcome.number) {
         seen.insert(arrival.server.into(), format!("{} {}", arrival.request.method, arrival.request.target));

@@ -95,11 +95,12 @@ fn staple(resolver: &Arc<Resolver>, site: &Site) -> Vec<u8> {
 }
 
 async fn stapled(resolver: &Arc<Resolver>, site: &Site, response: &[u8]) {
-    eventually_async("the staple", || staple(resolver, site) == response).await;
+    eventually_async("the staple", async || staple(resolver, site) == response).await;
 }
 
 async fn reported(resolver: &Resolver, site: &Site, text: &str) {
-    eventually_async(text, || resolver.ocsp_status(&site.pair).unwrap().to_string().contains(text)).await;
+    eventually_async(text, async || resolver.ocsp_status(&site.pair).unwrap().to_string().contains(text))
+        .await;
 }
 
 #[tokio::test]
@@ -129,7 +130,7 @@ async fn a_staple_is_renewed() {
     let resolver = Resolver::new(site.pair.clone());
     tokio::spawn(resolver.staple(loopback()));
     // A new response for each check, so that the first cannot expire on a slow machine.
-    eventually_async("a staple", || {
+    eventually_async("a staple", async || {
         responder.good_for(&site, 3);
         !staple(&resolver, &site).is_empty()
     })
@@ -145,7 +146,7 @@ async fn a_staple_expires_without_the_task() {
     let site = responder.site("a.test");
     let resolver = Resolver::new(site.pair.clone());
     let task = tokio::spawn(resolver.staple(loopback()));
-    eventually_async("a staple", || {
+    eventually_async("a staple", async || {
         responder.good_for(&site, 2);
         !staple(&resolver, &site).is_empty()
     })
@@ -171,7 +172,7 @@ async fn a_revocation_ends_stapling_also_for_later_tasks() {
 
     responder.responses.lock().unwrap().insert(site.name.into(), good);
     tokio::spawn(resolver.staple(loopback()));
-    eventually_async("the rejection of the replay", || {
+    eventually_async("the rejection of the replay", async || {
         let status = resolver.table.load().staples[&site.pair.inner().digest].status.clone();
         status.last_error.as_ref().is_some_and(|error| error.contains("not newer"))
     })
@@ -198,7 +199,7 @@ async fn a_certificate_that_stays_keeps_its_staple() {
     resolver.replace_all([parsed_again()]);
     resolver.replace_all([parsed_again(), other.pair.clone()]);
     tokio::spawn(resolver.staple(loopback()));
-    eventually_async("a failed request", || {
+    eventually_async("a failed request", async || {
         resolver.table.load().staples[&site.pair.inner().digest].status.last_error.is_some()
     })
     .await;

@@ -41,7 +41,7 @@ async fn a_request_does_not_queue_behind_a_full_socket() {
     let (_response, mut send) = upload.open(Request::post("http://a/").body(()).unwrap()).unwrap();
     assert!(Rc::ptr_eq(&lease(UploadSize::None).await.connection, &upload.connection));
     send.send_data(Bytes::from(vec![0; 100_000]), false).unwrap();
-    eventually_async("a full socket", || upload.connection.is_congested(UploadSize::None)).await;
+    eventually_async("a full socket", async || upload.connection.is_congested(UploadSize::None)).await;
     assert!(!Rc::ptr_eq(&lease(UploadSize::None).await.connection, &upload.connection));
 }
 

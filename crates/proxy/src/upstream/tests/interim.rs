@@ -134,8 +134,10 @@ async fn a_final_response_before_100_continue_cancels_the_body() {
         assert_eq!(answer.status(), StatusCode::UNAUTHORIZED);
         assert!(answer.body().is_end_stream());
         assert_eq!(upstream.idle(), 0, "the next request would be taken for the body");
-        portcullis_net::testing::eventually_async("the end of the request", || seen.borrow().len() == 1)
-            .await;
+        portcullis_net::testing::eventually_async("the end of the request", async || {
+            seen.borrow().len() == 1
+        })
+        .await;
         assert_eq!(*seen.borrow(), ["100-continue "], "{protocol:?}");
     }
 }

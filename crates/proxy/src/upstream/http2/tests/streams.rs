@@ -178,7 +178,7 @@ async fn clients_that_do_not_read_do_not_block_others() {
         unread.push(upstream.forward_plainly(&cluster, &policy, get).await.unwrap());
     }
     let all = unread.len() * STREAM_WINDOW as usize;
-    eventually_async("every window is full", || sent.get() == all).await;
+    eventually_async("every window is full", async || sent.get() == all).await;
     let answer = upstream.forward_plainly(&cluster, &policy, request(Method::POST, "x")).await.unwrap();
     assert_eq!(collect(answer).await.unwrap().0, "answer");
     assert_eq!(connections.get(), 1);
