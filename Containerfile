@@ -35,7 +35,7 @@ ARG COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     touch build.rs crates/*/src/lib.rs src/lib.rs src/main.rs && \
-    export MACHINE=$(cat /machine) PORTCULLIS_COMMIT=$COMMIT && \
+    export MACHINE=$(cat /machine) BUILD_COMMIT=$COMMIT && \
     program=$(if [ "$PROFILE" = pgo ]; then .ci/build-pgo; else .ci/build-static "$PROFILE"; fi) && \
     cp "$program" /usr/bin/portcullis && \
     setcap cap_net_bind_service=p /usr/bin/portcullis

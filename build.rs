@@ -1,11 +1,12 @@
-//! Passes the commit to the program, as `PORTCULLIS_COMMIT`. Builds without a clone, such as that of the image, take
+//! Passes the commit to the program, as `BUILD_COMMIT`. Builds without a clone, such as that of the image, take
 //! it from the variable of the same name. It is empty if neither exists.
 
 use std::env;
 use std::path::Path;
 use std::process::Command;
 
-const VARIABLE: &str = "PORTCULLIS_COMMIT";
+/// Cargo also sets it for `cargo run`, where a name with the prefix `PORTCULLIS_` would be read as a setting.
+const VARIABLE: &str = "BUILD_COMMIT";
 const DIGITS: usize = 8;
 
 fn main() {

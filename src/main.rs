@@ -7,6 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    portcullis::telemetry::version::set_commit(env!("PORTCULLIS_COMMIT"));
+    portcullis::telemetry::version::set_commit(env!("BUILD_COMMIT"));
     portcullis::cli::command_line::run()
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The cache that all clones of a user share. Sourced by the scripts that build tools, and by .ci/run.
-cache=$(realpath -m "${PORTCULLIS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/portcullis}")
+cache=$(realpath -m "${XDG_CACHE_HOME:-$HOME/.cache}/portcullis")
 target=$(realpath -m "${CARGO_TARGET_DIR:-$(dirname "${BASH_SOURCE[0]}")/../../target}")
 
 # cached NAME VERSION COMMAND…
