@@ -360,16 +360,12 @@ impl Python {
     fn environment(root: &Path) -> PathBuf {
         static MADE: OnceLock<PathBuf> = OnceLock::new();
         MADE.get_or_init(|| {
-            let folder = root.join("target/e2e-venv");
-            let complete = folder.join("complete");
-            if !complete.exists() {
-                let requirements = root.join("e2e/ca/requirements.txt");
-                let python = crate::required::program("python3", "python3 python3-venv");
-                Self::must(Command::new(python).args(["-m", "venv"]).arg(&folder));
-                let mut install = Command::new(folder.join("bin/pip"));
-                Self::must(install.args(["install", "--quiet", "--requirement"]).arg(requirements));
-                std::fs::write(complete, "").unwrap();
-            }
+            let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ca-client");
+            let requirements = root.join("e2e/ca/requirements.txt");
+            let python = crate::required::program("python3", "python3 python3-venv");
+            Self::must(Command::new(python).args(["-m", "venv"]).arg(&folder));
+            let mut install = Command::new(folder.join("bin/pip"));
+            Self::must(install.args(["install", "--quiet", "--requirement"]).arg(requirements));
             folder.join("bin/python")
         })
         .clone()

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use crate::golden::assert_golden;
 use crate::launcher::portcullis;
 
 fn golden() -> PathBuf {
@@ -27,12 +28,7 @@ fn output_matches_the_golden_files() {
             // The location of the repository varies.
             let folder = case.join("manifests").display().to_string();
             let found = String::from_utf8(output.stdout).unwrap().replace(&folder, "DIR");
-            let file = case.join(file);
-            if std::env::var_os("PORTCULLIS_UPDATE_GOLDEN").is_some() {
-                fs::write(&file, &found).unwrap();
-            }
-            let expected = fs::read_to_string(&file).unwrap_or_default();
-            assert!(found == expected, "{}\n--- found\n{found}\n--- expected\n{expected}", file.display());
+            assert_golden(case.join(file), &found);
             let failed = found.contains("error  ") || found.contains("\"severity\": \"error\"");
             assert_eq!(output.status.code(), Some(i32::from(failed)), "{}", file.display());
         }

@@ -9,6 +9,7 @@ use portcullis::testing::eventually;
 use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
+use crate::golden::assert_golden;
 use crate::launcher::portcullis;
 use crate::manifests::Ingress;
 
@@ -68,12 +69,7 @@ fn config_maps_that_work_unedited() {
         working + warned,
         config_maps.len()
     );
-    let file = format!("{FOLDER}/config-maps.txt");
-    if std::env::var_os("PORTCULLIS_UPDATE_GOLDEN").is_some() {
-        fs::write(&file, &found).unwrap();
-    }
-    let expected = fs::read_to_string(&file).unwrap_or_default();
-    assert!(found == expected, "{file}\n--- found\n{found}\n--- expected\n{expected}");
+    assert_golden(format!("{FOLDER}/config-maps.txt"), &found);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
 use serde_json::{Value, json};
 
+use crate::golden::assert_golden;
 use crate::launcher::portcullis;
 
 mod side_by_side;
@@ -143,15 +144,6 @@ fn differences(ingresses: &[Value]) -> BTreeMap<String, Vec<String>> {
     differences
 }
 
-/// `cargo xtask generate outputs` writes the expected texts again.
-fn is_golden(file: &Path, found: &str) {
-    if std::env::var_os("PORTCULLIS_UPDATE_GOLDEN").is_some() {
-        fs::write(file, found).unwrap();
-    }
-    let expected = fs::read_to_string(file).unwrap_or_default();
-    assert!(found == expected, "{}\n--- found\n{found}\n--- expected\n{expected}", file.display());
-}
-
 #[test]
 fn ingresses_that_work_unedited() {
     for collection in ["ingresses", "demanding-ingresses"] {
@@ -163,7 +155,7 @@ fn ingresses_that_work_unedited() {
             writeln!(found, "\n{name}").unwrap();
             lines.iter().for_each(|line| writeln!(found, "- {line}").unwrap());
         }
-        is_golden(Path::new(&format!("{FOLDER}/{collection}.txt")), &found);
+        assert_golden(format!("{FOLDER}/{collection}.txt"), &found);
     }
 }
 
@@ -176,7 +168,7 @@ fn reports_are_as_expected() {
         let output =
             migrate.current_dir(&case).args(["migrate", "manifests", "--output", format]).output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{output:?}");
-        is_golden(&case.join(file), &String::from_utf8(output.stdout).unwrap());
+        assert_golden(case.join(file), &String::from_utf8(output.stdout).unwrap());
     }
 }
 

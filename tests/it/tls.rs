@@ -213,6 +213,15 @@ fn rejects_invalid_client_hellos() {
 }
 
 #[test]
+fn a_longer_handshake_timeout_replaces_the_default() {
+    let site = plan().setting("tls-handshake-timeout: 10m").start();
+    let mut client = Client::plain(site.https);
+    std::thread::sleep(Duration::from_secs(12));
+    client.send(record(&Hello::new().name("a.test").message()));
+    assert_eq!(client.wire.take(1), [22], "a handshake record");
+}
+
+#[test]
 fn handshakes_have_a_timeout() {
     let site = plan().setting("tls-handshake-timeout: 500ms").start();
     let hello = record(&Hello::new().name("a.test").message());

@@ -63,6 +63,7 @@ pub struct Tool {
 
 pub const CONFORMANCE_SUITE: Tool = Tool { script: "e2e/gatewayapi/build.sh", requires: GO };
 pub const CONTROL_PLANE: Tool = Tool { script: "e2e/tools/controlplane/build.sh", requires: GO };
+pub const H2SPEC: Tool = Tool { script: "e2e/tools/h2spec/build.sh", requires: GO };
 pub const HELM: Tool = Tool { script: "e2e/tools/helm/build.sh", requires: GO };
 pub const NGINX: Tool = Tool { script: "e2e/tools/nginx/build.sh", requires: APT };
 pub const OAUTH2_PROXY: Tool = Tool { script: "e2e/tools/oauth2-proxy/build.sh", requires: GO };

@@ -5,7 +5,7 @@ use std::fs;
 use super::markdown::Page;
 
 /// The row, the file with its version, and the text before that version.
-const PINS: [(&str, &str, &str); 12] = [
+const PINS: [(&str, &str, &str); 13] = [
     ("Kubernetes", "e2e/tools/controlplane/go.mod", "k8s.io/kubernetes v"),
     ("Gateway API", "e2e/gatewayapi/go.mod", "=> sigs.k8s.io/gateway-api v"),
     ("Helm", "e2e/tools/helm/go.mod", "helm.sh/helm/v4 v"),
@@ -14,6 +14,7 @@ const PINS: [(&str, &str, &str); 12] = [
     ("oauth2-proxy", "e2e/tools/oauth2-proxy/build.sh", "version=v"),
     ("oauth2-proxy", ".ci/run", "oauth2-proxy="),
     ("oidc-provider", "tests/page/package.json", "\"oidc-provider\": \""),
+    ("h2spec", "e2e/tools/h2spec/go.mod", "summerwind/h2spec v"),
     ("gRPC-Go", "tests/clients/go/go.mod", "google.golang.org/grpc v"),
     ("quic-go", "tests/clients/go/go.mod", "quic-go/quic-go v"),
     ("aioquic", "tests/clients/python/requirements.txt", "aioquic=="),

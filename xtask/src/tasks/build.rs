@@ -2,7 +2,7 @@
 
 use crate::menu::Menu;
 use crate::plan::Plan;
-use crate::requirements::{CONTROL_PLANE, HELM, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON};
+use crate::requirements::{CONTROL_PLANE, H2SPEC, HELM, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON};
 
 pub fn menu() -> Menu {
     let tool = |tool| Plan::default().tools(&[tool]);
@@ -22,6 +22,7 @@ pub fn menu() -> Menu {
             "etcd, kube-apiserver, kube-controller-manager and kubectl",
             tool(CONTROL_PLANE),
         )
+        .choice("h2spec", "the conformance suite of HTTP/2", tool(H2SPEC))
         .choice("helm", "Helm", tool(HELM))
         .choice("nginx", "nginx from Debian testing", tool(NGINX))
         .choice("oauth2-proxy", "oauth2-proxy", tool(OAUTH2_PROXY))

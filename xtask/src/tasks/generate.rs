@@ -11,6 +11,7 @@ pub fn menu() -> Menu {
         .step(updating("--test it -- gateway_api::the_documentation").env("PORTCULLIS_UPDATE_DOCS", "1"));
     let golden = |selection| Plan::default().step(updating(selection).env("PORTCULLIS_UPDATE_GOLDEN", "1"));
     Menu::new("generate [NAME]")
+        .choice("version", "copies of the version in Cargo.toml", golden("--test it -- version::copies"))
         .choice("pages", "reference pages in docs, protobuf code, and snapshots of unit tests", pages)
         .choice(
             "outputs",

@@ -6,8 +6,8 @@
 use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
-    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GO, HELM, IP, JAVA, KNOT, NGINX, NODE, NPM, OAUTH2_PROXY,
-    OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT,
+    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT, NGINX, NODE, NPM,
+    OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT,
 };
 
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
@@ -25,18 +25,17 @@ pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
     menu.select(arguments).map(|plan| if has_filter { plan.lenient() } else { plan })
 }
 
-/// The commands of the README, with only the programs that it names.
-pub fn readme_commands() -> Plan {
+/// A command of Cargo, with only the programs that the README names.
+pub fn on_a_fresh_machine(command: &str) -> Plan {
     let runner = r#"--config target."cfg(unix)".runner=".ci/fresh-machine""#;
-    Plan::requiring(&[OPENSSL, CURL])
-        .line(&format!("cargo {runner} run -- demo --duration 10"))
-        .line(&format!("cargo {runner} test"))
+    Plan::requiring(&[OPENSSL, CURL]).line(&format!("cargo {runner} {command}"))
 }
 
 pub fn left_out_by_cargo_test() -> Plan {
     let requirements = suites().map(|(_, _, plan)| plan.without_steps());
     let others = outside_the_default_members().map(|(_, _, plan)| plan);
-    let ignored = Plan::of("cargo test --tests --no-fail-fast -- --ignored");
+    // These start browsers and API servers, which keep a core busy.
+    let ignored = Plan::of("cargo test --tests --no-fail-fast -- --ignored --test-threads=4");
     requirements.into_iter().chain([ignored]).chain(others).fold(Plan::default(), Plan::then)
 }
 
@@ -48,8 +47,8 @@ fn suites() -> [Suite; 6] {
         (
             "it",
             "the program with folders of manifests",
-            Plan::requiring(&[OPENSSL, CURL, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, ROOT])
-                .tools(&[PEBBLE, OAUTH2_PROXY])
+            Plan::requiring(&[OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, ROOT])
+                .tools(&[PEBBLE, OAUTH2_PROXY, H2SPEC])
                 .then(cargo_test("--test it")),
         ),
         (
