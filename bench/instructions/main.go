@@ -88,7 +88,7 @@ func sessionRequests(running gateways, login setup) connector {
 }
 
 var (
-	program  = flag.String("program", "../../target/release/portcullis", "gateway, built with --release")
+	program  = flag.String("program", "../../target/instructions/portcullis", "gateway; the limits are for the profile instructions")
 	only     = flag.String("only", "", "measure only the operations whose name contains this text")
 	profiles = flag.String("profiles", "", "folder that gets the profile of each operation, for callgrind_annotate")
 )

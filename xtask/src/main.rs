@@ -6,6 +6,7 @@ mod plan;
 mod requirements;
 mod step;
 mod tasks;
+mod timings;
 
 use std::env;
 use std::path::PathBuf;

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Instant;
 
 use crate::requirements::{System, Tool};
 use crate::step::Step;
+use crate::timings::Timings;
 
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
@@ -103,15 +103,19 @@ impl Plan {
         if let Some(list) = missing(&self.optional) {
             eprintln!("warning: tests that require one of these will fail:{list}");
         }
-        let started = Instant::now();
+        let timings = Timings::start();
+        let result = self.run_steps(&timings);
+        eprint!("\n{}", timings.table());
+        result
+    }
+
+    fn run_steps(&self, timings: &Timings) -> Result<(), String> {
         if self.early_steps.is_empty() {
-            run_all(&self.builds(), started)?;
+            run_all(&self.builds(), timings)?;
         } else {
-            run_beside(&self.early_steps, &self.builds(), started)?;
+            run_beside(&self.early_steps, &self.builds(), timings)?;
         }
-        run_beside(&self.steps, &self.side_steps, started)?;
-        eprintln!("\n== done ({}s)", started.elapsed().as_secs());
-        Ok(())
+        run_beside(&self.steps, &self.side_steps, timings)
     }
 
     fn builds(&self) -> Vec<Step> {
@@ -120,26 +124,28 @@ impl Plan {
 }
 
 /// `builds` get the CPU time that downloads, waiting tests and long compilations of one crate leave idle.
-fn run_beside(steps: &[Step], builds: &[Step], started: Instant) -> Result<(), String> {
+fn run_beside(steps: &[Step], builds: &[Step], timings: &Timings) -> Result<(), String> {
     let has_failed = AtomicBool::new(false);
     thread::scope(|scope| {
         let background = scope.spawn(|| {
             let mut builds = builds.iter().take_while(|_| !has_failed.load(Ordering::Relaxed));
-            builds.try_for_each(Step::run_in_background)
+            builds.try_for_each(|step| {
+                timings.measure(&format!("{step} (in the background)"), || step.run_in_background())
+            })
         });
-        let foreground = run_all(steps, started);
+        let foreground = run_all(steps, timings);
         has_failed.store(foreground.is_err(), Ordering::Relaxed);
         if !builds.is_empty() {
-            eprintln!("\n== waiting for the builds in the background ({}s)", started.elapsed().as_secs());
+            eprintln!("\n== waiting for the builds in the background");
         }
         foreground.and(background.join().expect("builds do not panic"))
     })
 }
 
-fn run_all(steps: &[Step], started: Instant) -> Result<(), String> {
+fn run_all(steps: &[Step], timings: &Timings) -> Result<(), String> {
     steps.iter().try_for_each(|step| {
-        eprintln!("\n== {step} ({}s)", started.elapsed().as_secs());
-        step.run()
+        eprintln!("\n== {step}");
+        timings.measure(&step.to_string(), || step.run())
     })
 }
 

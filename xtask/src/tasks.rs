@@ -24,7 +24,7 @@ const TASKS: [(&str, &str); 9] = [
     ("fuzz SECONDS [TARGET…]", "fuzz the parsers"),
     ("build NAME", "build a static program, or a tool that tests use"),
     ("release [ARCH…]", "build the files of a release"),
-    ("ci", "run everything that a change must pass; requires root"),
+    ("ci [--quick]", "run everything that a change must pass, as root; or only the linters and `cargo test`"),
 ];
 
 pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
@@ -47,8 +47,9 @@ pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
         ["build", rest @ ..] => build::menu().select(rest),
         ["release", rest @ ..] => release(rest),
         ["ci"] => Ok(ci()),
+        ["ci", "--quick"] => Ok(check::menu().all().then(test::on_a_fresh_machine("test --no-fail-fast"))),
         ["ci", only] if is_help(only) => Err(usage),
-        ["ci", ..] => Err(usage.because("`ci` takes no arguments".to_owned())),
+        ["ci", ..] => Err(usage.because("`ci` takes only `--quick`".to_owned())),
         [name, ..] if !is_help(name) => Err(usage.because(format!("unknown task `{name}`"))),
         _ => Err(usage),
     }
@@ -90,12 +91,13 @@ fn release(arguments: &[&str]) -> Result<Plan, Usage> {
 fn ci() -> Plan {
     check::menu()
         .all()
-        .then(test::readme_commands())
+        // The commands of the README.
+        .then(test::on_a_fresh_machine("run -- demo --duration 10"))
+        .then(test::on_a_fresh_machine("test --no-fail-fast"))
         .early()
         .then(test::left_out_by_cargo_test())
         .then(e2e::gateway_api())
         .then(bench::instructions())
         .then(e2e::package())
-        // For the last two, while most tests wait.
-        .meanwhile("cargo build --release --locked --quiet")
+        .meanwhile(bench::BUILD_FOR_COUNTING)
 }

@@ -10,6 +10,9 @@ use crate::step::Step;
 
 const MICROMAMBA: System = System::Other("micromamba", "see https://mamba.readthedocs.io");
 
+/// The first step of `bench/instructions/run.sh`.
+pub const BUILD_FOR_COUNTING: &str = "cargo build --locked --package portcullis --profile instructions";
+
 pub fn menu() -> Menu {
     let (build, program) = gateway();
     let python = Plan::requiring(&[PYTHON]);
@@ -42,13 +45,17 @@ pub fn menu() -> Menu {
         .choice("instructions", "instructions per request and handshake, with limits", instructions())
         .open_choice("scale", "a cluster with 10,000 hosts, with limits", scale)
         .open_choice("soak", "all kinds of overload at once, under a memory limit", soak)
-        .choice("micro", "all microbenchmarks", Plan::of("cargo bench --bench *").tools(&[CONTROL_PLANE]));
+        .choice(
+            "micro",
+            "all microbenchmarks",
+            Plan::of("cargo bench -p portcullis --bench *").tools(&[CONTROL_PLANE]),
+        );
     names_in("bench/micro").iter().fold(menu, |menu, name| {
         let tools: &[_] = if name == "cluster" { &[CONTROL_PLANE] } else { &[] };
         menu.open_choice(
             name,
             "one microbenchmark",
-            Plan::of(&format!("cargo bench --bench {name} --")).tools(tools),
+            Plan::of(&format!("cargo bench -p portcullis --bench {name} --")).tools(tools),
         )
     })
 }
@@ -63,5 +70,5 @@ fn gateway() -> (Plan, String) {
         return (Plan::default(), program);
     }
     let target = env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
-    (Plan::of("cargo build --release --locked"), format!("{target}/release/portcullis"))
+    (Plan::of("cargo build --release --locked --package portcullis"), format!("{target}/release/portcullis"))
 }

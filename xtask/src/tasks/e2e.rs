@@ -11,25 +11,27 @@ pub fn menu() -> Menu {
         .tools(&[CONTROL_PLANE])
         .line("e2e/image/run.sh");
     let control_plane =
-        Plan::requiring(&[OPENSSL]).tools(&[CONTROL_PLANE]).line("e2e/tools/controlplane/start.sh");
+        Plan::requiring(&[OPENSSL, CURL]).tools(&[CONTROL_PLANE]).line("e2e/tools/controlplane/start.sh");
+    let build = Plan::of("cargo build --locked");
     Menu::new("e2e NAME [ARGUMENT…]")
         .open_choice(
             "gatewayapi",
             "the conformance suite of the Gateway API",
-            Plan::of("cargo build --locked").then(gateway_api()),
+            build.clone().then(gateway_api()),
         )
         .choice("image", "the container image, run as in Kubernetes; $IMAGE selects an existing one", image)
-        .choice("package", "the contents of the Debian package", package())
+        .choice("package", "the contents of the Debian package", build.then(package()))
         .open_choice("controlplane", "run an API server for manual tests, until Ctrl-C", control_plane)
 }
 
 /// Tests the debug build that exists.
 pub fn gateway_api() -> Plan {
-    Plan::requiring(&[ROOT, IP, OPENSSL, PYTHON])
+    Plan::requiring(&[ROOT, IP, CURL, OPENSSL, PYTHON])
         .tools(&[CONTROL_PLANE, CONFORMANCE_SUITE])
         .line("e2e/gatewayapi/run.sh")
 }
 
+/// Packs the debug build that exists.
 pub fn package() -> Plan {
-    Plan::requiring(&[DPKG, GIT, JQ]).line("cargo build --release --locked").line(".ci/test-package")
+    Plan::requiring(&[DPKG, GIT, JQ]).line(".ci/test-package")
 }

@@ -47,7 +47,7 @@ fn wrong_arguments_are_named() {
         ("tset", "unknown task `tset`"),
         ("test clutser", "unknown name `clutser`"),
         ("test --all acme", "`--all` takes no arguments"),
-        ("ci now", "`ci` takes no arguments"),
+        ("ci now", "`ci` takes only `--quick`"),
         ("fuzz host", "expected the seconds for each target, found `host`"),
         ("fuzz 0", "expected the seconds for each target, found `0`"),
         ("fuzz 5 host hots", "unknown target `hots`"),
@@ -129,4 +129,12 @@ fn the_ci_script_installs_what_ci_requires() {
             );
         }
     }
+}
+
+#[test]
+fn the_quick_run_is_a_part_of_ci_without_root() {
+    let (quick, full) = (commands("ci --quick"), commands("ci"));
+    assert!(quick.starts_with(&commands("check")) && quick.last().unwrap().contains(" test"), "{quick:?}");
+    assert!(quick.iter().all(|command| full.contains(command)));
+    assert!(!parse("ci --quick").unwrap().required().contains(&ROOT));
 }
