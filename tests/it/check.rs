@@ -30,7 +30,7 @@ fn output_matches_the_golden_files() {
             let found = String::from_utf8(output.stdout).unwrap().replace(&folder, "DIR");
             assert_golden(case.join(file), &found);
             let failed = found.contains("error  ") || found.contains("\"severity\": \"error\"");
-            assert_eq!(output.status.code(), Some(i32::from(failed)), "{}", file.display());
+            assert_eq!(output.status.code(), Some(i32::from(failed)), "{}", case.display());
         }
     }
 }

@@ -15,7 +15,7 @@ fn crates(selection: &str) -> BTreeSet<String> {
 
 #[test]
 fn cargo_test_reuses_the_build_of_cargo_run() {
-    let rebuilt = &crates("--edges=normal,build") - &crates("--edges=normal,build,dev");
+    let rebuilt = &crates("--edges=no-proc-macro,normal") - &crates("--edges=no-proc-macro,normal,dev");
     assert!(
         rebuilt.is_empty(),
         "add the features that tests enable to xtask/features/Cargo.toml: {rebuilt:#?}"
