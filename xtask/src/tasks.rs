@@ -97,7 +97,7 @@ fn ci() -> Plan {
         .early()
         .then(test::left_out_by_cargo_test())
         .then(e2e::gateway_api())
-        .then(bench::instructions())
         .then(e2e::package())
+        .then(bench::instructions())
         .meanwhile(bench::BUILD_FOR_COUNTING)
 }
