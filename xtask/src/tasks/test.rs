@@ -35,7 +35,7 @@ pub fn left_out_by_cargo_test() -> Plan {
     let requirements = suites().map(|(_, _, plan)| plan.without_steps());
     let others = outside_the_default_members().map(|(_, _, plan)| plan);
     // These start browsers and API servers, which keep a core busy.
-    let ignored = Plan::of("cargo test --tests --no-fail-fast -- --ignored --test-threads=4");
+    let ignored = Plan::of("cargo test --tests --no-fail-fast -- --ignored --test-threads=2");
     requirements.into_iter().chain([ignored]).chain(others).fold(Plan::default(), Plan::then)
 }
 
