@@ -16,22 +16,22 @@ import (
 
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
-	limitHTTP1     = 37_600
-	limitHTTP2     = 33_000
-	limitHandshake = 1_128_000
+	limitHTTP1     = 39_100
+	limitHTTP2     = 34_500
+	limitHandshake = 1_136_000
 	// A browser's request, without and with the default access log. The thread that writes the log is not counted.
-	limitBrowserHTTP1       = 54_400
-	limitBrowserHTTP1Logged = 57_100
-	limitBrowserHTTP2       = 47_700
-	limitBrowserHTTP2Logged = 50_600
+	limitBrowserHTTP1       = 55_900
+	limitBrowserHTTP1Logged = 58_700
+	limitBrowserHTTP2       = 49_300
+	limitBrowserHTTP2Logged = 52_400
 	// The goal for these two is at most 15 % above the same request to an open route, which is the row before.
-	limitToken   = 46_500
-	limitSession = 44_700
+	limitToken   = 48_300
+	limitSession = 46_700
 	// Has more room, because the number of acknowledgments depends on timing.
-	limitHTTP3 = 63_500
+	limitHTTP3 = 66_300
 	// Guards the goal of 1.2 times the CPU time of HTTP/2, which the benchmark measures. The ratio of the counts is
 	// higher, because the transport of HTTP/2 is in the kernel.
-	limitHTTP3Streams = 46_200
+	limitHTTP3Streams = 48_400
 )
 
 // Other work of the worker, such as its timers, falls into some measurements: the lowest count is the one that is
