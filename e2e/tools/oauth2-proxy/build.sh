@@ -7,4 +7,4 @@ source ../cache.sh
 
 module=github.com/oauth2-proxy/oauth2-proxy/v7 version=v7.15.6
 build() { GOBIN=$1 go_lean install "$module@$version"; }
-tool oauth2-proxy "$version" build
+tool oauth2-proxy "$(cat build.sh)" build
